@@ -1,13 +1,13 @@
 //! A hundred planted differences in a hundred thousand and some rows of real servers: found, corrected, gone.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use oms_cluster_tests::{Client, Server, ServerKind, ServerOptions};
 use oms_core::{
-    ClaimToken, ComponentId, Epoch, Failure, Sink, SinkOptions, SnapshotReader, TableName, TablePair,
+    ClaimToken, ComponentId, Epoch, Failure, Record, RecordWriter, Sink, SinkOptions, SnapshotReader, TableName, TablePair,
     TableSchema,
 };
 use oms_mysql::{
@@ -139,6 +139,36 @@ async fn definitions(endpoint: &Endpoint, side: connection::Side, database: &str
         .collect()
 }
 
+/// The writer of an owner that dies behind a number of writes, however fast the machine is.
+#[derive(Debug)]
+struct Mortal {
+    writer: Arc<dyn RecordWriter>,
+    /// Writes that it still makes.
+    left: tokio::sync::Mutex<usize>,
+    dead: CancellationToken,
+}
+
+#[async_trait]
+impl RecordWriter for Mortal {
+    async fn put(&self, records: &[Record]) -> Result<(), Failure> {
+        let mut left = self.left.lock().await;
+        if *left == 0 {
+            self.dead.cancel();
+            return std::future::pending().await;
+        }
+        *left -= 1;
+        self.writer.put(records).await
+    }
+
+    async fn remove_below(&self, list: &str, below: u64) -> Result<(), Failure> {
+        self.writer.remove_below(list, below).await
+    }
+
+    async fn remove_group(&self, group: &str) -> Result<(), Failure> {
+        self.writer.remove_group(group).await
+    }
+}
+
 struct Bed {
     kind: ServerKind,
     sides: Arc<Servers>,
@@ -159,8 +189,8 @@ impl Bed {
         Results::at(&*self.sink(), &component()).unwrap()
     }
 
-    /// A run of a new owner.
-    async fn verifier(&self, run: u32, scope: Scope) -> Verifier {
+    /// The writer of a new owner.
+    async fn claim(&self) -> Arc<dyn RecordWriter> {
         let token = ClaimToken {
             component: component(),
             epoch: Epoch(1),
@@ -171,7 +201,10 @@ impl Bed {
             conflicts: None,
         };
         let claim = self.sink().claim(token, options).await.unwrap();
-        let recorder = claim.record_writer().unwrap();
+        claim.record_writer().unwrap()
+    }
+
+    fn verifier(&self, recorder: Arc<dyn RecordWriter>, run: u32, scope: Scope) -> Verifier {
         let (tables, sides) = (self.pairs.clone(), self.sides.clone());
         let mut plan = Verification::new(self.results(), recorder, run, tables, sides);
         plan.scope = scope;
@@ -181,7 +214,7 @@ impl Bed {
     }
 
     async fn verify(&self, run: u32, scope: Scope) -> RunSummary {
-        let verifier = self.verifier(run, scope).await;
+        let verifier = self.verifier(self.claim().await, run, scope);
         match verifier.run(&CancellationToken::new()).await.unwrap() {
             Ended::Completed(summary) => summary,
             Ended::Cancelled => panic!("nobody cancelled"),
@@ -199,37 +232,26 @@ impl Bed {
         recorded
     }
 
-    /// Breaks the run off as a kill does, again and again, and lets other nodes go on. Each breaks off
-    /// when it has compared `rows` more. Returns the rows that each owner read.
-    async fn verify_with_kills(&self, run: u32, rows: u64) -> Vec<u64> {
-        let mut read = Vec::new();
-        loop {
-            let verifier = self.verifier(run, Scope::All).await;
-            let progress = verifier.progress();
-            let compared = async || {
-                let mut first = None;
-                loop {
-                    let now: u64 = progress.tables().iter().map(|t| t.rows).sum();
-                    // Rows of earlier owners are there before the first is read.
-                    let begun = progress.counters.read().rows > 0;
-                    if begun && now >= *first.get_or_insert(now) + rows {
-                        return;
-                    }
-                    tokio::time::sleep(Duration::from_millis(2)).await;
-                }
+    /// Breaks the run off as a kill does, again and again, and lets other nodes go on. Gives the number of kills.
+    ///
+    /// No owner writes often enough to note all chunks of the largest table and its result, so the run ends only if each goes on
+    /// behind the one before.
+    async fn verify_with_kills(&self, run: u32) -> usize {
+        for kills in 0..40 {
+            let dead = CancellationToken::new();
+            let writer = Mortal {
+                writer: self.claim().await,
+                left: 5.into(),
+                dead: dead.clone(),
             };
+            let verifier = self.verifier(Arc::new(writer), run, Scope::All);
             let never = CancellationToken::new();
-            let ended = tokio::select! {
-                biased;
-                () = compared() => None,
-                ended = verifier.run(&never) => Some(ended.unwrap()),
-            };
-            read.push(progress.counters.read().rows);
-            if let Some(ended) = ended {
-                assert!(matches!(ended, Ended::Completed(_)));
-                return read;
+            if let Some(ended) = dead.run_until_cancelled(verifier.run(&never)).await {
+                assert!(matches!(ended.unwrap(), Ended::Completed(_)));
+                return kills;
             }
         }
+        panic!("owners repeat what those before them have noted");
     }
 }
 
@@ -353,15 +375,9 @@ async fn planted_differences_are_found_and_corrected(kind: ServerKind) {
         client.query_drop(statement.trim()).await.unwrap();
     }
     // Owners that are killed find together what one owner finds.
-    let read = bed.verify_with_kills(3, 25_000).await;
-    assert!(read.len() > 2, "it was killed {} times", read.len() - 1);
+    let kills = bed.verify_with_kills(3).await;
+    assert!(kills >= 2, "it was killed {kills} times");
     assert_eq!(bed.recorded(3).await, recorded);
-    println!("{kind:?}: rows read by the owners of one run: {read:?}");
-    // Of the tables with a key nothing finished is read again. What was under way in two workers per
-    // side is, and the table without a key from its beginning.
-    let once = 2 * (60_000 + 20_000 + 2_000) + 100;
-    let repeated = read.len() as u64 * (4 * 2 * 2_000 + 2 * 2 * 20_000);
-    assert!(read.iter().sum::<u64>() <= once + repeated);
     assert_eq!(bed.results().runs().await.unwrap(), [3]);
     for (pair, (_, differences)) in bed.pairs.iter().zip(&recorded) {
         for shown in inspector.inspect(pair, differences, true).await.unwrap() {

@@ -4,7 +4,7 @@
 //! SHA-256, the concatenation of a chunk's SHA-256 becomes one SHA-256. The functions used are those that all
 //! servers have: MySQL 9.6 dropped MD5 and SHA1, and MariaDB's BIT_XOR knows 64 bits only.
 
-use mysql_async::{Conn, Error, prelude::Queryable};
+use mysql_async::{Conn, Error, from_row_opt, prelude::Queryable};
 use oms_core::{
     ChunkDigest, ChunkRange, Column, DigestColumn, DigestForm, Failure, Row, RowDigest, TableSchema,
 };
@@ -146,9 +146,16 @@ fn keeps(flavor: Flavor) -> bool {
     matches!(flavor, Flavor::Mysql | Flavor::MariaDb)
 }
 
+/// Statements of which the last gives the number of rows, the length of their digests and the SHA-256 of these. Variables need no
+/// derived table, which for so long a text is one on disk and takes 4 % of a digest.
 fn together(rows: &str, kept: bool) -> String {
-    let g = if kept { "@omsnode_rows := g" } else { "g" };
-    format!("SELECT n, LENGTH(g), SHA2({g}, 256) FROM ({rows}) digested")
+    if kept {
+        format!(
+            "{rows} INTO @omsnode_count, @omsnode_rows; SELECT @omsnode_count, LENGTH(@omsnode_rows), SHA2(@omsnode_rows, 256)"
+        )
+    } else {
+        format!("SELECT n, LENGTH(g), SHA2(g, 256) FROM ({rows}) digested")
+    }
 }
 
 fn aggregates(row_text: &str, order: &str) -> String {
@@ -173,7 +180,14 @@ pub(super) fn key_behind<'t>(
 /// Asks for a digest. `None`: some row is not in it. That is so when a row's text is longer than the server
 /// makes texts (its value is NULL then), and when all SHA-256 together are longer than GROUP_CONCAT makes them.
 pub(super) async fn ask(conn: &mut Conn, sql: String) -> Result<Option<ChunkDigest>, Error> {
-    let found: Option<(u64, Option<u64>, Option<String>)> = conn.query_first(sql).await?;
+    let mut answers = conn.query_iter(sql).await?;
+    // A statement that fills variables has no row.
+    let row = match answers.next().await? {
+        Some(row) => Some(row),
+        None => answers.next().await?,
+    };
+    answers.drop_result().await?;
+    let found: Option<(u64, Option<u64>, Option<String>)> = row.and_then(|row| from_row_opt(row).ok());
     Ok(found.and_then(|(rows, length, digest)| {
         let all = rows.checked_mul(DIGITS)?;
         let digest = digest.unwrap_or_default().to_ascii_lowercase();
@@ -326,9 +340,10 @@ mod tests {
         let (kept, asked_again) = (of(Flavor::MariaDb).unwrap(), of(Flavor::OceanBase).unwrap());
         assert_eq!(
             kept.together(),
-            "SELECT n, LENGTH(g), SHA2(@omsnode_rows := g, 256) FROM (SELECT COUNT(*) AS n, \
+            "SELECT COUNT(*) AS n, \
              GROUP_CONCAT(SHA2(CONCAT_WS(CAST(',' AS BINARY), `i```), 256) SEPARATOR '') AS g FROM `d`.`t` FORCE INDEX \
-             (`PRIMARY`)) digested"
+             (`PRIMARY`) INTO @omsnode_count, @omsnode_rows; SELECT @omsnode_count, LENGTH(@omsnode_rows), \
+             SHA2(@omsnode_rows, 256)"
         );
         let each = |rows: &ChunkRows, last| rows.each(last).collect::<Vec<_>>();
         assert!(

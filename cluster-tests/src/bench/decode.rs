@@ -14,7 +14,7 @@ use oms_mysql::{
 };
 
 use super::logged_load::{DATABASE, LoggedLoad};
-use super::{BenchOptions, BenchResult, BenchServer, Better, Contest, Figures, Meter, Tool};
+use super::{BenchOptions, BenchResult, BenchServer, Better, Contest, Figures, Meter, ProcessUse, Tool};
 use crate::server::{Role, Server, ServerKind};
 
 const OURS: &str = "omsnode";
@@ -22,6 +22,8 @@ const DRIVER: &str = "mysql_common (the driver)";
 const TOOL: &str = "mysqlbinlog -v";
 const READ: &str = "events read and checked, not decoded";
 const DRIVER_READ: &str = "the driver, no values";
+/// Passes of a contestant in this program in each of its turns.
+const PASSES: usize = 3;
 
 /// A finished binlog file is decoded into row changes on one core, with the file in memory. All contestants read the same
 /// file from its start to its end:
@@ -37,7 +39,7 @@ pub async fn decode(
     options: &BenchOptions,
     progress: &mut dyn FnMut(String),
 ) -> anyhow::Result<Vec<BenchResult>> {
-    let server = BenchServer::start(ServerKind::MariaDb, Role::Source, options.rows, progress).await?;
+    let mut server = BenchServer::start(ServerKind::MariaDb, Role::Source, options.rows, progress).await?;
     let mut results = Vec::new();
     for load in LoggedLoad::ALL {
         if !options.wants(load.case()) {
@@ -50,8 +52,10 @@ pub async fn decode(
         };
         let path = load.write(&server, rows.max(8)).await?.path;
         let tables = tables(&server, load).await?;
-        let results_of_case = contest(options, load, &path, &tables, progress).await?;
-        results.extend(results_of_case);
+        // It would clear up behind the load meanwhile.
+        server.stop().await?;
+        results.extend(contest(options, load, &path, &tables, progress).await?);
+        server.restart().await?;
     }
     Ok(results)
 }
@@ -72,52 +76,20 @@ async fn contest(
     let mut used = Vec::new();
     let contestants = [OURS, READ, DRIVER, DRIVER_READ, TOOL];
     for turn in Contest::new(&contestants, options.rounds).turns() {
-        // Everybody once for nothing: cores can be slow for a second after a rest, and one pass takes no longer.
-        match turn.name {
-            OURS => drop(ours(tables, &file)?),
-            READ => drop(read(&file)?),
-            DRIVER | DRIVER_READ => drop(driver(&file, turn.name == DRIVER)?),
-            _ => {}
-        }
-        let seconds = match turn.name {
-            OURS => {
-                let meter = Meter::own(OURS)?;
-                let begun = Instant::now();
-                let counted = ours(tables, &file)?;
-                let seconds = begun.elapsed().as_secs_f64();
-                used.extend(meter.stop()?);
-                ensure!(counted == rows, "{counted} rows and not {rows}");
-                seconds
-            }
-            DRIVER => {
-                let meter = Meter::own(DRIVER)?;
-                let begun = Instant::now();
-                let counted = driver(&file, true)?;
-                let seconds = begun.elapsed().as_secs_f64();
-                used.extend(meter.stop()?);
-                ensure!(counted == rows, "the driver sees {counted} rows and not {rows}");
-                seconds
-            }
-            DRIVER_READ => {
-                let begun = Instant::now();
-                ensure!(driver(&file, false)? > 0, "the log holds no events of rows");
-                begun.elapsed().as_secs_f64()
-            }
-            TOOL => {
+        let (seconds, spent) = match turn.name {
+            OURS => fastest(OURS, || Ok(ours(tables, &file)? == rows))?,
+            READ => fastest(READ, || Ok(read(&file)? > 0))?,
+            DRIVER => fastest(DRIVER, || Ok(driver(&file, true)? == rows))?,
+            DRIVER_READ => fastest(DRIVER_READ, || Ok(driver(&file, false)? > 0))?,
+            _ => {
                 // Without a time zone it would look the machine's up for each row.
                 let tool = Tool::new("mariadb-binlog").env("TZ", "UTC").arg("--no-defaults");
-                let tool = tool.arg("-v").arg(path);
-                let mut run = tool.run().await?;
+                let mut run = tool.arg("-v").arg(path).run().await?;
                 run.used.name = TOOL.to_owned();
-                used.push(run.used);
-                run.seconds
-            }
-            _ => {
-                let begun = Instant::now();
-                ensure!(read(&file)? > 0, "the log holds no records");
-                begun.elapsed().as_secs_f64()
+                (run.seconds, vec![run.used])
             }
         };
+        used.extend(spent);
         let rate = rows as f64 / seconds / 1e6;
         progress(format!(
             "round {}: {} {rate:.3} M rows/s, {:.0} MB/s",
@@ -158,6 +130,22 @@ async fn contest(
             .against(&figures, OURS, TOOL, None)
             .with_processes(used, &[OURS]),
     ])
+}
+
+/// Seconds and use of the fastest of some passes, each of which tells whether it counted right. A pass takes less time than a
+/// core stays slow after a rest, and whatever disturbs one only makes it longer.
+fn fastest(name: &str, pass: impl Fn() -> anyhow::Result<bool>) -> anyhow::Result<(f64, Vec<ProcessUse>)> {
+    let mut best = (f64::INFINITY, Vec::new());
+    for _ in 0..PASSES {
+        let meter = Meter::own(name)?;
+        let begun = Instant::now();
+        ensure!(pass()?, "{name}: the count is wrong");
+        let this = (begun.elapsed().as_secs_f64(), meter.stop()?);
+        if this.0 < best.0 {
+            best = this;
+        }
+    }
+    Ok(best)
 }
 
 /// The definitions as the product reads them.

@@ -6,6 +6,20 @@ use super::{bytes_reader::Reader, error::EventError};
 /// Bytes of so many digits that do not fill a group.
 const PARTIAL: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
 
+/// What a group of so many digits is less than.
+const BOUNDS: [u32; 10] = [
+    1,
+    10,
+    100,
+    1_000,
+    10_000,
+    100_000,
+    1_000_000,
+    10_000_000,
+    100_000_000,
+    1_000_000_000,
+];
+
 fn partial(digits: usize) -> usize {
     PARTIAL.get(digits).copied().unwrap_or_default()
 }
@@ -17,75 +31,114 @@ pub(crate) fn stored_length(precision: u8, scale: u8) -> usize {
     whole / 9 * 4 + partial(whole % 9) + scale / 9 * 4 + partial(scale % 9)
 }
 
-/// Appends the canonical text of a number to `out`.
-pub(crate) fn read(r: &mut Reader<'_>, precision: u8, scale: u8, out: &mut String) -> Result<(), EventError> {
-    let whole = usize::from(precision.saturating_sub(scale));
-    let scale = usize::from(scale);
-    let mut buffer = [0u8; 40];
-    let stored = r.take(stored_length(precision, scale as u8))?;
-    let Some(bytes) = buffer.get_mut(..stored.len()) else {
-        return Err(EventError::corrupt("a decimal is too long"));
-    };
-    bytes.copy_from_slice(stored);
-    let Some(first) = bytes.first_mut() else {
+/// Room for the text of any number that a server stores: 81 digits, a zero in front, sign and point.
+pub(crate) type Text = [u8; 96];
+
+/// The canonical text of a number, written into `text`.
+///
+/// Groups are written from the last to the first, each with nine digits: what is too much of one lies where the next comes.
+pub(crate) fn read<'t>(
+    r: &mut Reader<'_>,
+    precision: u8,
+    scale: u8,
+    text: &'t mut Text,
+) -> Result<&'t str, EventError> {
+    let stored = r.take(stored_length(precision, scale))?;
+    let Some(first) = stored.first() else {
         return Err(EventError::corrupt("a decimal without digits"));
     };
-    let negative = *first & 0x80 == 0;
-    *first ^= 0x80;
-    if negative {
-        bytes.iter_mut().for_each(|b| *b = !*b);
-        out.push('-');
-    }
-    let mut r = Reader::new(bytes);
-    let start = out.len();
-    // Leading zeros are left out, but one digit stays in front of the point.
-    let group = |r: &mut Reader<'_>, digits: usize, out: &mut String| -> Result<(), EventError> {
-        let length = if digits == 9 { 4 } else { partial(digits) };
-        let n = r.uint_be(length)?;
-        if n >= 10u64.pow(digits as u32) {
-            return Err(EventError::corrupt("a decimal has a digit group out of range"));
-        }
-        push_digits(out, n as u32, digits);
-        Ok(())
+    let negative = first & 0x80 == 0;
+    let (whole, scale) = (usize::from(precision.saturating_sub(scale)), usize::from(scale));
+    let mut digits = Digits {
+        stored,
+        flip: if negative { u8::MAX } else { 0 },
+        at: text.len(),
+        text,
     };
-    if whole % 9 != 0 {
-        group(&mut r, whole % 9, out)?;
-    }
-    for _ in 0..whole / 9 {
-        group(&mut r, 9, out)?;
-    }
-    let zeros = out
-        .get(start..)
-        .unwrap_or_default()
-        .bytes()
-        .take_while(|b| *b == b'0')
-        .count();
-    if zeros == whole {
-        out.truncate(start);
-        out.push('0');
-    } else if zeros > 0 {
-        out.drain(start..start + zeros);
-    }
+    digits.group(scale % 9)?;
+    (0..scale / 9).try_for_each(|_| digits.group(9))?;
     if scale > 0 {
-        out.push('.');
-        for _ in 0..scale / 9 {
-            group(&mut r, 9, out)?;
-        }
-        if scale % 9 != 0 {
-            group(&mut r, scale % 9, out)?;
-        }
+        digits.put(b'.')?;
     }
-    Ok(())
+    let point = digits.at;
+    (0..whole / 9).try_for_each(|_| digits.group(9))?;
+    digits.group(whole % 9)?;
+    // Leading zeros are left out, but one digit stays in front of the point.
+    while digits.at < point && digits.text.get(digits.at) == Some(&b'0') {
+        digits.at += 1;
+    }
+    if digits.at == point {
+        digits.put(b'0')?;
+    }
+    if negative {
+        digits.put(b'-')?;
+    }
+    let written = digits.text.get(digits.at..).unwrap_or_default();
+    std::str::from_utf8(written).map_err(|_| EventError::corrupt("a decimal is no text"))
 }
 
-fn push_digits(out: &mut String, mut n: u32, digits: usize) {
-    let mut text = [b'0'; 9];
-    for slot in text.iter_mut().take(digits).rev() {
-        *slot = b'0' + (n % 10) as u8;
-        n /= 10;
+/// A number on its way from its end to its beginning.
+struct Digits<'s, 't> {
+    /// The groups that are not written yet.
+    stored: &'s [u8],
+    /// What undoes the complement.
+    flip: u8,
+    text: &'t mut Text,
+    /// Where the text so far begins.
+    at: usize,
+}
+
+impl Digits<'_, '_> {
+    /// Writes the last of the groups, which has so many digits.
+    #[inline(always)]
+    fn group(&mut self, digits: usize) -> Result<(), EventError> {
+        if digits == 0 {
+            return Ok(());
+        }
+        let length = partial(digits);
+        let (front, group) = self.stored.split_at(self.stored.len().saturating_sub(length));
+        self.stored = front;
+        let mut n = group
+            .iter()
+            .fold(0, |n, byte| n << 8 | u32::from(byte ^ self.flip));
+        if front.is_empty() {
+            n ^= 1 << (8 * length - 1);
+        }
+        if BOUNDS.get(digits).is_none_or(|bound| n >= *bound) {
+            return Err(EventError::corrupt("a decimal has a digit group out of range"));
+        }
+        let [first, rest @ ..] = self.room::<9>()?;
+        *first = b'0' + (n / 100_000_000) as u8;
+        *rest = eight_digits(n % 100_000_000);
+        self.at -= digits;
+        Ok(())
     }
-    let text = text.get(..digits).unwrap_or_default();
-    out.push_str(std::str::from_utf8(text).unwrap_or_default());
+
+    #[inline(always)]
+    fn put(&mut self, byte: u8) -> Result<(), EventError> {
+        *self.room()? = [byte];
+        self.at -= 1;
+        Ok(())
+    }
+
+    #[inline(always)]
+    fn room<const N: usize>(&mut self) -> Result<&mut [u8; N], EventError> {
+        let room = self
+            .text
+            .get_mut(..self.at)
+            .and_then(|free| free.last_chunk_mut());
+        room.ok_or_else(|| EventError::corrupt("a decimal is too long"))
+    }
+}
+
+/// The digits of a number below 10⁸. It is halved three times, all parts side by side in one word; the factors divide by 100 and 10.
+#[inline(always)]
+fn eight_digits(n: u32) -> [u8; 8] {
+    let fours = u64::from(n / 10_000) | u64::from(n % 10_000) << 32;
+    let high = ((fours * 10_486) >> 20) & 0x0000_007f_0000_007f;
+    let twos = high | (fours - high * 100) << 16;
+    let high = ((twos * 103) >> 10) & 0x000f_000f_000f_000f;
+    (high | (twos - high * 10) << 8 | 0x3030_3030_3030_3030).to_le_bytes()
 }
 
 #[cfg(test)]
@@ -93,9 +146,46 @@ mod tests {
     use super::*;
 
     fn text(bytes: &[u8], precision: u8, scale: u8) -> String {
-        let mut out = String::new();
-        read(&mut Reader::new(bytes), precision, scale, &mut out).unwrap();
-        out
+        read(&mut Reader::new(bytes), precision, scale, &mut [0; _])
+            .unwrap()
+            .to_owned()
+    }
+
+    #[test]
+    fn both_halves_of_eight_digits() {
+        for half in 0..10_000 {
+            let n = half * 10_000 + (9_999 - half);
+            assert_eq!(eight_digits(n), format!("{n:08}").as_bytes());
+        }
+    }
+
+    #[test]
+    fn every_precision_and_scale() {
+        for pattern in ["9", "1234567890", "00000000000705"] {
+            for (precision, scale) in (1..=81).flat_map(|p| (0..=p).map(move |s| (p, s))) {
+                let digits = &pattern.repeat(precision)[..precision];
+                let (whole, fraction) = digits.split_at(precision - scale);
+                let mut stored = Vec::new();
+                for group in whole
+                    .as_bytes()
+                    .rchunks(9)
+                    .rev()
+                    .chain(fraction.as_bytes().chunks(9))
+                {
+                    let n: u32 = std::str::from_utf8(group).unwrap().parse().unwrap();
+                    stored.extend(&n.to_be_bytes()[4 - PARTIAL[group.len()]..]);
+                }
+                stored[0] ^= 0x80;
+                let wanted = format!("{:0>1}.{fraction}", whole.trim_start_matches('0'));
+                let wanted = wanted.trim_end_matches('.');
+                assert_eq!(text(&stored, precision as u8, scale as u8), wanted);
+                let negative: Vec<u8> = stored.iter().map(|byte| !byte).collect();
+                assert_eq!(
+                    text(&negative, precision as u8, scale as u8),
+                    format!("-{wanted}")
+                );
+            }
+        }
     }
 
     #[test]
@@ -121,7 +211,9 @@ mod tests {
 
     #[test]
     fn impossible_digits_are_refused() {
-        let mut out = String::new();
+        let mut out = [0; _];
+        let long = [&[0x80][..], &[0; 200]].concat();
+        assert!(read(&mut Reader::new(&long), 255, 0, &mut out).is_err());
         assert!(read(&mut Reader::new(&[0xff, 0xff, 0xff, 0xff, 0xff]), 10, 0, &mut out).is_err());
         assert!(read(&mut Reader::new(&[0x80]), 65, 30, &mut out).is_err());
     }

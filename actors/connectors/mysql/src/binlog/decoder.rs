@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
+    iter::once_with,
     sync::Arc,
 };
 
@@ -71,7 +72,7 @@ struct Open {
     /// It was prepared for a two-phase commit by the client.
     xa: bool,
     /// What its only statement means, if it is one.
-    statement: Option<LoggedStatement>,
+    statement: Option<Box<LoggedStatement>>,
 }
 
 /// A statement that is a group of its own.
@@ -422,12 +423,12 @@ impl BinlogDecoder {
                 if let Some(open) = &mut self.open
                     && last
                 {
-                    open.statement = Some(LoggedStatement {
+                    open.statement = Some(Box::new(LoggedStatement {
                         defines: meaning == Meaning::Definition || follows,
                         database,
                         text: statement,
                         context,
-                    });
+                    }));
                 }
                 Ok(())
             }
@@ -530,7 +531,7 @@ impl BinlogDecoder {
         };
         if !open.begun && !marks {
             open.begun = true;
-            out.push(LogEvent::Begin { id: open.id.take() });
+            out.extend(once_with(|| LogEvent::Begin { id: open.id.take() }));
         }
         let mut r = Reader::new(&event.rows);
         let mut before_rest = usize::MAX;
@@ -545,7 +546,7 @@ impl BinlogDecoder {
             before_rest = r.len();
             if !marks {
                 // Read into its place: moving a row about costs as much as reading a number.
-                out.push(LogEvent::Row(RowChange::EMPTY));
+                out.extend(once_with(|| LogEvent::Row(RowChange::EMPTY)));
                 if let Some(LogEvent::Row(change)) = out.last_mut() {
                     change.table = plan.index;
                     if let Err(error) = plan.read_change(&mut r, &event, &mut self.scratch, change) {
@@ -577,6 +578,15 @@ impl BinlogDecoder {
         let position = record.position.clone().ok_or_else(|| no_position(&self.last))?;
         let source_time_us = record.source_time_us;
         self.last.clone_from(&position);
+        // A transaction of rows, as nearly all are: nothing of it has to be moved out.
+        if self.open.as_ref().is_some_and(|open| open.begun && !open.own) {
+            self.open = None;
+            out.extend(once_with(|| LogEvent::Commit {
+                position,
+                source_time_us,
+            }));
+            return Ok(());
+        }
         let open = self.open.take().unwrap_or_default();
         if let Some(own) = self.own.as_ref().filter(|_| open.own) {
             own.count(open.left_out);

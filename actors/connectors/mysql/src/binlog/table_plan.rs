@@ -91,6 +91,9 @@ impl TablePlan {
 
     /// The first column, from 1, that a row with these columns lacks and a full image has.
     pub(crate) fn missing(&self, present: ColumnBits<'_>) -> Option<usize> {
+        if present.count() == self.columns.len() {
+            return None;
+        }
         let lacks = |(i, optional): (usize, &bool)| !optional && !present.has(i);
         self.optional
             .iter()

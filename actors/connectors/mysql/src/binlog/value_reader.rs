@@ -68,9 +68,7 @@ fn read_other(
         ColumnPlan::Text { prefix } => row.push(Value::Text(prefixed(r, prefix)?)),
         ColumnPlan::Bytes { prefix } => row.push(Value::Bytes(prefixed(r, prefix)?)),
         ColumnPlan::Decimal { precision, scale } => {
-            scratch.clear();
-            decimal::read(r, precision, scale, scratch)?;
-            row.push(Value::Decimal(scratch));
+            row.push(Value::Decimal(decimal::read(r, precision, scale, &mut [0; _])?));
         }
         ColumnPlan::Float => row.push(Value::Float(f32::from_bits(r.u32()?))),
         ColumnPlan::Double => row.push(Value::Double(f64::from_bits(r.u64()?))),

@@ -120,7 +120,7 @@ fn write_opaque(field_type: u8, bytes: &[u8], out: &mut String) -> Result<(), Ev
             if !(1..=65).contains(&precision) || scale > precision || scale > 38 {
                 return Err(EventError::corrupt("a JSON decimal is damaged"));
             }
-            decimal::read(&mut r, precision, scale, out)
+            decimal::read(&mut r, precision, scale, &mut [0; _]).map(|text| out.push_str(text))
         }
         storage::DATE | storage::DATETIME | storage::TIMESTAMP => {
             let packed = r.u64()? as i64;

@@ -99,6 +99,9 @@ fn config(run: &Run) -> SyncConfig {
         commit_order: run.order,
         turn_patience: Duration::from_micros(900),
         batch_rows: run.batch_rows,
+        // Less than a batch and more, each with and without waiting.
+        write_rows: run.window.div_ceil(2),
+        linger: Duration::from_millis(run.window as u64 % 2),
         window: run.window,
         large_rows: run.large_rows,
         feed_bytes: 200,

@@ -29,9 +29,10 @@ impl EncodedPosition {
 
     /// Decodes the position.
     pub fn decode(&self) -> Result<Position> {
-        serde_json::from_slice(&self.0).map_err(|error| ChangeLogError::PositionCodec {
-            reason: error.to_string(),
-        })
+        let unreadable = |reason| ChangeLogError::PositionCodec { reason };
+        // Checked once, instead of for each name and text in it.
+        let text = std::str::from_utf8(&self.0).map_err(|error| unreadable(error.to_string()))?;
+        Position::decode(text).map_err(unreadable)
     }
 
     /// A position as another log or node encoded it; looked at only when it is decoded.

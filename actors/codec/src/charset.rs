@@ -34,6 +34,11 @@ impl Charset {
         })
     }
 
+    /// Whether a byte below 128 is that character of ASCII.
+    pub(crate) fn extends_ascii(self) -> bool {
+        matches!(self, Self::Utf8 | Self::Latin1)
+    }
+
     /// Hands the text to `take`, piece by piece; `None` if the bytes are not of this set. What was handed over
     /// before is then void.
     pub(crate) fn read(self, bytes: &[u8], mut take: impl FnMut(&str)) -> Option<()> {

@@ -78,6 +78,11 @@ impl Encoder {
         !self.settings.format.is_debezium() && self.settings.tool() != Some(Tool::Maxwell)
     }
 
+    /// Whether messages may depend on [`Moment::transaction`] and [`Moment::unique_id`].
+    pub fn names_transactions(&self) -> bool {
+        self.settings.tool().is_some() || !self.settings.format.is_debezium()
+    }
+
     /// Whether messages depend on [`Moment::last`].
     pub fn tells_last(&self) -> bool {
         self.settings.tool() == Some(Tool::Maxwell)
@@ -91,6 +96,7 @@ impl Encoder {
         };
         images
             .latest()
+            .filter(|row| row.is_partial() || row.len() < images.table.columns.len())
             .map_or_else(Vec::new, |row| absent_columns(images.table, row))
     }
 

@@ -22,6 +22,17 @@ fn plain(bytes: &[u8]) -> usize {
     words.len() * 8 + rest.iter().position(is_special).unwrap_or(rest.len())
 }
 
+/// Whether all bytes are ASCII and need not be escaped. Sixteen at a time without an early end, which compiles to vector instructions.
+pub(crate) fn is_plain_ascii(bytes: &[u8]) -> bool {
+    let plain =
+        |all: bool, byte: &u8| all & (byte.cast_signed() >= 0x20) & (*byte != b'"') & (*byte != b'\\');
+    let sixteen = |chunk: &[u8; 16]| chunk.iter().fold(true, plain);
+    match bytes.last_chunk() {
+        Some(last) => bytes.as_chunks().0.iter().all(sixteen) && sixteen(last),
+        None => bytes.iter().fold(true, plain),
+    }
+}
+
 /// Appends text with what JSON does not allow in strings escaped, without quotes.
 pub(crate) fn escape(text: &str, out: &mut Vec<u8>) {
     let mut rest = text.as_bytes();
@@ -77,6 +88,7 @@ pub(crate) fn array<'a>(items: impl IntoIterator<Item = &'a str>, out: &mut Vec<
 }
 
 /// Appends what is JSON already.
+#[inline]
 pub(crate) fn raw(text: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(text.as_bytes());
 }
@@ -84,6 +96,20 @@ pub(crate) fn raw(text: &str, out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+
+    #[test]
+    fn every_byte_is_seen_at_every_place() {
+        for length in 1..50 {
+            for at in 0..length {
+                for byte in 0..=u8::MAX {
+                    let mut text = vec![b'a'; length];
+                    text[at] = byte;
+                    let plain = (0x20..0x80).contains(&byte) && !b"\"\\".contains(&byte);
+                    assert_eq!(super::is_plain_ascii(&text), plain, "{byte} at {at} of {length}");
+                }
+            }
+        }
+    }
 
     proptest! {
         #[test]

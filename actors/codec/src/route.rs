@@ -62,9 +62,9 @@ impl Router {
         let Change::Update { table, before, after } = *change else {
             return None;
         };
-        let moved = table.sharding.iter().any(|i| before.cell(*i) != after.cell(*i));
+        let moved = || table.sharding.iter().any(|i| before.cell(*i) != after.cell(*i));
         let wanted = self.split_key_change || table.tool == Some(Tool::Debezium);
-        (wanted && moved).then_some([Change::Delete { table, before }, Change::Insert { table, after }])
+        (wanted && moved()).then_some([Change::Delete { table, before }, Change::Insert { table, after }])
     }
 
     /// Appends the key of a change's message to `key` and chooses among so many partitions (at least one).

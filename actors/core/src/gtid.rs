@@ -3,6 +3,7 @@
 use std::{cmp::Ordering, collections::BTreeMap, fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 use thiserror::Error;
 use uuid::Uuid;
 
@@ -246,7 +247,8 @@ impl From<MysqlGtidSet> for String {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct MariaDbGtidPosition {
-    domains: BTreeMap<u32, (u32, u64)>,
+    /// Domain, server and sequence, by domain. Nearly always one, and each transaction of a log has a copy.
+    domains: SmallVec<[(u32, u32, u64); 1]>,
 }
 
 impl MariaDbGtidPosition {
@@ -257,17 +259,23 @@ impl MariaDbGtidPosition {
 
     /// Notes that `sequence` of `server` is the last transaction of the domain.
     pub fn set(&mut self, domain: u32, server: u32, sequence: u64) {
-        self.domains.insert(domain, (server, sequence));
+        let last = (domain, server, sequence);
+        let at = self.domains.partition_point(|known| known.0 < domain);
+        match self.domains.get_mut(at) {
+            Some(known) if known.0 == domain => *known = last,
+            _ => self.domains.insert(at, last),
+        }
     }
 
     /// Server id and sequence number of the last transaction of the domain.
     pub fn get(&self, domain: u32) -> Option<(u32, u64)> {
-        self.domains.get(&domain).copied()
+        let (_, server, sequence) = self.iter().find(|known| known.0 == domain)?;
+        Some((server, sequence))
     }
 
     /// `(domain, server, sequence)`, by domain.
     pub fn iter(&self) -> impl Iterator<Item = (u32, u32, u64)> {
-        self.domains.iter().map(|(&d, &(s, n))| (d, s, n))
+        self.domains.iter().copied()
     }
 }
 
@@ -276,9 +284,9 @@ impl PartialOrd for MariaDbGtidPosition {
     /// different transactions with one sequence number are not comparable.
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         let mut result = Ordering::Equal;
-        for domain in self.domains.keys().chain(other.domains.keys()) {
-            let (our_server, ours) = self.get(*domain).unwrap_or_default();
-            let (their_server, theirs) = other.get(*domain).unwrap_or_default();
+        for (domain, ..) in self.iter().chain(other.iter()) {
+            let (our_server, ours) = self.get(domain).unwrap_or_default();
+            let (their_server, theirs) = other.get(domain).unwrap_or_default();
             let this = ours.cmp(&theirs);
             if this == Ordering::Equal && our_server != their_server {
                 return None;

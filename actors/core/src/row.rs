@@ -55,6 +55,7 @@ impl Row {
         }
     }
 
+    #[inline]
     fn checked_len(&self) -> Result<usize, RowError> {
         match self.bytes.first_chunk::<2>() {
             Some(n) => Ok(usize::from(u16::from_le_bytes(*n))),
@@ -68,6 +69,7 @@ impl Row {
     }
 
     /// Number of values.
+    #[inline]
     pub fn len(&self) -> usize {
         self.checked_len().unwrap_or_default()
     }
@@ -78,10 +80,12 @@ impl Row {
     }
 
     /// Bytes it occupies.
+    #[inline]
     pub fn size(&self) -> usize {
         self.bytes.len()
     }
 
+    #[inline]
     fn end(&self, index: usize) -> usize {
         let at = 2 + index * 4;
         match self.bytes.get(at..).and_then(|rest| rest.first_chunk::<4>()) {
@@ -91,6 +95,7 @@ impl Row {
     }
 
     /// The encoded value (tag and payload) of a column; empty when there is no such column.
+    #[inline]
     pub fn cell(&self, index: usize) -> &[u8] {
         let n = self.len();
         if index >= n {
@@ -104,8 +109,31 @@ impl Row {
     }
 
     /// The value of a column; [`Value::Absent`] when there is no such column.
+    #[inline(always)]
     pub fn get(&self, index: usize) -> Value<'_> {
-        decode(self.cell(index)).unwrap_or(Value::Absent)
+        const INT: u8 = ValueKind::Int as u8;
+        const TEXT: u8 = ValueKind::Text as u8;
+        // The kinds that most values are of stay in registers: one that is returned is written in pieces and read at once, which stalls.
+        match *self.cell(index) {
+            [INT, a, b, c, d, e, f, g, h] => Value::Int(i64::from_le_bytes([a, b, c, d, e, f, g, h])),
+            [TEXT, ref text @ ..] => Value::Text(text),
+            ref cell => decode(cell).unwrap_or(Value::Absent),
+        }
+    }
+
+    /// Whether some value is [`Value::Absent`].
+    #[inline]
+    pub fn is_partial(&self) -> bool {
+        let Some((table, values)) = self.bytes.split_at_checked(head(self.len())) else {
+            return false;
+        };
+        let (ends, _) = table.get(COUNT..).unwrap_or_default().as_chunks();
+        let mut start = 0;
+        ends.iter().any(|end| {
+            let tag = values.get(start);
+            start = u32::from_le_bytes(*end) as usize;
+            tag == Some(&(ValueKind::Absent as u8))
+        })
     }
 
     /// All values in column order.
@@ -343,6 +371,18 @@ mod tests {
             let row = builder.finish().unwrap();
             assert_eq!(row.get(0), Value::Bytes(&value));
             assert!(size < LARGEST_BLOCK || row.as_bytes().is_unique(), "{size}");
+        }
+    }
+
+    #[test]
+    fn an_absent_value_is_found_wherever_it_is() {
+        let whole: Vec<_> = values().into_iter().filter(|v| !v.is_absent()).collect();
+        let partial = |values: &[Value<'_>]| RowBuilder::build(values.iter().copied()).unwrap().is_partial();
+        assert!(!partial(&whole) && !partial(&[]));
+        for at in 0..=whole.len() {
+            let mut values = whole.clone();
+            values.insert(at, Value::Absent);
+            assert!(partial(&values), "{at}");
         }
     }
 

@@ -264,7 +264,7 @@ pub struct Origin {
     /// Its number in the component.
     pub number: u64,
     /// The source's name of it.
-    pub id: Option<String>,
+    pub id: Option<crate::Gtid>,
     /// When the source committed it, in microseconds since the epoch. `None` of one that is written before its end is
     /// known, because it does not fit into memory.
     pub source_time_us: Option<i64>,

@@ -94,6 +94,7 @@ pub enum ValueKind {
 }
 
 impl ValueKind {
+    #[inline]
     pub(crate) fn from_tag(tag: u8) -> Option<Self> {
         use ValueKind::*;
         const KINDS: [ValueKind; 19] = [
@@ -106,6 +107,7 @@ impl ValueKind {
 
 impl Value<'_> {
     /// The value's kind.
+    #[inline]
     pub fn kind(&self) -> ValueKind {
         match self {
             Self::Null => ValueKind::Null,
@@ -131,11 +133,13 @@ impl Value<'_> {
     }
 
     /// Whether it is SQL NULL.
+    #[inline]
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }
 
     /// Whether the log did not carry it.
+    #[inline]
     pub fn is_absent(&self) -> bool {
         matches!(self, Self::Absent)
     }

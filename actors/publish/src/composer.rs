@@ -14,8 +14,9 @@ use parking_lot::Mutex;
 
 use crate::{Oversized, Publication, claim_check::ClaimCheck, topic_sink::Clock};
 
-/// Bytes of keys and contents after which messages are handed on: the rest of a call follows in another portion.
-const PORTION: usize = 1 << 20;
+/// Bytes of keys and contents after which messages are handed on: the rest of a call follows in another portion. They
+/// are still in the processor's cache when the queue takes them.
+const PORTION: usize = 256 << 10;
 
 /// The header of a part: its number, from 1, and how many there are, as `2/5`.
 pub(crate) const PART_HEADER: &str = "oms-part";
@@ -242,9 +243,10 @@ pub(crate) struct Composer {
     subjects: Arc<Subjects>,
     clock: Clock,
     /// The transaction of the last change, and that change's place in it.
-    place: (u64, u32),
-    /// That transaction's number as text.
+    place: Option<(u64, u32)>,
+    /// That transaction's number and the source's name of it, where messages tell them.
     number: String,
+    id: Option<String>,
     /// Bytes that a change took last time.
     usual: usize,
 }
@@ -295,10 +297,16 @@ impl Composer {
         Self {
             subjects,
             clock,
-            place: (0, 0),
+            place: None,
             number: "0".to_owned(),
+            id: None,
             usual: 0,
         }
+    }
+
+    /// Forgets the last transaction: one that the source aborted has the number of the one behind it.
+    pub(crate) fn forget(&mut self) {
+        self.place = None;
     }
 
     /// What it shares with others of its claim.
@@ -370,13 +378,18 @@ impl Composer {
         (origin, last, now_ms): (&Origin, bool, i64),
         draft: &mut Draft,
     ) -> Result<(), Failure> {
-        let ordinal = if self.place.0 == origin.number {
-            self.place.1.saturating_add(1)
+        let ordinal = if let Some((number, ordinal)) = self.place
+            && number == origin.number
+        {
+            ordinal.saturating_add(1)
         } else {
-            self.number = origin.number.to_string();
+            if subjects.encoder.names_transactions() {
+                self.number = origin.number.to_string();
+                self.id = origin.id.as_ref().map(ToString::to_string);
+            }
             1
         };
-        self.place = (origin.number, ordinal);
+        self.place = Some((origin.number, ordinal));
         let event_seconds = origin
             .source_time_us
             .map_or(now_ms.div_euclid(1_000), |us| us.div_euclid(1_000_000));
@@ -385,7 +398,7 @@ impl Composer {
             processed_ms: now_ms,
             checkpoint_seconds: event_seconds,
             sequence: subjects.sequence(now_ms),
-            transaction: origin.id.as_deref(),
+            transaction: self.id.as_deref(),
             unique_id: Some(&self.number),
             cluster: None,
             stream: Some(&subjects.stream),
@@ -490,6 +503,18 @@ fn append(
     {
         headers.push((name, Bytes::from(key)));
     }
+    let forgets = subjects.encoder.settings().tombstones && subjects.router.has_tombstone(change);
+    // Nearly every change is one message.
+    if let (Target::One(partition), None, false) = (target, subjects.split_bytes, forgets) {
+        draft.pieces.push(Piece {
+            topic: topic.clone(),
+            partition,
+            key: start..middle,
+            value: Some(middle..end),
+            headers,
+        });
+        return Ok(());
+    }
     let parts = parts(middle..end, subjects.split_bytes);
     let partitions = match target {
         Target::One(partition) => partition..partition.saturating_add(1),
@@ -500,7 +525,6 @@ fn append(
         .then(|| subjects.sequence(moment.processed_ms))
         .flatten()
         .map(|id| Bytes::from(id.get().to_string()));
-    let forgets = subjects.encoder.settings().tombstones && subjects.router.has_tombstone(change);
     for partition in partitions {
         for (number, part) in (1..).zip(parts.clone()) {
             let mut headers = headers.clone();

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use oms_codec::Encoding;
 use oms_core::{
-    ApplyMode, BinlogPosition, CivilDate, CivilDateTime, Column, ColumnType, Duration, Failure, GtidState,
-    Message, Origin, Position, Row, RowBuilder, RowOp, TablePair, TableSchema, Value, codes,
+    ApplyMode, BinlogPosition, CivilDate, CivilDateTime, Column, ColumnType, Duration, Failure, Gtid,
+    GtidState, Message, Origin, Position, Row, RowBuilder, RowOp, TablePair, TableSchema, Value, codes,
 };
 
 use crate::{
@@ -52,9 +52,19 @@ pub fn example(
     let mut publication = publication.clone();
     publication.settings.encoding = Encoding::Json;
     let subjects = Subjects::new(&publication, &[pair], "example".to_owned(), |_| Some(partitions))?;
+    let (messages, _) = Composer::new(Arc::new(subjects), clock).changes(&[insert(table, 1)?], None)?;
+    Ok(messages)
+}
+
+/// The insert of an invented row by the first transaction, whose GTID ends in `sequence`.
+fn insert(table: &TableSchema, sequence: u64) -> Result<RowOp, Failure> {
     let origin = Origin {
         number: 1,
-        id: Some("0-1-1".to_owned()),
+        id: Some(Gtid::MariaDb {
+            domain: 0,
+            server: 1,
+            sequence,
+        }),
         source_time_us: MOMENT.to_epoch_micros(),
         behind: Position::from(BinlogPosition {
             server: String::new(),
@@ -63,15 +73,13 @@ pub fn example(
             gtid: GtidState::None,
         }),
     };
-    let change = RowOp {
+    Ok(RowOp {
         table: 0,
         mode: ApplyMode::Strict,
         before: None,
         after: Some(invented(table)?),
         origin: Some(Arc::new(origin)),
-    };
-    let (messages, _) = Composer::new(Arc::new(subjects), clock).changes(&[change], None)?;
-    Ok(messages)
+    })
 }
 
 /// A row of which every value is made up from its column's type.
@@ -219,8 +227,7 @@ mod tests {
         ]
     }
 
-    #[test]
-    fn every_format_has_an_example_of_every_type() {
+    fn table() -> Arc<TableSchema> {
         let columns = every_type().into_iter().enumerate().map(|(i, ty)| Column {
             name: format!("c{i}"),
             ty,
@@ -228,7 +235,7 @@ mod tests {
             generated: None,
             invisible: false,
         });
-        let table = Arc::new(TableSchema {
+        Arc::new(TableSchema {
             name: TableName::new("d", "t"),
             engine: "InnoDB".into(),
             columns: columns.collect(),
@@ -242,28 +249,56 @@ mod tests {
             }],
             estimated_rows: 0,
             estimated_bytes: 0,
-        });
-        let published = TableName::new("e", "u");
+        })
+    }
+
+    fn publication(format: Format, table: &TableSchema, published: &TableName) -> Publication {
+        Publication {
+            settings: Settings {
+                business: Some("b".into()),
+                ..Settings::new(format, DbType::Mysql)
+            },
+            rule: PartitionRule::Hash,
+            split_key_change: false,
+            tables: vec![PublishedTable {
+                source: table.name.clone(),
+                published: published.clone(),
+                topic: "topic".into(),
+                key_columns: Vec::new(),
+            }],
+            oversized: crate::Oversized::Whole,
+            follows: None,
+            heartbeat: None,
+            registry: None,
+            import_lanes: 1,
+        }
+    }
+
+    /// The source aborts a transaction of which messages were made already; the next one has its number.
+    #[test]
+    fn nothing_of_an_aborted_transaction_is_in_the_next() {
+        let table = table();
+        let pairs = [TablePair::by_name(table.clone(), table.clone()).unwrap()];
+        let publication = publication(Format::Shareplex, &table, &table.name);
+        let subjects = Subjects::new(&publication, &pairs, "s".to_owned(), |_| Some(1)).unwrap();
+        let mut composer = Composer::new(Arc::new(subjects), Arc::new(|| 0));
+        for sequence in [1, 2] {
+            composer.forget();
+            let (messages, _) = composer
+                .changes(&[insert(&table, sequence).unwrap()], None)
+                .unwrap();
+            let value: serde_json::Value =
+                serde_json::from_slice(messages[0].value.as_ref().unwrap()).unwrap();
+            assert_eq!(value["meta"]["trans"], format!("0-1-{sequence}"), "{value}");
+            assert_eq!(value["meta"]["seq"], 1, "{value}");
+        }
+    }
+
+    #[test]
+    fn every_format_has_an_example_of_every_type() {
+        let (table, published) = (table(), TableName::new("e", "u"));
         for format in Format::ALL {
-            let publication = Publication {
-                settings: Settings {
-                    business: Some("b".into()),
-                    ..Settings::new(format, DbType::Mysql)
-                },
-                rule: PartitionRule::Hash,
-                split_key_change: false,
-                tables: vec![PublishedTable {
-                    source: table.name.clone(),
-                    published: published.clone(),
-                    topic: "topic".into(),
-                    key_columns: Vec::new(),
-                }],
-                oversized: crate::Oversized::Whole,
-                follows: None,
-                heartbeat: None,
-                registry: None,
-                import_lanes: 1,
-            };
+            let publication = publication(format, &table, &published);
             let messages = example(&publication, &table, &published, 3, Arc::new(|| 0))
                 .unwrap_or_else(|e| panic!("{format:?}: {e}"));
             let [message] = messages.as_slice() else {

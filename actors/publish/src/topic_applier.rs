@@ -52,6 +52,7 @@ impl TopicApplier {
 impl Applier for TopicApplier {
     async fn begin(&mut self) -> Result<(), Failure> {
         self.held = None;
+        self.composer.forget();
         self.producer.begin().await
     }
 

@@ -217,10 +217,10 @@ impl FollowedLog {
 
     /// Keeps where to go on.
     fn note(&mut self, log_id: LogId, records: &[LogRecord]) {
-        for record in records {
-            if let Some(position) = &record.position {
-                self.border = Border::Encoded(position.clone());
-            }
+        if let Some(position) = records.iter().rev().find_map(|record| record.position.as_ref()) {
+            self.border = Border::Encoded(position.clone());
+        }
+        if let Some(record) = records.last() {
             let ends = record.position.is_some() || record.flags.contains(RecordFlags::TXN_ABORT);
             self.within = !ends;
             self.next = Some((log_id, record.seq.next()));

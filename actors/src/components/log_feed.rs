@@ -82,7 +82,6 @@ impl EventSource for LogEventSource {
             since_mark: 0,
             waiting: VecDeque::new(),
             usual: 0,
-            partial: None,
         }))
     }
 }
@@ -94,28 +93,54 @@ struct LogEventFeed {
     since_mark: u64,
     /// Records that were read and not decoded yet.
     waiting: VecDeque<LogRecord>,
-    /// How many events were given last.
+    /// How many events to make room for.
     usual: usize,
-    /// The record of which only a part was decoded: one record may hold a whole compressed transaction.
-    partial: Option<CapturedRecord>,
 }
 
 impl LogEventFeed {
-    /// Prepares a record for decoding and notes where it ends.
-    fn begin(&mut self, record: LogRecord) -> Result<CapturedRecord, Failure> {
-        let next = record.seq.next();
-        let captured = captured(record)?;
-        if let Some(position) = &captured.position {
-            self.since_mark += 1;
-            if self.since_mark >= MARK_EVERY || captured.flags.has(RecordFlags::HEARTBEAT) {
-                self.since_mark = 0;
-                // Records of one log only wait at a time: they were read together.
-                if let Some(log_id) = self.reader.log_id() {
-                    self.marks.push(log_id, next, position.clone());
-                }
+    /// Notes where a record ends, now and then.
+    fn mark(&mut self, record: &CapturedRecord, next: LogSeq) {
+        let Some(position) = &record.position else { return };
+        self.since_mark += 1;
+        if self.since_mark >= MARK_EVERY || record.flags.has(RecordFlags::HEARTBEAT) {
+            self.since_mark = 0;
+            // Records of one log only wait at a time: they were read together.
+            if let Some(log_id) = self.reader.log_id() {
+                self.marks.push(log_id, next, position.clone());
             }
         }
-        Ok(captured)
+    }
+
+    /// Decodes records that wait, up to about so many bytes of rows or a statement that defines.
+    fn decode(&mut self, events: &mut Vec<LogEvent>, max_bytes: usize) -> Result<(), Failure> {
+        let mut bytes = 0;
+        while let Some(logged) = self.waiting.front_mut() {
+            let next = logged.seq.next();
+            // Made where it is used: moving a record about costs as much as decoding a small one.
+            let record = CapturedRecord {
+                flags: captured_flags(logged.flags),
+                source_time_us: logged.source_time_us,
+                position: match &logged.position {
+                    Some(position) => Some(position.decode().map_err(failure_of)?),
+                    None => None,
+                },
+                payload: std::mem::take(&mut logged.payload),
+            };
+            let known = events.len();
+            if self.decoder.decode_part(&record, events, max_bytes - bytes)? == DecodeProgress::More {
+                // One record may hold a whole compressed transaction: it stays for the next call.
+                logged.payload = record.payload;
+                break;
+            }
+            self.waiting.pop_front();
+            self.mark(&record, next);
+            let new = events.get(known..).unwrap_or_default();
+            bytes += new.iter().map(size).sum::<usize>();
+            if bytes >= max_bytes || new.iter().any(|e| matches!(e, LogEvent::Ddl(_))) {
+                break;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -123,35 +148,14 @@ impl LogEventFeed {
 impl EventFeed for LogEventFeed {
     async fn next(&mut self, max_bytes: usize) -> Result<Option<Vec<LogEvent>>, Failure> {
         let mut events = Vec::with_capacity(self.usual);
-        let mut bytes = 0;
-        while bytes < max_bytes {
-            let record = if let Some(partial) = self.partial.take() {
-                partial
-            } else if let Some(next) = self.waiting.pop_front() {
-                self.begin(next)?
-            } else if events.is_empty() {
+        while events.is_empty() {
+            if self.waiting.is_empty() {
                 self.waiting = self.reader.next_batch(max_bytes).await?.into();
-                continue;
-            } else {
-                break;
-            };
-            let known = events.len();
-            let progress = self
-                .decoder
-                .decode_part(&record, &mut events, max_bytes - bytes)?;
-            bytes += events.iter().skip(known).map(size).sum::<usize>();
-            let defines = events.iter().skip(known).any(|e| matches!(e, LogEvent::Ddl(_)));
-            if progress == DecodeProgress::More {
-                self.partial = Some(record);
-                if !events.is_empty() {
-                    break;
-                }
             }
-            if defines {
-                break;
-            }
+            self.decode(&mut events, max_bytes)?;
         }
-        self.usual = events.len();
+        // With a margin: growing would move all of them.
+        self.usual = events.len() + events.len() / 8;
         Ok(Some(events))
     }
 }
@@ -168,7 +172,7 @@ fn size(event: &LogEvent) -> usize {
     }
 }
 
-fn captured(record: LogRecord) -> Result<CapturedRecord, Failure> {
+fn captured_flags(logged: LogFlags) -> RecordFlags {
     let mut flags = RecordFlags::default();
     for (theirs, ours) in [
         (LogFlags::TXN_FIRST, RecordFlags::TXN_FIRST),
@@ -176,18 +180,9 @@ fn captured(record: LogRecord) -> Result<CapturedRecord, Failure> {
         (LogFlags::TXN_ABORT, RecordFlags::TXN_ABORT),
         (LogFlags::HEARTBEAT, RecordFlags::HEARTBEAT),
     ] {
-        if record.flags.contains(theirs) {
+        if logged.contains(theirs) {
             flags = flags.with(ours);
         }
     }
-    let position = match &record.position {
-        Some(position) => Some(position.decode().map_err(failure_of)?),
-        None => None,
-    };
-    Ok(CapturedRecord {
-        flags,
-        source_time_us: record.source_time_us,
-        position,
-        payload: record.payload,
-    })
+    flags
 }

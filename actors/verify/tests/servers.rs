@@ -7,8 +7,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use oms_cluster_tests::{Client, Server, ServerKind, ServerOptions};
 use oms_core::{
-    ClaimToken, ComponentId, Epoch, Failure, Record, RecordWriter, Sink, SinkOptions, SnapshotReader, TableName, TablePair,
-    TableSchema,
+    ClaimToken, ComponentId, Epoch, Failure, Record, RecordWriter, Sink, SinkOptions, SnapshotReader,
+    TableName, TablePair, TableSchema,
 };
 use oms_mysql::{
     catalog::Catalog,

@@ -58,9 +58,13 @@ pub struct SyncConfig {
     pub batch_rows: usize,
     /// Bytes of rows after which a destination transaction is committed.
     pub batch_bytes: usize,
-    /// Age at which a destination transaction is committed although more is waiting. It never
-    /// waits for more.
+    /// Age at which a destination transaction is committed although more is waiting.
     pub batch_age: Duration,
+    /// Rows of a destination transaction that are handed to the destination together, as far as source transactions allow.
+    pub write_rows: usize,
+    /// How long a destination transaction waits for more, where ending one is dear. It does so only under a backlog: while it has
+    /// got `write_rows` rows in each such time on average.
+    pub linger: Duration,
     /// Reading pauses while the rows that are collected or queued occupy more than this.
     pub memory_bytes: usize,
     /// Bytes of rows above which a source transaction is streamed instead of collected.
@@ -83,6 +87,25 @@ pub struct SyncConfig {
     pub origins: bool,
 }
 
+impl SyncConfig {
+    /// The same for a queue of messages. Ending a transaction costs it as much as thousands of messages, so under a backlog they
+    /// are long; rows are not kept until then, so little is read ahead.
+    #[must_use]
+    pub fn for_messages(self, heartbeat: Option<Duration>) -> Self {
+        Self {
+            batch_rows: 128_000,
+            batch_bytes: 96 << 20,
+            write_rows: 1_024,
+            linger: Duration::from_millis(10),
+            memory_bytes: 8 << 20,
+            window: 40_000,
+            heartbeat,
+            origins: true,
+            ..self
+        }
+    }
+}
+
 impl Default for SyncConfig {
     fn default() -> Self {
         Self {
@@ -94,6 +117,8 @@ impl Default for SyncConfig {
             batch_rows: 1_000,
             batch_bytes: 4 << 20,
             batch_age: Duration::from_millis(500),
+            write_rows: usize::MAX,
+            linger: Duration::ZERO,
             memory_bytes: 128 << 20,
             large_bytes: 16 << 20,
             large_rows: 100_000,

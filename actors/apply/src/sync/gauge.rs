@@ -2,11 +2,14 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use tokio::sync::Notify;
+
 /// Bytes of rows that were taken from the feed and are not written yet, and the most there ever were.
 #[derive(Debug, Default)]
 pub(super) struct MemoryGauge {
     now: AtomicUsize,
     peak: AtomicUsize,
+    fell: Notify,
 }
 
 impl MemoryGauge {
@@ -17,6 +20,17 @@ impl MemoryGauge {
 
     pub(super) fn remove(&self, bytes: usize) {
         self.now.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    /// Removes what a lane has written, and wakes who waits for that.
+    pub(super) fn release(&self, bytes: usize) {
+        self.remove(bytes);
+        self.fell.notify_one();
+    }
+
+    /// Waits for a release; one since the last call counts.
+    pub(super) async fn released(&self) {
+        self.fell.notified().await;
     }
 
     /// Bytes now.

@@ -44,8 +44,8 @@ fn fetch(mut feed: Box<dyn EventFeed>, bytes: usize) -> Fetching<'static> {
 /// The transaction that is being read.
 struct Open {
     number: u64,
-    /// The source's name of it, where origins are told.
-    id: Option<String>,
+    /// The source's name of it.
+    id: Option<Gtid>,
     /// What its rows say of it once they are streamed.
     origin: Option<Arc<Origin>>,
     rows: usize,
@@ -115,7 +115,11 @@ impl<'a> Intake<'a> {
             return self.reached(running).await;
         }
         loop {
-            let Some(event) = self.next_event(running).await? else {
+            self.collect_rows();
+            if self.events.is_empty() {
+                self.read_on(running).await?;
+            }
+            let Some(event) = self.events.pop_front() else {
                 if self.open.is_some() {
                     return Err(ApplyError::Protocol("the feed ended within a transaction".into()).into());
                 }
@@ -153,14 +157,10 @@ impl<'a> Intake<'a> {
         Ok(SyncEnd::Reached(running.tracker.watermark().clone()))
     }
 
-    async fn next_event(&mut self, running: &mut Running<'_>) -> Result<Option<LogEvent>, Halt> {
-        loop {
-            if let Some(event) = self.events.pop_front() {
-                return Ok(Some(event));
-            }
-            while running.is_over_budget() {
-                running.step().await?;
-            }
+    /// Waits for further events. There are none afterwards only when the feed has ended.
+    async fn read_on(&mut self, running: &mut Running<'_>) -> Result<(), Halt> {
+        while self.events.is_empty() {
+            running.wait_for_memory().await?;
             let mut fetching = match (self.fetching.take(), self.held.take()) {
                 (Some(fetching), _) => fetching,
                 (None, Some(feed)) => fetch(feed, self.config.feed_bytes),
@@ -175,7 +175,7 @@ impl<'a> Intake<'a> {
                 None => self.fetching = Some(fetching),
                 Some(fetched) => {
                     let (feed, Some(events)) = fetched? else {
-                        return Ok(None);
+                        return Ok(());
                     };
                     running.gauge.add(rows_bytes(&events));
                     self.events = events.into();
@@ -187,6 +187,7 @@ impl<'a> Intake<'a> {
                 }
             }
         }
+        Ok(())
     }
 
     fn outside(&self, what: &str) -> Result<(), ApplyError> {
@@ -206,13 +207,44 @@ impl<'a> Intake<'a> {
         };
         self.open = Some(Open {
             number,
-            id: id.filter(|_| self.config.origins).map(|id| id.to_string()),
+            id,
             origin: None,
             rows: 0,
             bytes: 0,
             stage,
         });
         Ok(false)
+    }
+
+    /// Takes the rows in front that only have to be collected, as nearly all do. Others are left to [`Intake::on_row`].
+    fn collect_rows(&mut self) {
+        let Some(Open {
+            stage: Stage::Collect(ops),
+            rows,
+            bytes,
+            ..
+        }) = &mut self.open
+        else {
+            return;
+        };
+        while let Some(LogEvent::Row(change)) = self.events.front_mut() {
+            let all = *bytes + change_bytes(change.before.as_ref(), change.after.as_ref());
+            if all > self.config.large_bytes
+                || *rows >= self.config.large_rows
+                || change.table as usize >= self.tables
+            {
+                return;
+            }
+            (*rows, *bytes) = (*rows + 1, all);
+            ops.push(RowOp {
+                table: change.table,
+                mode: ApplyMode::Strict,
+                before: change.before.take(),
+                after: change.after.take(),
+                origin: None,
+            });
+            self.events.pop_front();
+        }
     }
 
     async fn on_row(&mut self, running: &mut Running<'_>, change: RowChange) -> Result<bool, Halt> {

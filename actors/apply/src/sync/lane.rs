@@ -201,12 +201,12 @@ impl Lane {
                     batch.kept_bytes += bytes;
                 } else {
                     drop(ops);
-                    self.gauge.remove(bytes);
+                    self.gauge.release(bytes);
                 }
                 written.map_err(|leave| leave.explained(what))?;
             }
             if batch.next.is_none() && !self.is_full(&batch) {
-                batch.next = self.work.try_recv().ok();
+                batch.next = self.more(&batch, begun.elapsed()).await;
             }
             if !self.fits(&batch) || self.is_full(&batch) || begun.elapsed() >= self.config.batch_age {
                 break;
@@ -233,6 +233,21 @@ impl Lane {
             turn.send_replace(last);
         }
         Ok(next)
+    }
+
+    /// What waits, or under a backlog comes in a moment ([`SyncConfig::linger`]).
+    async fn more(&mut self, batch: &Batch, age: Duration) -> Option<LaneWork> {
+        if let Ok(work) = self.work.try_recv() {
+            return Some(work);
+        }
+        let writes = u32::try_from(batch.rows / self.config.write_rows.max(1)).unwrap_or(u32::MAX);
+        let earned = self.config.linger.saturating_mul(writes).saturating_sub(age);
+        if earned.is_zero() {
+            return None;
+        }
+        timeout(earned.min(self.config.linger), self.work.recv())
+            .await
+            .ok()?
     }
 
     /// Whether what comes next may go into the batch.
@@ -325,7 +340,8 @@ impl Lane {
                 }
                 None => {}
             }
-            if rows >= self.config.batch_rows || batch.bytes >= self.config.batch_bytes {
+            let full = rows >= self.config.batch_rows || batch.bytes >= self.config.batch_bytes;
+            if full || ops.len() >= self.config.write_rows {
                 break;
             }
             match self.work.try_recv() {

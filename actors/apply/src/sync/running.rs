@@ -1,8 +1,8 @@
 //! The moving parts of a run: lanes, locks, the watermark.
 
-use std::{collections::HashMap, future::Future, sync::Arc, time::Duration};
+use std::{collections::VecDeque, future::Future, sync::Arc, time::Duration};
 
-use oms_core::{AppliedSet, Applier, Claim, Counters, Failure, LaneId, Watermark};
+use oms_core::{AppliedSet, Applier, Claim, Counters, Failure, LaneId, RowOp, Watermark};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
@@ -40,12 +40,13 @@ impl From<ApplyError> for Halt {
 
 struct LaneHandle {
     work: mpsc::Sender<LaneWork>,
-    transactions: usize,
+    /// What it was given and has not committed. It commits in this order.
+    in_flight: VecDeque<InFlight>,
     rows: usize,
 }
 
 struct InFlight {
-    lane: u32,
+    number: u64,
     keys: TransactionKeys,
     rows: usize,
 }
@@ -81,7 +82,6 @@ pub(super) struct Running<'a> {
     /// The highest watermark that some lane has written.
     durable: Watermark,
     marking: bool,
-    in_flight: HashMap<u64, InFlight>,
     tick: Interval,
     /// Set while a streamed transaction waits for its roll-back.
     aborting: bool,
@@ -180,7 +180,6 @@ impl<'a> Running<'a> {
             durable: watermark,
             told: Instant::now(),
             marking: false,
-            in_flight: HashMap::new(),
             tick,
             aborting: false,
             streaming: false,
@@ -235,7 +234,7 @@ impl<'a> Running<'a> {
         self.tasks.spawn(lane.run());
         self.lanes.push(LaneHandle {
             work,
-            transactions: 0,
+            in_flight: VecDeque::new(),
             rows: 0,
         });
     }
@@ -309,13 +308,7 @@ impl<'a> Running<'a> {
                 }
                 let mut moved = false;
                 for number in numbers {
-                    if let Some(done) = self.in_flight.remove(&number) {
-                        self.graph.leave(&done.keys, done.lane);
-                        if let Some(handle) = self.lanes.get_mut(lane as usize) {
-                            handle.transactions = handle.transactions.saturating_sub(1);
-                            handle.rows = handle.rows.saturating_sub(done.rows);
-                        }
-                    }
+                    self.leave(number, lane)?;
                     moved |= self.tracker.complete(number);
                 }
                 if moved {
@@ -344,7 +337,7 @@ impl<'a> Running<'a> {
     }
 
     fn on_tick(&mut self) -> Result<(), Halt> {
-        let idle = self.lanes.first().is_some_and(|lane| lane.transactions == 0);
+        let idle = self.lanes.first().is_some_and(|lane| lane.in_flight.is_empty());
         let moved = idle && self.durable != *self.tracker.watermark();
         // Not only where nothing happens: one table may be idle while others change.
         let timed = self
@@ -366,7 +359,7 @@ impl<'a> Running<'a> {
     fn is_saturated(&self) -> bool {
         let rows: usize = self.lanes.iter().map(|l| l.rows).sum();
         rows >= self.active * self.config.batch_rows / 2
-            || self.in_flight.len() >= self.config.window / 2
+            || self.in_flight() >= self.config.window / 2
             || self.is_over_budget()
     }
 
@@ -444,9 +437,7 @@ impl<'a> Running<'a> {
 
     /// Gives a transaction to a lane; waits while it conflicts with several.
     pub(super) async fn dispatch(&mut self, mut transaction: Transaction) -> Result<(), Halt> {
-        let keys = self.keys.extract(&transaction.ops).map_err(|e| {
-            Failure::from(e).context(format_args!("transaction ending at {}", transaction.end))
-        })?;
+        let keys = self.locks_of(&transaction)?;
         self.open_lanes().await?;
         let lane = loop {
             match self.graph.place(&keys) {
@@ -463,28 +454,59 @@ impl<'a> Running<'a> {
         self.send(lane, LaneWork::Apply(transaction))
     }
 
+    /// A single lane keeps the order by itself and needs no locks. Images that lack a key are refused all the same.
+    fn locks_of(&self, transaction: &Transaction) -> Result<TransactionKeys, Failure> {
+        let whole = |op: &RowOp| match (&op.before, &op.after) {
+            (Some(before), Some(after)) => !before.is_partial() && !after.is_partial(),
+            (Some(row), None) | (None, Some(row)) => !row.is_partial(),
+            (None, None) => false,
+        };
+        if self.config.lanes <= 1 && transaction.ops.iter().all(whole) {
+            return Ok(TransactionKeys::default());
+        }
+        self.keys
+            .extract(&transaction.ops)
+            .map_err(|e| Failure::from(e).context(format_args!("transaction ending at {}", transaction.end)))
+    }
+
     /// The lane for a transaction that conflicts with none.
     ///
     /// An idle one; or the last one for a while, because neighbours on one lane share statements, and their numbers are
     /// one range of the checkpoint; or the one with the least work.
     fn free_lane(&self) -> u32 {
         let lanes = || (0u32..).zip(self.lanes.iter().take(self.active));
-        let Some((number, least)) = lanes().min_by_key(|(_, l)| (l.rows, l.transactions)) else {
+        let Some((number, least)) = lanes().min_by_key(|(_, l)| (l.rows, l.in_flight.len())) else {
             return 0;
         };
         let (latest, _) = self.latest;
         let near = lanes().nth(latest as usize).filter(|(_, lane)| {
-            least.transactions > 0 && lane.rows < least.rows + self.config.batch_rows / 4
+            !least.in_flight.is_empty() && lane.rows < least.rows + self.config.batch_rows / 4
         });
         near.map_or(number, |(latest, _)| latest)
     }
 
     fn note(&mut self, number: u64, lane: u32, keys: TransactionKeys, rows: usize) {
         if let Some(handle) = self.lanes.get_mut(lane as usize) {
-            handle.transactions += 1;
+            handle.in_flight.push_back(InFlight { number, keys, rows });
             handle.rows += rows;
         }
-        self.in_flight.insert(number, InFlight { lane, keys, rows });
+    }
+
+    /// Releases the locks of a transaction that a lane has committed.
+    fn leave(&mut self, number: u64, lane: u32) -> Result<(), ApplyError> {
+        let unknown =
+            || ApplyError::Protocol(format!("lane {lane} committed transaction {number} out of turn"));
+        let handle = self.lanes.get_mut(lane as usize).ok_or_else(unknown)?;
+        let done = handle.in_flight.pop_front().filter(|done| done.number == number);
+        let done = done.ok_or_else(unknown)?;
+        handle.rows -= done.rows;
+        self.graph.leave(&done.keys, lane);
+        Ok(())
+    }
+
+    /// How many transactions the lanes were given and have not committed.
+    fn in_flight(&self) -> usize {
+        self.lanes.iter().map(|lane| lane.in_flight.len()).sum()
     }
 
     /// Notes a transaction that lane 0 has been streamed and now commits.
@@ -494,7 +516,7 @@ impl<'a> Running<'a> {
 
     /// Waits until nothing is in flight.
     pub(super) async fn drain(&mut self) -> Result<(), Halt> {
-        while !self.in_flight.is_empty() || self.marking {
+        while self.in_flight() > 0 || self.marking {
             self.step().await?;
         }
         Ok(())
@@ -522,9 +544,18 @@ impl<'a> Running<'a> {
         Ok(())
     }
 
+    /// Waits until reading may go on.
+    pub(super) async fn wait_for_memory(&mut self) -> Result<(), Halt> {
+        while self.is_over_budget() {
+            let gauge = self.gauge.clone();
+            self.step_or(&mut std::pin::pin!(gauge.released())).await?;
+        }
+        Ok(())
+    }
+
     /// Whether reading must pause.
-    pub(super) fn is_over_budget(&self) -> bool {
-        self.gauge.now() > self.config.memory_bytes && !self.in_flight.is_empty()
+    fn is_over_budget(&self) -> bool {
+        self.gauge.now() > self.config.memory_bytes && self.in_flight() > 0
     }
 }
 

@@ -1,5 +1,6 @@
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -13,7 +14,7 @@ use super::frame::{FrameHead, HEAD, checksum};
 pub(crate) struct Cursor {
     next: LogSeq,
     open: Option<Open>,
-    /// How many records were read last.
+    /// How many records to make room for.
     usual: usize,
 }
 
@@ -65,7 +66,8 @@ impl Cursor {
             }
             self.next = next;
         }
-        self.usual = records.len();
+        // With a margin: growing would move all of them.
+        self.usual = records.len() + records.len() / 8;
         Ok(records)
     }
 }
@@ -101,7 +103,7 @@ impl Open {
                 let Some(len) = usize::try_from(head.frame_len()).ok().filter(|len| *len <= rest) else {
                     break;
                 };
-                let record = self.record(seed, &head, bytes.slice(used..used + len))?;
+                let record = self.record(seed, &head, &bytes, used..used + len)?;
                 used += len;
                 self.offset += len as u64;
                 self.seq = self.seq.next();
@@ -138,18 +140,20 @@ impl Open {
         Ok(Some(head))
     }
 
-    fn record(&self, seed: u32, head: &FrameHead, frame: Bytes) -> Result<LogRecord> {
-        if checksum(seed, frame.get(4..).unwrap_or_default()) != head.crc {
+    fn record(&self, seed: u32, head: &FrameHead, bytes: &Bytes, frame: Range<usize>) -> Result<LogRecord> {
+        if checksum(seed, bytes.get(frame.start + 4..frame.end).unwrap_or_default()) != head.crc {
             return Err(self.damaged("the record does not pass its check"));
         }
-        let body = HEAD + head.position_len as usize;
-        let position = (head.position_len > 0).then(|| EncodedPosition::from_bytes(frame.slice(HEAD..body)));
+        let behind_head = frame.start + HEAD;
+        let body = behind_head + head.position_len as usize;
+        let position =
+            (head.position_len > 0).then(|| EncodedPosition::from_bytes(bytes.slice(behind_head..body)));
         Ok(LogRecord {
             seq: head.seq,
             flags: head.flags,
             source_time_us: head.source_time_us,
             position,
-            payload: frame.slice(body..),
+            payload: bytes.slice(body..frame.end),
         })
     }
 

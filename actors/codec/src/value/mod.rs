@@ -8,7 +8,7 @@ mod sheet;
 
 use oms_core::{ColumnType, Row, Value};
 
-use crate::{CodecError, TablePlan, Unchanged, json, table_plan::ColumnPlan};
+use crate::{CodecError, TablePlan, Unchanged, json, number, table_plan::ColumnPlan};
 
 pub(crate) use canal::{canal, canal_type};
 pub(crate) use connect::connect;
@@ -39,6 +39,7 @@ pub(crate) struct Manner {
 }
 
 /// Appends one value as JSON.
+#[inline(always)]
 pub(crate) fn write(
     plan: &TablePlan,
     column: &ColumnPlan,
@@ -46,6 +47,20 @@ pub(crate) fn write(
     manner: Manner,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
+    // Most values are of these kinds, which all styles write alike.
+    match value {
+        Value::Int(integer) => {
+            number::signed(integer, out);
+            return Ok(());
+        }
+        Value::Text(bytes) => {
+            out.push(b'"');
+            characters(plan, column, bytes, true, out)?;
+            out.push(b'"');
+            return Ok(());
+        }
+        _ => {}
+    }
     match manner.style {
         Style::Debezium => debezium(plan, column, value, manner.full, out),
         _ => sheet(plan, column, value, Form::Json(manner), out),
@@ -121,6 +136,10 @@ pub(crate) fn characters(
     escaped: bool,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
+    if column.charset.extends_ascii() && json::is_plain_ascii(bytes) {
+        out.extend_from_slice(bytes);
+        return Ok(());
+    }
     let read = column.charset.read(bytes, |text| {
         if escaped {
             json::escape(text, out);

@@ -42,6 +42,11 @@ fn state(applied: u64) -> LaneState {
     }
 }
 
+/// Messages with and without headers go different ways, and must keep their order.
+fn has_header(number: u64) -> bool {
+    number % 200_000 < 1_000 && number.is_multiple_of(7)
+}
+
 /// The message of a transaction number; its key is one of ten.
 fn message(topic: &str, number: u64) -> Message {
     Message {
@@ -49,7 +54,7 @@ fn message(topic: &str, number: u64) -> Message {
         partition: u32::try_from(number % 10).expect("small") % PARTITIONS,
         key: Bytes::from(format!("k{}", number % 10)),
         value: Some(Bytes::from(number.to_string())),
-        headers: vec![("oms-number", Bytes::from(number.to_string()))],
+        headers: Vec::from_iter(has_header(number).then(|| ("oms-number", Bytes::from(number.to_string())))),
     }
 }
 
@@ -99,6 +104,7 @@ fn committed(bootstrap: &str, topic: &str) -> BTreeMap<String, Vec<u64>> {
                 let text =
                     |bytes: Option<&[u8]>| String::from_utf8_lossy(bytes.unwrap_or_default()).into_owned();
                 let number = text(m.payload()).parse().expect("a number");
+                assert_eq!(m.headers().is_some(), has_header(number), "{number}");
                 found.entry(text(m.key())).or_default().push(number);
             }
         }
@@ -178,6 +184,9 @@ async fn messages_and_position_are_there_together_whoever_writes() {
     assert_eq!((third.number().0, applied(&third)), (2, Some(40)));
     write(&mut third.producer(LaneId(0)).unwrap(), "orders", 41..=50).await;
     assert_exact(&committed(&bootstrap, "orders"), 50);
+    // Runs of a partition that are longer than librdkafka's queue, between messages with headers.
+    write(&mut third.producer(LaneId(0)).unwrap(), "orders", 51..=250_000).await;
+    assert_exact(&committed(&bootstrap, "orders"), 250_000);
 }
 
 #[tokio::test]
@@ -211,7 +220,7 @@ async fn errors_say_what_is_wrong() {
     };
     // The topic says how large a message may be, so that is told when it was asked.
     let failure = async {
-        producer.write(vec![large]).await?;
+        producer.write(vec![large; 2]).await?;
         producer.commit(&state(1)).await
     }
     .await
@@ -228,7 +237,7 @@ async fn errors_say_what_is_wrong() {
         ..message("orders", 1)
     };
     let failure = async {
-        producer.write(vec![beyond]).await?;
+        producer.write(vec![beyond; 2]).await?;
         producer.commit(&state(1)).await
     }
     .await

@@ -24,8 +24,8 @@ const MEMORY: &str = "oltp_write_only, memory";
 const GOAL_PEER: f64 = 5.0;
 const GOAL_LIMIT: f64 = 0.8;
 const GOAL_MEMORY: f64 = 0.2;
-/// Rounds that count for nothing.
-const WARM_UP: usize = 5;
+/// Rounds that count for nothing. After five the broker's compiler still has a fifth of the machine.
+const WARM_UP: usize = 8;
 /// How often brokers and processes are looked at.
 const LOOK: Duration = Duration::from_millis(50);
 /// How long one turn may take.

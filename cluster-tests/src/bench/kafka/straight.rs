@@ -216,7 +216,7 @@ impl Changes {
             LogEvent::Begin { id } => {
                 self.origin = Some(Arc::new(Origin {
                     number: self.count,
-                    id: id.map(|id| id.to_string()),
+                    id,
                     source_time_us: Some(0),
                     behind: self.behind.clone(),
                 }));

@@ -12,7 +12,9 @@ use oms_core::{
 use super::{
     KafkaSink, connect,
     failure::failure,
-    producer::{CALL_BOUND, Lane, open, send, settle},
+    handover::hand_over,
+    native::settle,
+    producer::{CALL_BOUND, Lane, open},
     sink::blocking,
 };
 use crate::KafkaSettings;
@@ -117,23 +119,9 @@ impl MessageProducer for BareProducer {
     }
 
     async fn write(&mut self, messages: Vec<Message>) -> Result<(), Failure> {
-        let lane = self.0.clone();
-        blocking(move || {
-            messages
-                .iter()
-                .try_for_each(|m| {
-                    send(
-                        &lane,
-                        &m.topic,
-                        m.partition,
-                        &m.key,
-                        m.value.as_deref(),
-                        &m.headers,
-                    )
-                })
-                .map_err(|e| failure("sending messages", e))
-        })
-        .await
+        hand_over(&self.0, &messages)
+            .await
+            .map_err(|e| failure("sending messages", e))
     }
 
     async fn commit(&mut self, _: &LaneState) -> Result<(), Failure> {

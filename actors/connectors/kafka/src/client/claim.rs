@@ -11,8 +11,10 @@ use rdkafka::producer::Producer;
 use super::{
     connect,
     failure::{failure, is_fence},
+    handover::send,
+    native::settle,
     positions::{self, CLAIM_KEY, ClaimRecord},
-    producer::{CALL_BOUND, Lane, LaneProducer, initialize, open, send, settle},
+    producer::{CALL_BOUND, Lane, LaneProducer, initialize, open},
 };
 use crate::KafkaSettings;
 

@@ -5,8 +5,10 @@ mod bare_sink;
 mod claim;
 mod connect;
 mod failure;
+mod handover;
 #[cfg(feature = "measure")]
 mod measure;
+mod native;
 mod positions;
 mod producer;
 mod registry;

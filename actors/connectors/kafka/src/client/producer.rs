@@ -1,9 +1,6 @@
 //! The transactions of one lane.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -12,13 +9,15 @@ use parking_lot::Mutex;
 use rdkafka::{
     ClientConfig, ClientContext,
     error::{KafkaError, RDKafkaErrorCode},
-    message::{DeliveryResult, Header, Message as _, OwnedHeaders},
-    producer::{BaseRecord, NoCustomPartitioner, Producer, ProducerContext, ThreadedProducer},
+    message::{DeliveryResult, Message as _},
+    producer::{NoCustomPartitioner, Producer, ProducerContext, ThreadedProducer},
 };
 
 use super::{
     claim::Shared,
     failure::{failure, is_fence, refused},
+    handover::{hand_over, send},
+    native::settle,
     positions::note_key,
 };
 
@@ -78,24 +77,6 @@ fn reason(lane: &Lane, error: KafkaError) -> KafkaError {
     }
 }
 
-/// Has everything sent at once, waits until brokers have answered for it or the time is over, and gives what is left of the
-/// time. What is answered for was told to [`Deliveries`]: librdkafka counts a message until then. Blocks.
-///
-/// To be called before each call that would `flush`. While rdkafka's own waits, librdkafka goes on waiting for more messages, as
-/// long as `linger.ms` says. So a transaction of ten messages would take 29 ms, and takes 7 or 8.
-#[expect(
-    unsafe_code,
-    reason = "rdkafka has no call that does it, and every transaction ends with it"
-)]
-pub(crate) fn settle(lane: &Lane, bound: Duration) -> Duration {
-    let end = Instant::now() + bound;
-    let bound = i32::try_from(bound.as_millis()).unwrap_or(i32::MAX);
-    // SAFETY: any thread may call it with the handle of a producer, and `lane` keeps the handle for the whole call. It calls
-    // nothing back: the lane's own thread takes the news of deliveries.
-    let _ = unsafe { rdkafka::bindings::rd_kafka_flush(lane.client().native_ptr(), bound) };
-    end.saturating_duration_since(Instant::now())
-}
-
 /// A producer of one transactional id.
 pub(crate) type Lane = ThreadedProducer<Deliveries>;
 
@@ -117,50 +98,6 @@ pub(crate) fn initialize(lane: &Lane, topic: &str) -> Result<(), Failure> {
         .map_err(|e| failure("beginning to write transactions", e))
 }
 
-/// Hands a message to librdkafka; waits while its queue is full. Blocks.
-pub(crate) fn send(
-    lane: &Lane,
-    topic: &str,
-    partition: u32,
-    key: &[u8],
-    value: Option<&[u8]>,
-    headers: &[(&'static str, bytes::Bytes)],
-) -> Result<(), KafkaError> {
-    // The clock is asked only where it matters, not for each message.
-    let mut end = None;
-    let partition = i32::try_from(partition)
-        .map_err(|_| KafkaError::MessageProduction(RDKafkaErrorCode::UnknownPartition))?;
-    let mut record = BaseRecord::<[u8], [u8]>::to(topic).partition(partition);
-    if !key.is_empty() {
-        record = record.key(key);
-    }
-    if let Some(value) = value {
-        record = record.payload(value);
-    }
-    if !headers.is_empty() {
-        let mut all = OwnedHeaders::new_with_capacity(headers.len());
-        for (name, content) in headers {
-            all = all.insert(Header {
-                key: name,
-                value: Some(content.as_ref()),
-            });
-        }
-        record = record.headers(all);
-    }
-    loop {
-        match lane.send(record) {
-            Ok(()) => return Ok(()),
-            Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), again))
-                if Instant::now() < *end.get_or_insert_with(|| Instant::now() + CALL_BOUND) =>
-            {
-                record = again;
-                std::thread::sleep(Duration::from_millis(1));
-            }
-            Err((error, _)) => return Err(error),
-        }
-    }
-}
-
 /// The writer of a lane, until its claim is no longer the latest.
 pub(crate) struct LaneProducer {
     shared: Arc<Shared>,
@@ -177,18 +114,22 @@ impl LaneProducer {
         }
     }
 
+    fn lane(&self) -> Result<Arc<Lane>, Failure> {
+        self.lane.clone().ok_or_else(|| {
+            Failure::new(
+                codes::apply::INTERNAL,
+                format!("lane {} was used after an error", self.id.0),
+            )
+        })
+    }
+
     /// Runs a call that blocks. After an error the lane is void.
     async fn call<T: Send + 'static>(
         &mut self,
         doing: &'static str,
         work: impl FnOnce(&Lane, &Shared) -> Result<T, KafkaError> + Send + 'static,
     ) -> Result<T, Failure> {
-        let lane = self.lane.clone().ok_or_else(|| {
-            Failure::new(
-                codes::apply::INTERNAL,
-                format!("lane {} was used after an error", self.id.0),
-            )
-        })?;
+        let lane = self.lane()?;
         let shared = self.shared.clone();
         let done = tokio::task::spawn_blocking(move || {
             let error = match work(&lane, &shared) {
@@ -236,19 +177,12 @@ impl MessageProducer for LaneProducer {
     }
 
     async fn write(&mut self, messages: Vec<Message>) -> Result<(), Failure> {
-        self.call("writing messages", move |lane, _| {
-            messages.iter().try_for_each(|m| {
-                send(
-                    lane,
-                    &m.topic,
-                    m.partition,
-                    &m.key,
-                    m.value.as_deref(),
-                    &m.headers,
-                )
-            })
-        })
-        .await
+        let lane = self.lane()?;
+        match hand_over(&lane, &messages).await {
+            Ok(()) => Ok(()),
+            // Finding out why may block.
+            Err(error) => self.call("writing messages", move |_, _| Err(error)).await,
+        }
     }
 
     /// Nothing else is under way to the partition: what was placed before is there.

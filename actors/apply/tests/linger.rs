@@ -1,0 +1,79 @@
+//! Where ending a transaction is dear, it is long under a backlog, and only then.
+#![allow(clippy::unwrap_used)]
+
+mod model;
+
+use std::time::Duration;
+
+use model::{options, pairs, row, shapes, token};
+use oms_apply::{
+    SyncConfig, SyncPlan, Synchronizer, resume_or_initialize,
+    testing::{MemorySink, MemorySource},
+};
+use oms_core::{RowChange, Sink};
+use tokio_util::sync::CancellationToken;
+
+/// How often the destination commits when the source commits a row behind each of these pauses, in milliseconds. Ten rows in 20 ms
+/// count as a backlog.
+async fn commits(pauses: &[u64]) -> usize {
+    let tables = shapes();
+    let pairs = pairs(&tables);
+    let source = MemorySource::new(tables.iter().cloned());
+    let sink = MemorySink::new(tables.iter().cloned(), 1, 0);
+    let claim = sink
+        .claim(token("incr-sync", 1), options(&pairs, 1))
+        .await
+        .unwrap();
+    let checkpoint = resume_or_initialize(&*claim, &source.start()).await.unwrap();
+    let plan = SyncPlan {
+        tables: pairs,
+        foreign_keys: Vec::new(),
+        skip_until: Default::default(),
+        safe_until: None,
+        always_safe: Default::default(),
+        stop_at: None,
+    };
+    let config = SyncConfig {
+        lanes: 1,
+        write_rows: 10,
+        linger: Duration::from_millis(20),
+        // Far less than a transaction holds: reading has to go on before it is committed.
+        memory_bytes: 2_000,
+        feed_bytes: 1_000,
+        ..SyncConfig::default()
+    };
+    let writing = async {
+        for (key, pause) in (0..).zip(pauses) {
+            if *pause > 0 {
+                tokio::time::sleep(Duration::from_millis(*pause)).await;
+            }
+            source.commit(vec![RowChange {
+                table: 0,
+                before: None,
+                after: Some(row(&tables[0], key, 0, 0)),
+            }]);
+        }
+        source.close();
+    };
+    let (engine, never) = (Synchronizer::new(plan, config), CancellationToken::new());
+    let ((), ended) = tokio::join!(writing, engine.run(&*claim, &source, checkpoint, &never));
+    ended.unwrap();
+    assert_eq!(engine.counters().read().rows, pauses.len() as u64);
+    let history = sink.history();
+    history
+        .iter()
+        .filter(|state| !state.above.ranges().is_empty())
+        .count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_is_one_transaction_although_the_lane_runs_dry() {
+    assert_eq!(commits(&[[0; 100], [1; 100]].concat()).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_trickle_is_committed_as_it_comes() {
+    assert_eq!(commits(&[10; 20]).await, 20);
+    // Also soon behind a burst.
+    assert!(commits(&[[0; 20], [10; 20]].concat()).await >= 15);
+}

@@ -1,0 +1,98 @@
+//! The calls of librdkafka that rdkafka does not offer. What they gain is in `node/docs/performance.md`.
+#![expect(unsafe_code, reason = "every message and every transaction goes through them")]
+
+use std::{
+    ffi::{CString, c_void},
+    ptr::null_mut,
+    time::{Duration, Instant},
+};
+
+use oms_core::Message;
+use rdkafka::{
+    bindings::{self, rd_kafka_message_t, rd_kafka_resp_err_t as Answer},
+    error::{KafkaError, RDKafkaErrorCode},
+    producer::Producer,
+};
+
+use super::producer::Lane;
+
+/// Has everything sent at once, waits until brokers have answered for it or the time is over, and gives what is left of the
+/// time. What is answered for was told to the lane's context: librdkafka counts a message until then. Blocks.
+///
+/// To be called before each call that would `flush`. While rdkafka's own waits, librdkafka goes on waiting for more messages, as
+/// long as `linger.ms` says. So a transaction of ten messages would take 29 ms, and takes 7 or 8.
+pub(crate) fn settle(lane: &Lane, bound: Duration) -> Duration {
+    let end = Instant::now() + bound;
+    let bound = i32::try_from(bound.as_millis()).unwrap_or(i32::MAX);
+    // SAFETY: any thread may call it with the handle of a producer, and `lane` keeps the handle for the whole call. It calls
+    // nothing back: the lane's own thread takes the news of deliveries.
+    let _ = unsafe { bindings::rd_kafka_flush(lane.client().native_ptr(), bound) };
+    end.saturating_duration_since(Instant::now())
+}
+
+/// Hands over messages without headers that all go where the first goes, with one look for the topic, the partition and the time.
+/// Gives how many of them, from the first on, the queue had room for. Does not block.
+///
+/// # Errors
+/// One is refused. Others may have been taken, also behind it: the transaction must not be committed.
+pub(crate) fn enqueue(lane: &Lane, messages: &[&Message]) -> Result<usize, KafkaError> {
+    let Some(first) = messages.first() else {
+        return Ok(0);
+    };
+    let refused = KafkaError::MessageProduction;
+    let name = CString::new(&*first.topic)?;
+    let partition =
+        i32::try_from(first.partition).map_err(|_| refused(RDKafkaErrorCode::UnknownPartition))?;
+    let count = i32::try_from(messages.len()).map_err(|_| refused(RDKafkaErrorCode::InvalidArgument))?;
+    let mut batch: Vec<_> = messages.iter().map(|message| borrowed(message)).collect();
+    // SAFETY: `lane` keeps the producer's handle, and the topic's is given back behind its only use. `batch` has `count` entries, whose
+    // pointers are null or into `messages`; with the flag librdkafka copies what they point to before it returns, and writes only `err`.
+    unsafe {
+        let topic = bindings::rd_kafka_topic_new(lane.client().native_ptr(), name.as_ptr(), null_mut());
+        if topic.is_null() {
+            return Err(refused(RDKafkaErrorCode::InvalidTopic));
+        }
+        bindings::rd_kafka_produce_batch(
+            topic,
+            partition,
+            bindings::RD_KAFKA_MSG_F_COPY,
+            batch.as_mut_ptr(),
+            count,
+        );
+        bindings::rd_kafka_topic_destroy(topic);
+    }
+    let taken = batch
+        .iter()
+        .take_while(|m| m.err == Answer::RD_KAFKA_RESP_ERR_NO_ERROR)
+        .count();
+    // Behind the first that finds the queue full librdkafka takes none; if it did, sending the rest again would double that one.
+    match batch
+        .iter()
+        .skip(taken)
+        .find(|m| m.err != Answer::RD_KAFKA_RESP_ERR__QUEUE_FULL)
+    {
+        None => Ok(taken),
+        Some(message) => Err(refused(message.err.into())),
+    }
+}
+
+fn borrowed(message: &Message) -> rd_kafka_message_t {
+    let parts = |bytes: Option<&[u8]>| {
+        bytes.map_or((null_mut(), 0), |b| {
+            (b.as_ptr().cast_mut().cast::<c_void>(), b.len())
+        })
+    };
+    let (payload, len) = parts(message.value.as_deref());
+    let (key, key_len) = parts(Some(&*message.key).filter(|key| !key.is_empty()));
+    rd_kafka_message_t {
+        err: Answer::RD_KAFKA_RESP_ERR_NO_ERROR,
+        rkt: null_mut(),
+        partition: 0,
+        payload,
+        len,
+        key,
+        key_len,
+        offset: 0,
+        _private: null_mut(),
+    }
+}

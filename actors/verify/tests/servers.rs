@@ -21,6 +21,7 @@ use oms_verify::{
     Difference, Ended, Inspector, PREAMBLE, Results, RunSummary, Scope, Side, Sides, TableResult,
     Utf8Charsets, Verification, Verifier,
 };
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 fn endpoint(server: &Server) -> Endpoint {
@@ -144,8 +145,10 @@ async fn definitions(endpoint: &Endpoint, side: connection::Side, database: &str
 struct Mortal {
     writer: Arc<dyn RecordWriter>,
     /// Writes that it still makes.
-    left: tokio::sync::Mutex<usize>,
+    left: Mutex<usize>,
     dead: CancellationToken,
+    /// How often all owners together have noted each chunk, by its journal, side and lower end.
+    noted: Arc<Mutex<BTreeMap<String, usize>>>,
 }
 
 #[async_trait]
@@ -157,6 +160,13 @@ impl RecordWriter for Mortal {
             return std::future::pending().await;
         }
         *left -= 1;
+        for record in records {
+            let entry: serde_json::Value = serde_json::from_slice(&record.content).unwrap();
+            if let Some(chunk) = entry.pointer("/chunk/chunk") {
+                let name = format!("{} {} {}", record.list, chunk["side"], chunk["after"]);
+                *self.noted.lock().await.entry(name).or_default() += 1;
+            }
+        }
         self.writer.put(records).await
     }
 
@@ -237,17 +247,25 @@ impl Bed {
     /// No owner writes often enough to note all chunks of the largest table and its result, so the run ends only if each goes on
     /// behind the one before.
     async fn verify_with_kills(&self, run: u32) -> usize {
+        let noted = Arc::new(Mutex::new(BTreeMap::new()));
         for kills in 0..40 {
             let dead = CancellationToken::new();
             let writer = Mortal {
                 writer: self.claim().await,
                 left: 5.into(),
                 dead: dead.clone(),
+                noted: noted.clone(),
             };
             let verifier = self.verifier(Arc::new(writer), run, Scope::All);
             let never = CancellationToken::new();
             if let Some(ended) = dead.run_until_cancelled(verifier.run(&never)).await {
                 assert!(matches!(ended.unwrap(), Ended::Completed(_)));
+                // Nothing that was noted as finished is compared again.
+                let noted = noted.lock().await;
+                assert!(
+                    noted.len() >= 20 && noted.values().all(|times| *times == 1),
+                    "{noted:?}"
+                );
                 return kills;
             }
         }

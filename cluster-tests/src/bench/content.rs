@@ -1,25 +1,26 @@
 //! What a table holds, added up by the server that holds it: for tables of millions of rows.
 
 use anyhow::{bail, ensure};
+use futures::future::try_join_all;
 
 use crate::checksum::identifier;
-use crate::client::Client;
+use crate::{Client, Server};
 
 /// A table's content in short: equal for equal rows in any order, on servers of different kinds too.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TableContent {
+struct TableContent {
     /// Number of rows.
-    pub rows: u64,
+    rows: u64,
     /// Exclusive-or of the rows' CRC-32.
-    pub xor: u64,
+    xor: u64,
     /// Sum of the CRC-32 of the rows read the other way round.
-    pub sum: u64,
+    sum: u64,
 }
 
 /// Reads it. Nothing of the product takes part: one statement over all columns of all rows, made from
 /// `information_schema`. Types whose text differs between servers (floating point, JSON, geometry) are refused: benches
 /// do not use them, and [`crate::compare_tables`] judges them.
-pub async fn content(client: &mut Client, database: &str, table: &str) -> anyhow::Result<TableContent> {
+async fn content(client: &mut Client, database: &str, table: &str) -> anyhow::Result<TableContent> {
     let sql = format!(
         "SELECT COLUMN_NAME, LOWER(DATA_TYPE) FROM information_schema.COLUMNS \
          WHERE TABLE_SCHEMA = '{database}' AND TABLE_NAME = '{table}' ORDER BY COLUMN_NAME"
@@ -75,21 +76,47 @@ pub async fn content(client: &mut Client, database: &str, table: &str) -> anyhow
     })
 }
 
-/// Adds up the same tables of two servers and fails when one differs; the number of rows of all of them.
-pub async fn ensure_same_content(
-    (source, destination): (&mut Client, &mut Client),
-    database: &str,
-    tables: &[&str],
-) -> anyhow::Result<u64> {
-    let mut rows = 0;
-    for table in tables {
-        let left = content(source, database, table).await?;
-        let right = content(destination, database, table).await?;
-        ensure!(
-            left == right,
-            "{database}.{table} differs: {left:?} and {right:?}"
-        );
-        rows += left.rows;
+/// What some tables of a database held when they were added up.
+#[derive(Debug)]
+pub struct Content {
+    database: String,
+    tables: Vec<(String, TableContent)>,
+}
+
+impl Content {
+    /// Adds the tables up, side by side.
+    pub async fn of(server: &Server, database: &str, tables: &[&str]) -> anyhow::Result<Self> {
+        let mut sums = Vec::new();
+        for table in tables {
+            sums.push(async move {
+                let mut client = server.client().await?;
+                let sum = content(&mut client, database, table).await?;
+                client.close().await?;
+                anyhow::Ok(((*table).to_owned(), sum))
+            });
+        }
+        Ok(Self {
+            database: database.to_owned(),
+            tables: try_join_all(sums).await?,
+        })
     }
-    Ok(rows)
+
+    /// Rows of all tables.
+    pub fn rows(&self) -> u64 {
+        self.tables.iter().map(|(_, table)| table.rows).sum()
+    }
+
+    /// Fails unless the server holds the same.
+    pub async fn ensure_at(&self, server: &Server) -> anyhow::Result<()> {
+        let names: Vec<&str> = self.tables.iter().map(|(name, _)| name.as_str()).collect();
+        let other = Self::of(server, &self.database, &names).await?;
+        for ((name, left), (_, right)) in self.tables.iter().zip(&other.tables) {
+            ensure!(
+                left == right,
+                "{}.{name} differs: {left:?} and {right:?}",
+                self.database
+            );
+        }
+        Ok(())
+    }
 }

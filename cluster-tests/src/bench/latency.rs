@@ -8,9 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::{
-    BenchOptions, BenchResult, BenchServer, Better, Contest, Figures, Meter, Spread, ensure_same_content,
-};
+use super::{BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures, Meter, Spread};
 use crate::client::Client;
 use crate::node::Scenario;
 use crate::server::{Role, Server, ServerKind};
@@ -105,11 +103,10 @@ pub async fn latency(
     }
     scenario.project.wait_caught_up(&scenario.node).await?;
     let tables = ["accounts", "marks"];
-    let mut there = scenario.source.client().await?;
-    let mut here = scenario.destination.client().await?;
-    ensure_same_content((&mut there, &mut here), "ours", &tables).await?;
-    let mut replica = native.client().await?;
-    ensure_same_content((&mut there, &mut replica), "native", &tables).await?;
+    for (database, copy) in [("ours", &scenario.destination), ("native", &native)] {
+        let content = Content::of(&scenario.source, database, &tables).await?;
+        content.ensure_at(copy).await?;
+    }
     results(options, &percentiles, &used)
 }
 

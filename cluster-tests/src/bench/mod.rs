@@ -33,7 +33,7 @@ mod verify;
 
 pub use bench_server::BenchServer;
 pub use capture::capture;
-pub use content::{TableContent, content, ensure_same_content};
+pub use content::Content;
 pub use contest::{Contest, Figures, Spread, Turn};
 pub use decode::decode;
 pub use failover::failover;

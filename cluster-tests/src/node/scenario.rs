@@ -18,6 +18,37 @@ pub fn data_source_kind(kind: ServerKind) -> DataSourceKind {
     }
 }
 
+impl OmsNode {
+    /// Registers a server as a data source.
+    pub async fn register(&self, name: &str, server: &Server) -> anyhow::Result<()> {
+        let request = CreateDataSourceRequest {
+            name: name.to_owned(),
+            connection: Some(Connection {
+                kind: data_source_kind(server.kind()) as i32,
+                host: server.host().to_owned(),
+                port: u32::from(server.port()),
+                user: server.oms_user().to_owned(),
+                ..Default::default()
+            }),
+            password: server.password().to_owned(),
+            ..Default::default()
+        };
+        self.data_sources().await?.create_data_source(request).await?;
+        Ok(())
+    }
+
+    /// Creates and starts a project.
+    pub async fn launch(&self, spec: ProjectSpec) -> anyhow::Result<()> {
+        let project = spec.name.clone();
+        let mut projects = self.projects().await?;
+        projects
+            .create_project(CreateProjectRequest { spec: Some(spec) })
+            .await?;
+        projects.start_project(ProjectRequest { project }).await?;
+        Ok(())
+    }
+}
+
 /// Everything one end-to-end test needs. Taken away when dropped.
 #[derive(Debug)]
 pub struct Scenario {
@@ -68,24 +99,7 @@ impl Scenario {
 
     /// Registers a server as a data source.
     pub async fn register(&self, name: &str, server: &Server) -> anyhow::Result<()> {
-        let request = CreateDataSourceRequest {
-            name: name.to_owned(),
-            connection: Some(Connection {
-                kind: data_source_kind(server.kind()) as i32,
-                host: server.host().to_owned(),
-                port: u32::from(server.port()),
-                user: server.oms_user().to_owned(),
-                ..Default::default()
-            }),
-            password: server.password().to_owned(),
-            ..Default::default()
-        };
-        self.node
-            .data_sources()
-            .await?
-            .create_data_source(request)
-            .await?;
-        Ok(())
+        self.node.register(name, server).await
     }
 
     /// A spec that moves whole databases with all steps.
@@ -95,15 +109,7 @@ impl Scenario {
 
     /// Creates and starts the project.
     pub async fn launch(&self, spec: ProjectSpec) -> anyhow::Result<()> {
-        let mut projects = self.node.projects().await?;
-        let request = CreateProjectRequest { spec: Some(spec) };
-        projects.create_project(request).await?;
-        projects
-            .start_project(ProjectRequest {
-                project: self.project.name.clone(),
-            })
-            .await?;
-        Ok(())
+        self.node.launch(spec).await
     }
 
     /// Compares tables of both sides by the testbed's own judge, which shares no code with the product.

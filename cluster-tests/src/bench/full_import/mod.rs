@@ -5,35 +5,54 @@ mod replay;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use oms_proto::v1::{
-    CreateProjectRequest, ProjectRequest, ProjectSpec, ProjectState, ReleaseProjectRequest, StepKind, Steps,
-};
+use oms_proto::v1::{ProjectRequest, ProjectSpec, ProjectState, ReleaseProjectRequest, StepKind, Steps};
 
 use self::replay::{Replay, Texts};
 use super::{
-    BenchOptions, BenchResult, BenchServer, Better, Contest, Figures, Meter, ProcessUse, Tool,
-    ensure_same_content,
+    BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures, Meter, ProcessUse, Tool,
 };
-use crate::node::{OmsNode, ProjectClient, data_source_kind};
-use crate::{Client, Role, Server, ServerKind};
+use crate::node::{OmsNode, ProjectClient};
+use crate::{Role, Server, ServerKind};
 
 const DATABASE: &str = "bulk";
 const TABLES: [&str; 8] = ["t1", "t2", "t3", "t4", "t5", "t6", "t7", "t8"];
-/// Connections of what sends ready texts, and threads of the peers.
+/// Connections of what sends ready texts.
 const CONNECTIONS: usize = 4;
 
 const OURS: &str = "omsnode";
-const MYDUMPER: &str = "mydumper and myloader";
+const PEER: &str = "the peer";
 const DUMP: &str = "mariadb-dump | mariadb";
-const AT_NO_COST: &str = "ready texts, while the source is read";
 const PEER_GOAL: f64 = 1.5;
 const LIMIT_GOAL: f64 = 0.85;
+
+/// Another way to move the tables.
+#[derive(Debug, Clone, Copy)]
+enum Peer {
+    Mydumper { threads: usize },
+    Dump,
+}
+
+impl Peer {
+    const ALL: [Self; 4] = [
+        Self::Dump,
+        Self::Mydumper { threads: 2 },
+        Self::Mydumper { threads: 4 },
+        Self::Mydumper { threads: 8 },
+    ];
+
+    fn name(self) -> String {
+        match self {
+            Self::Mydumper { threads } => format!("mydumper and myloader, {threads} threads"),
+            Self::Dump => DUMP.to_owned(),
+        }
+    }
+}
 
 /// Eight tables of about 200 bytes a row are moved from MariaDB into an empty MariaDB and an empty seekdb. Ours is
 /// the step of full import by itself, as the project tells it; the peers' times hold the making of empty tables too. The
 /// limit sends texts that lie ready, over four connections: LOAD DATA LOCAL INFILE, and for seekdb INSERTs of 1,000
-/// rows. Source and destination share the machine, so another contestant reads the source's rows while it sends these texts,
-/// as if moving them cost nothing. Every turn's outcome is compared with the source.
+/// rows. Each peer is tried once, and the fastest takes part in the rounds.
+/// Every turn's outcome is compared with the source.
 pub async fn full_import(
     options: &BenchOptions,
     progress: &mut dyn FnMut(String),
@@ -46,6 +65,12 @@ pub async fn full_import(
     let folder = tempfile::tempdir()?;
     let source = BenchServer::start(ServerKind::MariaDb, Role::Source, options.rows, progress).await?;
     fill(&source, options.rows).await?;
+    let content = Content::of(&source, DATABASE, &TABLES).await?;
+    ensure!(
+        content.rows() == options.rows,
+        "the source has {} rows",
+        content.rows()
+    );
     for (name, kind) in cases {
         if !options.wants(name) {
             continue;
@@ -68,10 +93,10 @@ pub async fn full_import(
             source: &source,
             destination,
             replay,
-            rows: options.rows,
+            content: &content,
             folder: folder.path().join("dump"),
         };
-        results.extend(case.contest(name, options.rounds, progress).await?);
+        results.push(case.contest(name, options.rounds, progress).await?);
     }
     Ok(results)
 }
@@ -81,7 +106,7 @@ struct Case<'a> {
     source: &'a Server,
     destination: Server,
     replay: Replay,
-    rows: u64,
+    content: &'a Content,
     folder: PathBuf,
 }
 
@@ -91,20 +116,14 @@ impl Case<'_> {
         case: &str,
         rounds: usize,
         progress: &mut dyn FnMut(String),
-    ) -> anyhow::Result<[BenchResult; 2]> {
-        self.register("src", self.source).await?;
-        self.register("dst", &self.destination).await?;
+    ) -> anyhow::Result<BenchResult> {
+        self.node.register("src", self.source).await?;
+        self.node.register("dst", &self.destination).await?;
         let limit = self.replay.texts().name();
-        let mut names = vec![OURS, DUMP, limit, AT_NO_COST];
-        if self.destination.kind() == ServerKind::MariaDb {
-            names.insert(1, MYDUMPER);
-        }
+        let peer = self.best_peer(case, progress).await?;
         let (mut figures, mut used) = (Figures::new(), Vec::new());
-        for turn in Contest::new(&names, rounds).turns() {
-            let mut client = self.destination.client().await?;
-            client
-                .query_drop(&format!("DROP DATABASE IF EXISTS {DATABASE}"))
-                .await?;
+        for turn in Contest::new(&[OURS, PEER, limit], rounds).turns() {
+            self.clear().await?;
             let meter = Meter::start(&[
                 ("source", self.source.pid().context("the source has ended")?),
                 (
@@ -115,16 +134,14 @@ impl Case<'_> {
             ])?;
             let (seconds, tools) = match turn.name {
                 OURS => (self.ours(&format!("bulk{}", turn.round)).await?, Vec::new()),
-                MYDUMPER => self.mydumper().await?,
-                DUMP => self.dump().await?,
+                PEER => self.peer(peer).await?,
                 _ => {
-                    self.empty_tables(&mut client).await?;
-                    let source = (turn.name == AT_NO_COST).then_some(self.source);
-                    let sent = self.replay.run(&self.destination, CONNECTIONS, source);
+                    empty_tables(&self.destination).await?;
+                    let sent = self.replay.run(&self.destination, CONNECTIONS);
                     (sent.await?, Vec::new())
                 }
             };
-            let rate = self.rows as f64 / seconds;
+            let rate = self.content.rows() as f64 / seconds;
             let mut words = Vec::new();
             for mut process in meter.stop()?.into_iter().chain(tools) {
                 if process.name == OURS && turn.name != OURS {
@@ -146,55 +163,46 @@ impl Case<'_> {
                 words.join(", ")
             ));
             figures.record(turn, rate);
-            let mut source = self.source.client().await?;
-            let same = ensure_same_content((&mut source, &mut client), DATABASE, &TABLES).await;
-            let rows = same.with_context(|| turn.name)?;
-            ensure!(rows == self.rows, "{rows} rows where {} are", self.rows);
+            self.content
+                .ensure_at(&self.destination)
+                .await
+                .context(turn.name)?;
         }
         let ours = figures.spread(OURS).context("no rounds")?;
-        let best = [MYDUMPER, DUMP]
-            .into_iter()
-            .filter_map(|name| Some((name, figures.spread(name)?.median)))
-            .max_by(|a, b| a.1.total_cmp(&b.1))
-            .context("no peer")?;
-        let result = |case: &str| {
-            BenchResult::new("full-import", case, "rows/s", Better::Higher, ours, rounds)
-                .with_processes(used.clone(), &[OURS])
-        };
-        let possible = figures.ratio(AT_NO_COST, best.0).unwrap_or_default();
-        progress(format!("{case}: {AT_NO_COST}: {possible:.2} x {}", best.0));
-        Ok([
-            result(case)
-                .against(&figures, OURS, best.0, Some(PEER_GOAL))
-                .within(&figures, OURS, limit, Some(LIMIT_GOAL)),
-            result(&format!("{case}, of what is possible")).within(
-                &figures,
-                OURS,
-                AT_NO_COST,
-                Some(LIMIT_GOAL),
-            ),
-        ])
+        let mut result = BenchResult::new("full-import", case, "rows/s", Better::Higher, ours, rounds)
+            .against(&figures, OURS, PEER, Some(PEER_GOAL))
+            .within(&figures, OURS, limit, Some(LIMIT_GOAL))
+            .with_processes(used, &[OURS]);
+        result.peer_name = Some(peer.name());
+        Ok(result)
     }
 
-    async fn register(&self, name: &str, server: &Server) -> anyhow::Result<()> {
-        let request = oms_proto::v1::CreateDataSourceRequest {
-            name: name.to_owned(),
-            connection: Some(oms_proto::v1::Connection {
-                kind: data_source_kind(server.kind()) as i32,
-                host: server.host().to_owned(),
-                port: u32::from(server.port()),
-                user: server.oms_user().to_owned(),
-                ..Default::default()
-            }),
-            password: server.password().to_owned(),
-            ..Default::default()
-        };
-        self.node
-            .data_sources()
-            .await?
-            .create_data_source(request)
+    async fn best_peer(&self, case: &str, progress: &mut dyn FnMut(String)) -> anyhow::Result<Peer> {
+        let mut best = (f64::INFINITY, Peer::Dump);
+        for peer in Peer::ALL {
+            self.clear().await?;
+            let (seconds, _) = self.peer(peer).await?;
+            progress(format!("{case}, tried: {}: {seconds:.2} s", peer.name()));
+            if seconds < best.0 {
+                best = (seconds, peer);
+            }
+        }
+        Ok(best.1)
+    }
+
+    async fn peer(&self, peer: Peer) -> anyhow::Result<(f64, Vec<ProcessUse>)> {
+        match peer {
+            Peer::Mydumper { threads } => self.mydumper(threads).await,
+            Peer::Dump => self.dump().await,
+        }
+    }
+
+    async fn clear(&self) -> anyhow::Result<()> {
+        let mut client = self.destination.client().await?;
+        client
+            .query_drop(&format!("DROP DATABASE IF EXISTS {DATABASE}"))
             .await?;
-        Ok(())
+        Ok(client.close().await?)
     }
 
     /// A project of its own, released afterwards; the seconds of its full import.
@@ -211,13 +219,10 @@ impl Case<'_> {
             ..project.spec(&[DATABASE])
         };
         let mut projects = self.node.projects().await?;
-        projects
-            .create_project(CreateProjectRequest { spec: Some(spec) })
-            .await?;
+        self.node.launch(spec).await?;
         let request = ProjectRequest {
             project: name.to_owned(),
         };
-        projects.start_project(request.clone()).await?;
         let done = project
             .wait(&self.node, "the end", |p| p.state() == ProjectState::Finished)
             .await?;
@@ -235,11 +240,11 @@ impl Case<'_> {
         Ok((step.finished_at_ms - step.started_at_ms) as f64 / 1e3)
     }
 
-    async fn mydumper(&self) -> anyhow::Result<(f64, Vec<ProcessUse>)> {
+    async fn mydumper(&self, threads: usize) -> anyhow::Result<(f64, Vec<ProcessUse>)> {
         if self.folder.exists() {
             std::fs::remove_dir_all(&self.folder)?;
         }
-        let threads = CONNECTIONS.to_string();
+        let threads = threads.to_string();
         let tool = |program: &str, server: &Server| {
             Tool::new(program)
                 .args(["--host", server.host(), "--port", &server.port().to_string()])
@@ -278,14 +283,15 @@ impl Case<'_> {
         let run = Tool::pipeline(DUMP, &script).run().await?;
         Ok((run.seconds, vec![run.used]))
     }
+}
 
-    async fn empty_tables(&self, client: &mut Client) -> anyhow::Result<()> {
-        client.query_drop(&format!("CREATE DATABASE {DATABASE}")).await?;
-        for table in TABLES {
-            client.query_drop(&create(table)).await?;
-        }
-        Ok(())
+async fn empty_tables(server: &Server) -> anyhow::Result<()> {
+    let mut client = server.client().await?;
+    client.query_drop(&format!("CREATE DATABASE {DATABASE}")).await?;
+    for table in TABLES {
+        client.query_drop(&create(table)).await?;
     }
+    Ok(client.close().await?)
 }
 
 fn create(table: &str) -> String {
@@ -352,18 +358,12 @@ mod tests {
                 Server::start(ServerKind::MariaDb, BenchServer::options(Role::Destination, rows))
                     .await
                     .unwrap();
-            let mut there = destination.client().await.unwrap();
-            there
-                .query_drop(&format!("CREATE DATABASE {DATABASE}"))
-                .await
-                .unwrap();
-            for table in TABLES {
-                there.query_drop(&create(table)).await.unwrap();
-            }
-            replay.run(&destination, 3, Some(&source)).await.unwrap();
-            let mut here = source.client().await.unwrap();
-            let same = ensure_same_content((&mut here, &mut there), DATABASE, &TABLES).await;
-            assert_eq!(same.unwrap(), rows);
+            empty_tables(&destination).await.unwrap();
+            let content = Content::of(&source, DATABASE, &TABLES).await.unwrap();
+            assert_eq!(content.rows(), rows);
+            assert!(content.ensure_at(&destination).await.is_err());
+            replay.run(&destination, 3).await.unwrap();
+            content.ensure_at(&destination).await.unwrap();
         }
     }
 }

@@ -8,7 +8,6 @@ use std::time::Instant;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use futures::StreamExt;
-use mysql_async::prelude::Queryable;
 
 use super::fresh;
 use crate::{Client, Server};
@@ -43,8 +42,6 @@ struct Part {
     table: String,
     file: PathBuf,
     rows: u64,
-    /// The first and the last key.
-    keys: (u64, u64),
 }
 
 /// All texts of some tables.
@@ -85,13 +82,10 @@ impl Replay {
                     Texts::Inserts => inserts(&name, chunk),
                 };
                 std::fs::write(&file, text)?;
-                // Keys count from 1 without a gap.
-                let (first, rows) = ((n * ROWS_PER_FILE) as u64 + 1, chunk.len() as u64);
                 let part = Part {
                     table: name.clone(),
                     file,
-                    rows,
-                    keys: (first, first + rows - 1),
+                    rows: chunk.len() as u64,
                 };
                 parts.push((n, part));
             }
@@ -106,14 +100,8 @@ impl Replay {
         self.texts
     }
 
-    /// Sends everything over so many connections; the seconds that it took. With `source`, each connection reads the same rows
-    /// there meanwhile, as a program would that moves them at no cost.
-    pub(super) async fn run(
-        &self,
-        server: &Server,
-        connections: usize,
-        source: Option<&Server>,
-    ) -> anyhow::Result<f64> {
+    /// Sends everything over so many connections; the seconds that it took.
+    pub(super) async fn run(&self, server: &Server, connections: usize) -> anyhow::Result<f64> {
         let queue = Arc::new(Mutex::new(self.parts.iter().cloned().collect::<VecDeque<_>>()));
         let mut clients = Vec::new();
         for _ in 0..connections {
@@ -128,16 +116,12 @@ impl Replay {
                     _ => {}
                 }
             }
-            let reader = match source {
-                Some(source) => Some(source.client().await?),
-                None => None,
-            };
-            clients.push((client, reader));
+            clients.push(client);
         }
         let begun = Instant::now();
         let mut senders = tokio::task::JoinSet::new();
-        for (client, reader) in clients {
-            senders.spawn(send(client, reader, self.texts, queue.clone()));
+        for client in clients {
+            senders.spawn(send(client, self.texts, queue.clone()));
         }
         while let Some(ended) = senders.join_next().await {
             ended??;
@@ -146,40 +130,13 @@ impl Replay {
     }
 }
 
-async fn send(
-    mut client: Client,
-    mut reader: Option<Client>,
-    texts: Texts,
-    queue: Arc<Mutex<VecDeque<Part>>>,
-) -> anyhow::Result<()> {
+async fn send(mut client: Client, texts: Texts, queue: Arc<Mutex<VecDeque<Part>>>) -> anyhow::Result<()> {
     loop {
         let part = queue.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         let Some(part) = part else { break };
-        let read = async {
-            match &mut reader {
-                Some(reader) => read(reader, &part).await,
-                None => Ok(()),
-            }
-        };
-        tokio::try_join!(read, write(&mut client, texts, &part))?;
+        write(&mut client, texts, &part).await?;
     }
     client.close().await?;
-    Ok(())
-}
-
-async fn read(source: &mut Client, part: &Part) -> anyhow::Result<()> {
-    let (table, (first, last)) = (&part.table, part.keys);
-    let sql = format!("SELECT * FROM {table} WHERE id BETWEEN {first} AND {last}");
-    let mut found = source.conn().query_iter(sql).await?;
-    let mut rows = 0;
-    while found.next().await?.is_some() {
-        rows += 1;
-    }
-    ensure!(
-        rows == part.rows,
-        "{rows} rows of {table} where {} are",
-        part.rows
-    );
     Ok(())
 }
 

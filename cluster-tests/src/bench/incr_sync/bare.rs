@@ -6,32 +6,35 @@ use std::time::Instant;
 
 use anyhow::{Context, ensure};
 
-use super::{DATABASE, Tool};
+use super::{DATABASE, TABLES, Tool};
 use crate::server::Server;
 
 const CONNECTIONS: usize = 2;
 /// Source transactions in one destination transaction of each connection.
 const TRANSACTIONS: u64 = 1_000;
-const ROWS: usize = 500;
-/// Statements have a multiple of so many rows: OceanBase keeps a plan for each number of rows.
-const STEP: usize = 100;
+/// Statements name a multiple of so many rows: OceanBase keeps a plan for each number of rows.
+const STEP: usize = 8;
+/// Those behind the key.
+const COLUMNS: [&str; 3] = ["k", "c", "pad"];
 
-/// Statements for each connection.
+/// What is to be written.
 #[derive(Debug)]
 pub(super) struct Bare {
-    statements: [Vec<String>; CONNECTIONS],
+    batches: Vec<Batch>,
     /// Row changes in the log.
     pub(super) changes: u64,
     /// Rows that are written.
-    pub(super) rows: u64,
+    pub(super) rows: usize,
 }
 
+/// The literals of the columns that were set.
+type Values = [Option<String>; COLUMNS.len()];
 /// By table and id.
-type Images = BTreeMap<(String, u64), String>;
+type Batch = BTreeMap<(String, usize), Values>;
 
 impl Bare {
     /// From the log files of a stopped load, beginning with `first`. Every transaction of the load leaves all rows in place,
-    /// so the last image of each is all there is to write.
+    /// so the last value of each column that was set is all there is to write.
     pub(super) async fn read(folder: &Path, first: &str) -> anyhow::Result<Self> {
         let mut files: Vec<_> = std::fs::read_dir(folder)?
             .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
@@ -39,25 +42,30 @@ impl Bare {
             .collect();
         files.sort();
         let mut bare = Self {
-            statements: Default::default(),
+            batches: Vec::new(),
             changes: 0,
             rows: 0,
         };
-        let mut images = Images::new();
+        let mut batch = Batch::new();
         let mut transactions = 0;
         for file in files {
             let tool = Tool::new("mysqlbinlog")
                 .args(["--no-defaults", "--base64-output=DECODE-ROWS", "-v"])
                 .arg(folder.join(file));
             let text = tool.run_for_output().await?.output;
-            let (mut table, mut after, mut values) = (String::new(), false, Vec::new());
+            let (mut table, mut after) = (String::new(), false);
+            let (mut before, mut values) = (Vec::new(), Vec::new());
             for line in text.lines() {
                 if let Some(value) = line.strip_prefix("###   @") {
-                    if after {
-                        values.extend(value.split_once('=').map(|(_, value)| value));
-                    }
+                    let image = if after { &mut values } else { &mut before };
+                    image.extend(value.split_once('=').map(|(_, value)| value));
                     if let [id, _, _, _] = values.as_slice() {
-                        images.insert((table.clone(), id.parse()?), format!("({})", values.join(",")));
+                        let row = batch.entry((table.clone(), id.parse()?)).or_default();
+                        for (set, (at, value)) in row.iter_mut().zip(values.iter().enumerate().skip(1)) {
+                            if before.get(at) != Some(value) {
+                                *set = Some((*value).to_owned());
+                            }
+                        }
                         values.clear();
                     }
                 } else if let Some(rest) = line.strip_prefix("### ") {
@@ -66,62 +74,72 @@ impl Bare {
                         "SET" => after = true,
                         _ => {
                             bare.changes += 1;
+                            before.clear();
                             table = rest.rsplit('`').nth(1).unwrap_or_default().to_owned();
                         }
                     }
                 } else if line.starts_with("COMMIT") {
                     transactions += 1;
                     if transactions % TRANSACTIONS == 0 {
-                        bare.write(std::mem::take(&mut images));
+                        bare.batches.push(std::mem::take(&mut batch));
                     }
                 }
             }
         }
-        bare.write(images);
+        bare.batches.push(batch);
+        bare.rows = bare.batches.iter().map(Batch::len).sum();
         ensure!(bare.rows > 0, "the log holds no change");
         Ok(bare)
     }
 
-    fn write(&mut self, images: Images) {
-        let mut parts: BTreeMap<(usize, String), Vec<String>> = BTreeMap::new();
-        for ((table, id), image) in images {
-            self.rows += 1;
-            let connection = usize::try_from(id).unwrap_or_default() % CONNECTIONS;
-            parts.entry((connection, table)).or_default().push(image);
-        }
-        for statements in &mut self.statements {
-            statements.push("BEGIN".to_owned());
-        }
-        for ((connection, table), rows) in parts {
-            for part in rows.chunks(ROWS) {
-                let mut part = part.to_vec();
-                if let Some(last) = part.last().cloned() {
-                    // The same row once more changes nothing.
-                    part.resize(part.len().next_multiple_of(STEP), last);
-                }
-                let sql = format!(
-                    "INSERT INTO {DATABASE}.{table} (id,k,c,pad) VALUES {} \
-                     ON DUPLICATE KEY UPDATE k=VALUES(k),c=VALUES(c),pad=VALUES(pad)",
-                    part.join(",")
-                );
-                if let Some(statements) = self.statements.get_mut(connection) {
-                    statements.push(sql);
+    /// Those of one connection: each has tables of its own. Rows in which the same columns are set go together.
+    fn statements(&self, connection: usize, most_rows: usize) -> Vec<String> {
+        let own: Vec<_> = TABLES.into_iter().skip(connection).step_by(CONNECTIONS).collect();
+        let mut statements = Vec::new();
+        for batch in &self.batches {
+            let mut alike: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            for ((table, id), values) in batch {
+                let set = values.each_ref().map(Option::is_some);
+                if own.contains(&table.as_str()) && set.contains(&true) {
+                    alike.entry((table, set)).or_default().push((*id, values));
                 }
             }
-        }
-        for statements in &mut self.statements {
+            statements.push("BEGIN".to_owned());
+            for ((table, _), rows) in alike {
+                statements.extend(rows.chunks(most_rows).map(|rows| update(table, rows)));
+            }
             statements.push("COMMIT".to_owned());
         }
+        statements
     }
 
-    /// Executes them; the time it takes.
-    pub(super) async fn run(&self, server: &Server) -> anyhow::Result<f64> {
+    /// Makes statements of at most so many rows, and executes them; the seconds that executing takes.
+    pub(super) async fn run(&self, server: &Server, most_rows: usize) -> anyhow::Result<f64> {
+        let [one, two]: [_; CONNECTIONS] = std::array::from_fn(|at| self.statements(at, most_rows));
         let begun = Instant::now();
-        let [one, two] = &self.statements;
-        let (one, two) = tokio::join!(replay(server, one), replay(server, two));
-        one.and(two).context("replaying")?;
+        tokio::try_join!(replay(server, &one), replay(server, &two)).context("replaying")?;
         Ok(begun.elapsed().as_secs_f64())
     }
+}
+
+fn update(table: &str, rows: &[(usize, &Values)]) -> String {
+    // The same row once more changes nothing.
+    let named = || rows.iter().cycle().take(rows.len().next_multiple_of(STEP));
+    let mut sets = Vec::new();
+    for (at, column) in COLUMNS.iter().enumerate() {
+        let branches: String = named()
+            .filter_map(|(id, values)| Some(format!(" WHEN {id} THEN {}", values.get(at)?.as_ref()?)))
+            .collect();
+        if !branches.is_empty() {
+            sets.push(format!("{column}=CASE id{branches} END"));
+        }
+    }
+    let ids: Vec<_> = named().map(|(id, _)| id.to_string()).collect();
+    format!(
+        "UPDATE {DATABASE}.{table} SET {} WHERE id IN ({})",
+        sets.join(","),
+        ids.join(",")
+    )
 }
 
 async fn replay(server: &Server, statements: &[String]) -> anyhow::Result<()> {

@@ -4,12 +4,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 
-use super::{BenchServer, Kept};
+use super::{BenchServer, Content, Kept, Meter, ProcessUse};
 use crate::server::{Role, Server, ServerKind};
 
-/// Threads and modes of parallel replication that are tried. None gets more time than the best before it took, so the
-/// one that is usually the slowest comes last.
-pub(super) const MODES: [(u32, &str); 5] = [
+/// Threads and mode of parallel replication.
+pub(super) type Mode = (u32, &'static str);
+
+const MODES: [Mode; 5] = [
     (8, "optimistic"),
     (4, "optimistic"),
     (8, "conservative"),
@@ -17,11 +18,15 @@ pub(super) const MODES: [(u32, &str); 5] = [
     (0, "optimistic"),
 ];
 /// How long applying a backlog may take.
-pub(super) const PATIENCE: Duration = Duration::from_secs(280);
+const PATIENCE: Duration = Duration::from_secs(280);
+/// How long a mode is tried.
+const TRIAL: Duration = Duration::from_secs(12);
 
 /// A replica that applies only when asked to.
 #[derive(Debug)]
 pub(super) struct Replica {
+    /// What it used in each turn.
+    pub(super) used: Vec<ProcessUse>,
     server: Server,
     end: Option<(String, u64)>,
 }
@@ -34,11 +39,11 @@ impl Replica {
             .set("relay_log_recovery", "0")
             .flag("skip_slave_start");
         let server = BenchServer::start_with(ServerKind::MariaDb, options, progress).await?;
-        Ok(Self { server, end: None })
-    }
-
-    pub(super) fn server(&mut self) -> &mut Server {
-        &mut self.server
+        Ok(Self {
+            used: Vec::new(),
+            server,
+            end: None,
+        })
     }
 
     /// Sets it up behind what the source has now.
@@ -106,13 +111,59 @@ impl Replica {
         }
     }
 
-    /// Applies everything that was received; the time it takes. `None` when it takes longer than `most`.
-    pub(super) async fn apply(
+    /// The mode in which the beginning of the backlog is applied fastest.
+    pub(super) async fn best_mode(
         &mut self,
-        threads: u32,
-        mode: &str,
-        most: Duration,
-    ) -> anyhow::Result<Option<Duration>> {
+        received: &Kept,
+        progress: &mut dyn FnMut(String),
+    ) -> anyhow::Result<Mode> {
+        let mut best = (0.0, MODES[0]);
+        for mode in MODES {
+            received.restore(&mut self.server).await?;
+            let before = self.transactions().await?;
+            let taken = self.apply(mode, TRIAL).await?.unwrap_or(TRIAL);
+            let rate = (self.transactions().await? - before) / taken.as_secs_f64();
+            self.server.kill()?;
+            progress(format!(
+                "replication with {} threads, {}: {rate:.0} transactions/s",
+                mode.0, mode.1
+            ));
+            if rate > best.0 {
+                best = (rate, mode);
+            }
+        }
+        Ok(best.1)
+    }
+
+    /// The number of the last transaction that was applied.
+    async fn transactions(&self) -> anyhow::Result<f64> {
+        let mut client = self.server.client().await?;
+        let number = client
+            .query_one("SELECT SUBSTRING_INDEX(@@gtid_slave_pos, '-', -1)")
+            .await?;
+        client.close().await?;
+        Ok(number.context("the replica has no position")?.parse()?)
+    }
+
+    /// A turn; its seconds.
+    pub(super) async fn drain(
+        &mut self,
+        received: &Kept,
+        mode: Mode,
+        wanted: &Content,
+    ) -> anyhow::Result<f64> {
+        received.restore(&mut self.server).await?;
+        let meter = Meter::start(&[("replica", self.server.pid().context("the replica has ended")?)])?;
+        let taken = self.apply(mode, PATIENCE).await?;
+        let taken = taken.context("the replica takes too long: ask for fewer rows")?;
+        self.used.extend(meter.stop()?);
+        wanted.ensure_at(&self.server).await?;
+        self.server.kill()?;
+        Ok(taken.as_secs_f64())
+    }
+
+    /// Applies everything that was received; the time it takes. `None` when it takes longer than `most`.
+    async fn apply(&mut self, (threads, mode): Mode, most: Duration) -> anyhow::Result<Option<Duration>> {
         let (file, position) = self.end.clone().context("nothing was received")?;
         let mut client = self.server.client().await?;
         client

@@ -253,12 +253,12 @@ async fn switches_over_under_load(destination: ServerKind) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb_switches_over_to_mysql_under_load() {
-    switches_over_under_load(ServerKind::Mysql97).await;
+    Box::pin(switches_over_under_load(ServerKind::Mysql97)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb_switches_over_to_oceanbase_under_load() {
-    switches_over_under_load(ServerKind::SeekDb).await;
+    Box::pin(switches_over_under_load(ServerKind::SeekDb)).await;
 }
 
 async fn read_only(client: &mut Client) -> u64 {

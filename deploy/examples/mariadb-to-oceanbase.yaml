@@ -89,6 +89,8 @@ full:
   # Upper limits; 0: none. `project tune` changes these two, concurrency and workers while the project runs.
   max_rows_per_second: 0
   max_bytes_per_second: 0
+  # To MySQL and MariaDB: wait while a replica of the destination is further behind; 0: replicas are not asked.
+  max_replica_lag_seconds: 0
   # Conflicting rows that are recorded before a table stops.
   max_conflicts: 10000
 

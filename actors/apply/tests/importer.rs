@@ -399,7 +399,7 @@ fn the_throttle_limits_rows_per_second() {
             tuning: ImportTuning {
                 workers: Workers::Fixed(3),
                 rows_per_second: Some(50),
-                bytes_per_second: None,
+                ..ImportTuning::default()
             },
             ..small()
         };
@@ -422,7 +422,7 @@ fn limits_and_workers_change_while_it_runs() {
         let limited = ImportTuning {
             workers: Workers::Fixed(1),
             rows_per_second: Some(1),
-            bytes_per_second: None,
+            ..ImportTuning::default()
         };
         let config = ImportConfig {
             tuning: limited,
@@ -438,7 +438,7 @@ fn limits_and_workers_change_while_it_runs() {
             importer.tune(ImportTuning {
                 workers: Workers::Auto(5),
                 rows_per_second: None,
-                bytes_per_second: None,
+                ..ImportTuning::default()
             });
             slow
         });

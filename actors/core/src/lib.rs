@@ -22,6 +22,7 @@ mod message_sink;
 mod name;
 mod position;
 mod precheck;
+mod pressure;
 mod progress;
 mod records;
 mod row;
@@ -48,6 +49,7 @@ pub use message_sink::{Message, MessageClaim, MessageProducer, MessageSink, PART
 pub use name::{ObjectKind, ObjectName, TableName};
 pub use position::{BinlogPosition, GtidState, Position, ScnPosition, ScnStatement};
 pub use precheck::{PrecheckItem, PrecheckSide, PrecheckStatus};
+pub use pressure::{Memstore, PressureGauge, ReplicaLag};
 pub use progress::{Counters, CountersSnapshot};
 pub use records::{Record, RecordReader, RecordWriter};
 pub use row::{Row, RowBuilder, RowError};

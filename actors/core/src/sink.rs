@@ -7,8 +7,8 @@ use oms_types::{ClaimNumber, ComponentId, Epoch, codes};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ApplyCheckpoint, ChunkRange, ConflictRule, Failure, LaneState, Position, RecordReader, RecordWriter, Row,
-    TableName, TablePair, TableSchema,
+    ApplyCheckpoint, ChunkRange, ConflictRule, Failure, LaneState, Position, PressureGauge, RecordReader,
+    RecordWriter, Row, TableName, TablePair, TableSchema,
 };
 
 /// A database that rows are written to. Cheap to share.
@@ -58,6 +58,11 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
 
     /// How often it wants to be told up to when the source was read ([`Applier::tell_time`]); `None`: never.
     fn heartbeat(&self) -> Option<Duration> {
+        None
+    }
+
+    /// What reads the destination's own signals of load; `None` where it has none.
+    fn pressure_gauge(&self) -> Option<Box<dyn PressureGauge>> {
         None
     }
 

@@ -88,9 +88,9 @@ async fn follow(
     tuning: &Live<ImportTuning>,
     left_out: Option<&LeftOut>,
 ) {
-    let progress = importer.progress();
     let mut tick = tokio::time::interval(TICK);
     let mut known = tuning.now();
+    let mut held = false;
     loop {
         tick.tick().await;
         let now = tuning.now();
@@ -99,7 +99,13 @@ async fn follow(
             importer.tune(now);
             context.log.info(format!("goes on with {}", words(&now)));
         }
-        publish(context, &progress.read(), left_out);
+        let reason = importer.held_back();
+        match (std::mem::replace(&mut held, reason.is_some()), reason) {
+            (false, Some(reason)) => context.log.warn(format!("held back: {reason}")),
+            (true, None) => context.log.info("no longer held back"),
+            _ => {}
+        }
+        publish(context, importer, left_out);
     }
 }
 
@@ -118,10 +124,14 @@ fn words(tuning: &ImportTuning) -> String {
             words.push_str(&format!(", at most {limit} {unit}"));
         }
     }
+    if let Some(lag) = tuning.replica_lag {
+        words.push_str(&format!(", replicas at most {} s behind", lag.as_secs()));
+    }
     words
 }
 
-fn publish(context: &Context, tables: &[oms_apply::TableProgress], left_out: Option<&LeftOut>) {
+fn publish(context: &Context, importer: &Importer, left_out: Option<&LeftOut>) {
+    let tables = importer.progress().read();
     let running: Vec<_> = tables
         .iter()
         .filter(|t| t.state == TableState::Running)
@@ -141,7 +151,10 @@ fn publish(context: &Context, tables: &[oms_apply::TableProgress], left_out: Opt
         p.total_rows = tables.iter().map(total).sum();
         p.objects = tables.iter().filter(|t| t.state == TableState::Finished).count() as u64;
         p.total_objects = tables.len() as u64;
-        p.detail = running.join(", ") + &left_out_words(left_out);
+        p.detail = match importer.held_back().filter(|_| !running.is_empty()) {
+            Some(reason) => format!("held back: {reason}"),
+            None => running.join(", ") + &left_out_words(left_out),
+        };
     });
 }
 
@@ -190,7 +203,7 @@ impl Behavior for FullImport {
             end = importer.run(&context.cancel) => end?,
             () = follow(context, &importer, &self.settings.tuning, self.left_out.as_deref()) => return Ok(Completion::Stopped),
         };
-        publish(context, &importer.progress().read(), self.left_out.as_deref());
+        publish(context, &importer, self.left_out.as_deref());
         let report = match end {
             ImportEnd::Cancelled => return Ok(Completion::Stopped),
             ImportEnd::Finished(report) => report,

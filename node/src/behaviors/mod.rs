@@ -65,6 +65,7 @@ fn import_tuning(full: &FullOptions) -> ImportTuning {
         workers,
         rows_per_second: limit(full.max_rows_per_second),
         bytes_per_second: limit(full.max_bytes_per_second),
+        replica_lag: limit(full.max_replica_lag_seconds.into()).map(Duration::from_secs),
     }
 }
 

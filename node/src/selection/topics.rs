@@ -242,6 +242,9 @@ pub(super) fn check_kafka(spec: &ProjectSpec, options: &KafkaOptions, problems: 
                 "full.on_existing_rows, full.max_conflicts: a topic has no rows that could be in the way",
             );
         }
+        if full.max_replica_lag_seconds != 0 {
+            problem("full.max_replica_lag_seconds: counts only for MySQL and MariaDB; leave it out");
+        }
         if full.workers > super::MOST_PUBLISHING_WORKERS {
             problems.push(format!(
                 "full.workers: at most {} for a project to Kafka",
@@ -568,6 +571,7 @@ mod tests {
             }),
             full: Some(FullOptions {
                 max_conflicts: 3,
+                max_replica_lag_seconds: 5,
                 workers: 60,
                 ..Default::default()
             }),
@@ -585,6 +589,7 @@ mod tests {
             "steps.verification:",
             "verify: has no effect",
             "full.max_conflicts",
+            "full.max_replica_lag_seconds",
             "full.workers: at most",
             "incremental.lanes",
             "kafka.partition_number",

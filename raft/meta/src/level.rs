@@ -21,7 +21,7 @@ use crate::MetaCommand;
 /// their conversions and times. 5: reverse projects and switchovers; further options of projects to Kafka.
 /// 6: projects to RocketMQ; rules for conflicts; dialects and further options of messages; connections between nodes under TLS; following
 /// statements about tables of which rows or columns are chosen; a start time, shared change logs, comparing where changes are lost, verifying again and again, and projects to one
-/// Kafka cluster that have tables of one name; switchovers that make the way back, and those of OceanBase.
+/// Kafka cluster that have tables of one name; switchovers that make the way back, and those of OceanBase; a bound for the lag of replicas.
 pub const FEATURE_LEVEL: u32 = 6;
 
 /// Whether a project chooses rows, columns or changes of its tables, and does not move all of them as they are.
@@ -55,6 +55,7 @@ fn of_spec(spec: &ProjectSpec) -> u32 {
             6,
             verify.again_after_seconds != 0 || verify.max_rows_per_second != 0,
         ),
+        (6, spec.full.is_some_and(|full| full.max_replica_lag_seconds != 0)),
         (6, verify.max_bytes_per_second != 0),
         (5, !spec.reverse_of.is_empty()),
         (5, spec.kafka.is_some() && follows),

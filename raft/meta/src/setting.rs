@@ -34,6 +34,7 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
     ("name", SettingEffect::AtOnce),
     ("full.max_rows_per_second", SettingEffect::AtOnce),
     ("full.max_bytes_per_second", SettingEffect::AtOnce),
+    ("full.max_replica_lag_seconds", SettingEffect::AtOnce),
     ("full.concurrency", SettingEffect::AtOnce),
     ("full.workers", SettingEffect::AtOnce),
     ("full.chunk_rows", SettingEffect::AtRest),

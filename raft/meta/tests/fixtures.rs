@@ -1122,6 +1122,9 @@ fn comparing_where_changes_are_lost_and_verifying_again_need_level_6() {
         })
     };
     assert_eq!(level_of(&set(&plain)), 4);
+    let mut bounded = plain.clone();
+    bounded.full.get_or_insert_default().max_replica_lag_seconds = 5;
+    assert_eq!(level_of(&set(&bounded)), 6);
     let choices: [fn(&mut v1::ProjectSpec); 4] = [
         |s| s.incremental.get_or_insert_default().lost_changes = v1::LostChanges::Reconcile as i32,
         |s| s.verify.get_or_insert_default().again_after_seconds = 60,

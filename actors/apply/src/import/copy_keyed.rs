@@ -47,6 +47,7 @@ impl Pass {
         };
         backoff.reset();
         loop {
+            self.brake.released().await;
             match self.copy_range(table, pair, number, &range, connections).await {
                 Ok(copied) => return self.note(table, pair, &range, &copied).await,
                 Err(failure) => {

@@ -120,6 +120,10 @@ impl Crew {
         let Some(climber) = &mut self.climber else {
             return;
         };
+        // What is done while it is held back says nothing about the number of workers.
+        if self.pass.brake.reason().is_some() {
+            return;
+        }
         let strain = if troubles > before.1 || slowest >= TOO_SLOW {
             Strain::Ease
         } else if slowest >= SLOW {

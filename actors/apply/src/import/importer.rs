@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     ImportConfig, ImportProgress, ImportReport, ImportTuning,
     backoff::Backoff,
+    brake::Brake,
     crew::Crew,
     load::Load,
     pass::{Pass, ROOM},
@@ -36,6 +37,7 @@ pub struct Importer {
     tables: Arc<Vec<TablePair>>,
     config: ImportConfig,
     tuning: watch::Sender<ImportTuning>,
+    brake: Arc<Brake>,
     counters: Arc<Counters>,
     progress: Arc<ImportProgress>,
 }
@@ -52,6 +54,7 @@ impl Importer {
         Self {
             progress: Arc::new(ImportProgress::new(&tables)),
             tuning: watch::Sender::new(config.tuning),
+            brake: Arc::default(),
             counters: Arc::default(),
             source,
             sink,
@@ -69,6 +72,11 @@ impl Importer {
     /// The progress of each table.
     pub fn progress(&self) -> Arc<ImportProgress> {
         self.progress.clone()
+    }
+
+    /// Why no chunk begins now, if the destination's own signals hold the import back; for people.
+    pub fn held_back(&self) -> Option<String> {
+        self.brake.reason()
     }
 
     /// Changes workers and limits, also while it runs: the new ones hold at once, workers that are too many leave
@@ -155,12 +163,17 @@ impl Importer {
             config: self.config.clone(),
             work: work.clone(),
             throttle: throttle.clone(),
+            brake: self.brake.clone(),
             tuning: self.tuning.subscribe(),
             load: Load::default(),
             room: Arc::new(Semaphore::new(ROOM as usize)),
             counters: self.counters.clone(),
             progress: self.progress.clone(),
         });
-        Crew::new(pass, self.tuning.subscribe()).work(cancel).await
+        tokio::select! {
+            biased;
+            never = self.brake.operate(self.sink.pressure_gauge(), self.tuning.subscribe()) => match never {},
+            ended = Crew::new(pass, self.tuning.subscribe()).work(cancel) => ended,
+        }
     }
 }

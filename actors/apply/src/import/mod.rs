@@ -1,6 +1,7 @@
 //! Full import: copying the rows that exist.
 
 mod backoff;
+mod brake;
 mod config;
 mod copy_keyed;
 mod copy_keyless;

@@ -6,7 +6,8 @@ use oms_core::{ChunkWriter, Claim, Counters, Failure, Sink, SnapshotReader, Sour
 use tokio::sync::{Semaphore, watch};
 
 use super::{
-    ImportConfig, ImportProgress, ImportTuning, TableState, load::Load, throttle::Throttle, work::Work,
+    ImportConfig, ImportProgress, ImportTuning, TableState, brake::Brake, load::Load, throttle::Throttle,
+    work::Work,
 };
 
 /// What the workers of a pass share.
@@ -18,6 +19,7 @@ pub(super) struct Pass {
     pub(super) config: ImportConfig,
     pub(super) work: Arc<Work>,
     pub(super) throttle: Arc<Throttle>,
+    pub(super) brake: Arc<Brake>,
     pub(super) tuning: watch::Receiver<ImportTuning>,
     pub(super) load: Load,
     /// What large rows on the way may take, a permit per KiB.

@@ -1,5 +1,7 @@
 //! What can be changed while an import runs.
 
+use std::time::Duration;
+
 /// How many chunks are copied at the same time; each has a connection to both sides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Workers {
@@ -18,6 +20,8 @@ pub struct ImportTuning {
     pub rows_per_second: Option<u64>,
     /// Bytes per second over all workers.
     pub bytes_per_second: Option<u64>,
+    /// How far the destination's replicas may be behind when a chunk begins. `None`: they are not asked.
+    pub replica_lag: Option<Duration>,
 }
 
 impl Default for ImportTuning {
@@ -26,6 +30,7 @@ impl Default for ImportTuning {
             workers: Workers::Auto(16),
             rows_per_second: None,
             bytes_per_second: None,
+            replica_lag: None,
         }
     }
 }

@@ -144,6 +144,14 @@ impl Dialect for OceanBaseDialect {
         Some(8 << 20)
     }
 
+    fn memstore_queries(&self) -> &[&str] {
+        &[
+            "SELECT memstore_used, freeze_trigger, memstore_limit FROM oceanbase.GV$OB_MEMSTORE",
+            // seekdb 1.4 has only the table behind the view, which repeats its one row until the server gives up (4019).
+            "SELECT memstore_used, freeze_trigger, memstore_limit FROM oceanbase.__all_virtual_memstore_info LIMIT 1",
+        ]
+    }
+
     fn counts_duplicates(&self) -> bool {
         // Its message says 0 duplicates when affected rows count the rows found.
         false

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_core::{
-    ApplyCheckpoint, Claim, ClaimToken, ComponentId, Failure, RecordReader, Sink, SinkOptions,
+    ApplyCheckpoint, Claim, ClaimToken, ComponentId, Failure, PressureGauge, RecordReader, Sink, SinkOptions,
     SnapshotReader, TableName, TableSchema,
 };
 use oms_mysql::{
@@ -71,6 +71,10 @@ impl Sink for OceanBaseSink {
 
     fn records(&self, component: &ComponentId) -> Option<Arc<dyn RecordReader>> {
         self.inner.records(component)
+    }
+
+    fn pressure_gauge(&self) -> Option<Box<dyn PressureGauge>> {
+        self.inner.pressure_gauge()
     }
 
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure> {

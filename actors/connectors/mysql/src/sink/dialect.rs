@@ -67,6 +67,16 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
     /// Whether the message of an `INSERT … ON DUPLICATE KEY UPDATE` counts the rows that were there.
     fn counts_duplicates(&self) -> bool;
 
+    /// Queries of what the memstore of each server holds, where it is flushed, and its limit; the first that the server knows counts.
+    fn memstore_queries(&self) -> &[&str] {
+        &[]
+    }
+
+    /// Statements that list `Host` and `Port` of the replicas; the first that the server knows counts.
+    fn replica_lists(&self) -> &[&str] {
+        &[]
+    }
+
     /// Whether the server reads the text of LOAD DATA LOCAL INFILE faster than statements.
     fn loads_text(&self) -> bool {
         false
@@ -155,6 +165,10 @@ impl Dialect for MysqlDialect {
 
     fn counts_duplicates(&self) -> bool {
         true
+    }
+
+    fn replica_lists(&self) -> &[&str] {
+        &["SHOW REPLICAS", "SHOW SLAVE HOSTS"]
     }
 
     fn loads_text(&self) -> bool {

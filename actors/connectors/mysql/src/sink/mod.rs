@@ -21,6 +21,7 @@ mod definer;
 mod dialect;
 mod fence;
 mod form;
+mod gauge;
 pub mod journal;
 mod literal;
 mod load;

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_core::{
-    ApplyCheckpoint, Claim, ClaimToken, ComponentId, Failure, RecordReader, Sink, SinkOptions,
+    ApplyCheckpoint, Claim, ClaimToken, ComponentId, Failure, PressureGauge, RecordReader, Sink, SinkOptions,
     SnapshotReader, TableName, TableSchema, codes,
 };
 
 use super::{
     claim,
     dialect::{Dialect, MysqlDialect},
-    fence, literal,
+    fence,
+    gauge::MysqlGauge,
+    literal,
     meta::MetaTables,
     record::MysqlRecordReader,
     session::{Session, Shared},
@@ -53,18 +55,10 @@ impl MysqlSink {
     /// Its tables must have keys whose values are the same bytes at both ends.
     #[must_use]
     pub fn journaling(self) -> Self {
-        let Shared {
-            endpoint,
-            dialect,
-            meta,
-            ..
-        } = &*self.shared;
         Self {
             shared: Arc::new(Shared {
-                endpoint: endpoint.clone(),
-                dialect: dialect.clone(),
-                meta: meta.clone(),
                 journals: true,
+                ..(*self.shared).clone()
             }),
         }
     }
@@ -182,6 +176,10 @@ impl Sink for MysqlSink {
             self.shared.clone(),
             component.clone(),
         )))
+    }
+
+    fn pressure_gauge(&self) -> Option<Box<dyn PressureGauge>> {
+        Some(Box::new(MysqlGauge::new(self.shared.clone())))
     }
 
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure> {

@@ -20,7 +20,7 @@ use crate::{
 pub(crate) use crate::wire::Outcome;
 
 /// What every session of a sink shares.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Shared {
     pub(crate) endpoint: Endpoint,
     pub(crate) dialect: Arc<dyn Dialect>,

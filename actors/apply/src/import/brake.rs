@@ -1,0 +1,206 @@
+//! Holding an import back by the destination's own signals (`node/docs/back-pressure.md`).
+
+use std::{convert::Infallible, time::Duration};
+
+use oms_core::{Failure, Memstore, PressureGauge, ReplicaLag};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use super::ImportTuning;
+
+/// Time between two readings.
+const LOOK: Duration = Duration::from_secs(1);
+/// How long a reading may take.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// OMS, too, suspends writes while less than a fifth is free.
+const FULL_PERCENT: u64 = 80;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+enum State {
+    /// Nothing was read yet.
+    #[default]
+    Unread,
+    Released,
+    /// Why, for people.
+    Applied(String),
+}
+
+/// Whether chunks may begin. None does before [`Brake::operate`] has looked.
+#[derive(Debug, Default)]
+pub(super) struct Brake {
+    state: watch::Sender<State>,
+}
+
+impl Brake {
+    /// Waits until a chunk may begin. The caller must have no transaction at the destination.
+    pub(super) async fn released(&self) {
+        // Never an error: this holds the sender.
+        let _ = self
+            .state
+            .subscribe()
+            .wait_for(|state| *state == State::Released)
+            .await;
+    }
+
+    /// Why the import is held back, if it is.
+    pub(super) fn reason(&self) -> Option<String> {
+        match &*self.state.borrow() {
+            State::Applied(reason) => Some(reason.clone()),
+            State::Unread | State::Released => None,
+        }
+    }
+
+    /// Follows the gauge until dropped.
+    pub(super) async fn operate(
+        &self,
+        gauge: Option<Box<dyn PressureGauge>>,
+        tuning: watch::Receiver<ImportTuning>,
+    ) -> Infallible {
+        let Some(mut gauge) = gauge else {
+            self.state.send_replace(State::Released);
+            return std::future::pending().await;
+        };
+        let mut readable = true;
+        loop {
+            let mut reason = None;
+            if readable {
+                match timeout(PATIENCE, gauge.memstores()).await {
+                    Ok(Ok(memstores)) => reason = memstores.iter().find_map(full),
+                    Ok(Err(failure)) if !failure.is_transient() => {
+                        tracing::warn!("import goes on without watching the memstore: {failure}");
+                        readable = false;
+                    }
+                    // If the destination is gone, it is for the workers to say so.
+                    Ok(Err(_)) | Err(_) => {}
+                }
+            }
+            let most = tuning.borrow().replica_lag;
+            if let (None, Some(most)) = (&reason, most) {
+                let why = match timeout(PATIENCE, gauge.replicas()).await {
+                    Ok(replicas) => lagging(replicas, most),
+                    Err(_) => Some("the destination or a replica of it does not answer".to_owned()),
+                };
+                reason =
+                    why.map(|why| format!("{why}; set full.max_replica_lag_seconds=0 to go on regardless"));
+            }
+            self.state
+                .send_replace(reason.map_or(State::Released, State::Applied));
+            sleep(LOOK).await;
+        }
+    }
+}
+
+fn full(memstore: &Memstore) -> Option<String> {
+    let percent = memstore.used.saturating_mul(100).checked_div(memstore.limit)?;
+    // One that is not flushed does not become emptier by waiting.
+    (percent >= FULL_PERCENT && memstore.used > memstore.flush_at)
+        .then(|| format!("the destination's memstore is {percent} % full"))
+}
+
+/// What is not known counts as too far behind.
+fn lagging(replicas: Result<Vec<ReplicaLag>, Failure>, most: Duration) -> Option<String> {
+    match replicas {
+        Err(failure) => Some(format!("the lag of replicas cannot be read: {failure}")),
+        Ok(replicas) if replicas.is_empty() => Some("the destination lists no replica".to_owned()),
+        Ok(replicas) => replicas.iter().find_map(|ReplicaLag { address, lag }| match lag {
+            None => Some(format!("replica {address} does not apply changes")),
+            Some(lag) => (*lag > most).then(|| format!("replica {address} is {} s behind", lag.as_secs())),
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use async_trait::async_trait;
+    use oms_core::codes;
+
+    use super::*;
+
+    /// Gives these readings of a memstore and then an empty one; of replicas it never answers.
+    struct Script(Vec<Result<u64, Failure>>);
+
+    #[async_trait]
+    impl PressureGauge for Script {
+        async fn memstores(&mut self) -> Result<Vec<Memstore>, Failure> {
+            let used = if self.0.is_empty() { 0 } else { self.0.remove(0)? };
+            Ok(vec![memstore(0, 20), memstore(used, 20)])
+        }
+
+        async fn replicas(&mut self) -> Result<Vec<ReplicaLag>, Failure> {
+            std::future::pending().await
+        }
+    }
+
+    fn memstore(used: u64, flush_at: u64) -> Memstore {
+        Memstore {
+            used,
+            flush_at,
+            limit: 100,
+        }
+    }
+
+    /// Whether a chunk may begin, behind each reading.
+    async fn released(readings: Vec<Result<u64, Failure>>, replica_lag: Option<Duration>) -> Vec<bool> {
+        let (brake, count) = (Brake::default(), readings.len());
+        let tuning = watch::Sender::new(ImportTuning {
+            replica_lag,
+            ..ImportTuning::default()
+        });
+        let looks = async {
+            let mut seen = Vec::new();
+            sleep(LOOK / 2).await;
+            for _ in 0..count {
+                seen.push(timeout(Duration::ZERO, brake.released()).await.is_ok());
+                sleep(LOOK).await;
+            }
+            seen
+        };
+        tokio::select! {
+            never = brake.operate(Some(Box::new(Script(readings))), tuning.subscribe()) => match never {},
+            seen = looks => seen,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_fullest_memstore_holds_back_until_it_is_flushed() {
+        assert_eq!(
+            released(vec![Ok(95), Ok(79), Ok(80), Ok(3)], None).await,
+            [false, true, false, true]
+        );
+        assert_eq!(full(&memstore(85, 90)), None, "it would never be flushed");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_memstore_that_cannot_be_read_stops_nothing() {
+        let behind = |code| released(vec![Err(Failure::new(code, "")), Ok(95)], None);
+        assert_eq!(behind(codes::dst::TRANSIENT).await, [true, false]);
+        assert_eq!(behind(codes::dst::STATEMENT_FAILED).await, [true, true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn replicas_that_never_answer_hold_back() {
+        let empty = (0..30).map(|_| Ok(0)).collect();
+        assert_eq!(released(empty, Some(LOOK)).await, [false; 30]);
+    }
+
+    #[test]
+    fn every_replica_must_be_known_to_be_within_the_bound() {
+        let most = Duration::from_secs(5);
+        let of = |lags: &[Option<u64>]| {
+            let replica = |lag: &Option<u64>| ReplicaLag {
+                address: "r:1".to_owned(),
+                lag: lag.map(Duration::from_secs),
+            };
+            lagging(Ok(lags.iter().map(replica).collect()), most)
+        };
+        assert_eq!(of(&[Some(0), Some(5)]), None);
+        assert_eq!(
+            of(&[Some(0), Some(6)]).as_deref(),
+            Some("replica r:1 is 6 s behind")
+        );
+        assert!(of(&[Some(0), None]).is_some() && of(&[]).is_some());
+        assert!(lagging(Err(Failure::new(codes::dst::TRANSIENT, "")), most).is_some());
+    }
+}

@@ -1,0 +1,140 @@
+//! Asking a destination for its memstores, and its replicas for their lag.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use mysql_async::{
+    Row,
+    prelude::{FromRow, FromValue},
+};
+use oms_core::{Failure, Memstore, PressureGauge, ReplicaLag, codes};
+
+use super::session::{Session, Shared};
+
+/// A row for each channel of a replica: MariaDB, MySQL since 8.0.22, MySQL before.
+const CHANNELS: [&str; 3] = [
+    "SHOW ALL SLAVES STATUS",
+    "SHOW REPLICA STATUS",
+    "SHOW SLAVE STATUS",
+];
+
+/// Host and port.
+type Address = (String, u16);
+
+/// Keeps a connection to each server that it asks.
+#[derive(Debug)]
+pub(crate) struct MysqlGauge {
+    shared: Arc<Shared>,
+    /// One that is in use is not in here, so that it goes with an error or a call that is dropped.
+    sessions: HashMap<Address, Session>,
+}
+
+impl MysqlGauge {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            shared,
+            sessions: HashMap::new(),
+        }
+    }
+
+    fn destination(&self) -> Address {
+        (self.shared.endpoint.host.clone(), self.shared.endpoint.port)
+    }
+
+    /// The rows of the first statement that the server knows. Without statements there are none, and no connection.
+    async fn ask<R: FromRow + Send + 'static>(
+        &mut self,
+        address: Address,
+        statements: &[&str],
+    ) -> Result<Vec<R>, Failure> {
+        let Some((first, others)) = statements.split_first() else {
+            return Ok(Vec::new());
+        };
+        let mut session = match self.sessions.remove(&address) {
+            Some(session) => session,
+            None => {
+                let mut shared = (*self.shared).clone();
+                (shared.endpoint.host, shared.endpoint.port) = address.clone();
+                Session::open(&Arc::new(shared)).await?
+            }
+        };
+        let mut answer = session.rows(*first).await;
+        for other in others {
+            // Its syntax or its table is unknown.
+            if answer
+                .as_ref()
+                .is_err_and(|error| matches!(error.number, Some(1064 | 1146)))
+            {
+                answer = session.rows(*other).await;
+            }
+        }
+        let rows = answer?;
+        self.sessions.insert(address, session);
+        Ok(rows)
+    }
+}
+
+/// `None`: there is no such column, or it is NULL.
+fn column<T: FromValue>(row: &Row, name: &str) -> Option<T> {
+    row.get_opt(name)?.ok()
+}
+
+/// That of the channel that is furthest behind; `None` unless all of them run.
+fn lag(channels: &[Row]) -> Option<Duration> {
+    let of = |channel: &Row| {
+        let behind: u64 =
+            column(channel, "Seconds_Behind_Source").or_else(|| column(channel, "Seconds_Behind_Master"))?;
+        Some(behind.saturating_sub(column(channel, "SQL_Delay").unwrap_or(0)))
+    };
+    let seconds: Vec<u64> = channels.iter().map(of).collect::<Option<_>>()?;
+    seconds.into_iter().max().map(Duration::from_secs)
+}
+
+#[async_trait]
+impl PressureGauge for MysqlGauge {
+    async fn memstores(&mut self) -> Result<Vec<Memstore>, Failure> {
+        let dialect = self.shared.dialect.clone();
+        let rows = self.ask(self.destination(), dialect.memstore_queries()).await?;
+        let memstore = |(used, flush_at, limit)| Memstore {
+            used,
+            flush_at,
+            limit,
+        };
+        Ok(rows.into_iter().map(memstore).collect())
+    }
+
+    async fn replicas(&mut self) -> Result<Vec<ReplicaLag>, Failure> {
+        let (dialect, destination) = (self.shared.dialect.clone(), self.destination());
+        let rows: Vec<Row> = self.ask(destination.clone(), dialect.replica_lists()).await?;
+        let listed: Vec<Address> = rows
+            .iter()
+            .map(|row| {
+                (
+                    column(row, "Host").unwrap_or_default(),
+                    column(row, "Port").unwrap_or(0),
+                )
+            })
+            // Readers of the log that are no servers, such as a Store, have no port.
+            .filter(|(_, port)| *port != 0)
+            .collect();
+        self.sessions
+            .retain(|address, _| *address == destination || listed.contains(address));
+        let mut replicas = Vec::new();
+        for (host, port) in listed {
+            if host.is_empty() {
+                let words = format!("a replica with port {port} tells no host: start it with report_host");
+                return Err(Failure::new(codes::dst::STATEMENT_FAILED, words));
+            }
+            let address = format!("{host}:{port}");
+            let channels: Vec<Row> = self
+                .ask((host, port), &CHANNELS)
+                .await
+                .map_err(|failure| failure.context(&address))?;
+            replicas.push(ReplicaLag {
+                address,
+                lag: lag(&channels),
+            });
+        }
+        Ok(replicas)
+    }
+}

@@ -17,6 +17,8 @@ pub(super) struct Transaction {
     pub(super) number: u64,
     /// The one that was given to some lane before it; 0: none in this run.
     pub(super) previous: u64,
+    /// It makes a batch whole: nothing follows until it is committed.
+    pub(super) closes: bool,
     pub(super) ops: Vec<RowOp>,
     pub(super) bytes: usize,
     pub(super) end: Position,
@@ -68,6 +70,8 @@ pub(super) enum LaneReport {
         rows: u64,
         bytes: u64,
         watermark: Watermark,
+        /// How long it took, if it was a batch.
+        took: Option<Duration>,
     },
     /// A streamed transaction was given up as the log asked.
     Aborted,
@@ -125,6 +129,7 @@ struct Batch {
     kept_bytes: usize,
     rows: usize,
     bytes: usize,
+    whole: bool,
     /// Taken from the queue but not part of the batch.
     next: Option<LaneWork>,
 }
@@ -182,6 +187,7 @@ impl Lane {
             kept_bytes: 0,
             rows: 0,
             bytes: 0,
+            whole: false,
             next: Some(LaneWork::Apply(first)),
         };
         let mut open = false;
@@ -205,10 +211,10 @@ impl Lane {
                 }
                 written.map_err(|leave| leave.explained(what))?;
             }
-            if batch.next.is_none() && !self.is_full(&batch) {
+            if batch.next.is_none() && !batch.whole {
                 batch.next = self.more(&batch, begun.elapsed()).await;
             }
-            if !self.fits(&batch) || self.is_full(&batch) || begun.elapsed() >= self.config.batch_age {
+            if !self.fits(&batch) || begun.elapsed() >= self.config.batch_age {
                 break;
             }
             if self.halt.is_cancelled() {
@@ -228,7 +234,8 @@ impl Lane {
         drop(kept);
         self.gauge.remove(kept_bytes);
         let last = numbers.last().copied();
-        self.commit(numbers, rows as u64, bytes as u64).await?;
+        self.commit(numbers, rows as u64, bytes as u64, Some(begun))
+            .await?;
         if let (Some(turn), Some(last)) = (&self.turn, last) {
             turn.send_replace(last);
         }
@@ -305,24 +312,19 @@ impl Lane {
         Ok(())
     }
 
-    fn is_full(&self, batch: &Batch) -> bool {
-        batch.rows >= self.config.batch_rows || batch.bytes >= self.config.batch_bytes
-    }
-
     /// Joins the operations of waiting transactions, as far as they fit into the batch.
     fn gather(&mut self, batch: &mut Batch) -> (Vec<RowOp>, usize, String) {
         let mut ops: Vec<RowOp> = Vec::new();
         let mut bytes = 0;
         let mut first = 0;
         let mut end: Option<(u64, Position)> = None;
-        let mut rows = batch.rows;
         loop {
             let fits = self.fits(batch);
             match batch.next.take() {
                 Some(LaneWork::Apply(transaction)) if fits => {
                     bytes += transaction.bytes;
                     batch.bytes += transaction.bytes;
-                    rows += transaction.ops.len();
+                    batch.whole = transaction.closes;
                     batch.numbers.push(transaction.number);
                     if first == 0 {
                         first = transaction.number;
@@ -340,8 +342,7 @@ impl Lane {
                 }
                 None => {}
             }
-            let full = rows >= self.config.batch_rows || batch.bytes >= self.config.batch_bytes;
-            if full || ops.len() >= self.config.write_rows {
+            if batch.whole || ops.len() >= self.config.write_rows {
                 break;
             }
             match self.work.try_recv() {
@@ -366,7 +367,7 @@ impl Lane {
         if let Some(time_us) = time_us.filter(|_| timed) {
             self.guarded(Step::TellTime(time_us)).await?;
         }
-        self.commit(Vec::new(), 0, 0).await
+        self.commit(Vec::new(), 0, 0, None).await
     }
 
     /// One source transaction in one destination transaction, in parts.
@@ -388,7 +389,7 @@ impl Lane {
                     self.gauge.remove(bytes);
                     written.map_err(|leave| leave.explained(format!("large transaction {number}")))?;
                 }
-                Some(StreamPart::Commit) => return self.commit(vec![number], rows, total).await,
+                Some(StreamPart::Commit) => return self.commit(vec![number], rows, total, None).await,
                 Some(StreamPart::Abort) => {
                     self.applier.rollback().await?;
                     let _ = self.reports.send(LaneReport::Aborted).await;
@@ -399,7 +400,13 @@ impl Lane {
         }
     }
 
-    async fn commit(&mut self, numbers: Vec<u64>, rows: u64, bytes: u64) -> Result<(), Leave> {
+    async fn commit(
+        &mut self,
+        numbers: Vec<u64>,
+        rows: u64,
+        bytes: u64,
+        begun: Option<Instant>,
+    ) -> Result<(), Leave> {
         if self.halt.is_cancelled() {
             return Err(self.give_up().await);
         }
@@ -420,6 +427,7 @@ impl Lane {
             rows,
             bytes,
             watermark: state.watermark,
+            took: begun.map(|begun| begun.elapsed()),
         };
         let _ = self.reports.send(report).await;
         Ok(())

@@ -12,6 +12,7 @@ pub(super) fn check_ends(spec: &ProjectSpec, ends: (DataSourceKind, DataSourceKi
         lost_changes(spec, ends.0),
         both_ways(spec, ends),
         conflicts(spec, ends.0),
+        replica_lag(spec, ends.1),
     ];
     match problems.into_iter().flatten().next() {
         Some(words) => Err(Failure::new(codes::api::INVALID_ARGUMENT, words)),
@@ -80,11 +81,22 @@ fn conflicts(spec: &ProjectSpec, source: DataSourceKind) -> Option<&'static str>
     }
 }
 
+/// An import would wait for ever for replicas that are not listed.
+fn replica_lag(spec: &ProjectSpec, destination: DataSourceKind) -> Option<&'static str> {
+    let bounded = spec
+        .full
+        .as_ref()
+        .is_some_and(|full| full.max_replica_lag_seconds != 0);
+    (bounded && destination == DataSourceKind::Oceanbase).then_some(
+        "full.max_replica_lag_seconds: OceanBase's commits wait for its replicas by themselves; leave it out",
+    )
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use DataSourceKind::{Mariadb, Oceanbase};
-    use oms_proto::v1::{ConflictOptions, IncrementalOptions};
+    use oms_proto::v1::{ConflictOptions, FullOptions, IncrementalOptions};
 
     use super::*;
 
@@ -99,6 +111,19 @@ mod tests {
             ..Default::default()
         };
         check_ends(&spec, ends).map_or_else(|failure| failure.text(), |()| String::new())
+    }
+
+    #[test]
+    fn oceanbase_has_no_replicas_to_wait_for() {
+        let spec = ProjectSpec {
+            full: Some(FullOptions {
+                max_replica_lag_seconds: 5,
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        check_ends(&spec, (Oceanbase, Mariadb)).unwrap();
+        check_ends(&spec, (Mariadb, Oceanbase)).unwrap_err();
     }
 
     #[test]

@@ -53,6 +53,8 @@ pub struct IncrSyncSettings {
     pub snapshots: Vec<(TableName, Position)>,
     /// Parallel lanes.
     pub lanes: Lanes,
+    /// Under a backlog transactions at a database grow beyond a thousand rows.
+    pub batches_grow: bool,
     /// In which order transactions become visible.
     pub commit_order: CommitOrder,
     /// It has caught up when the lag is below this.
@@ -479,8 +481,7 @@ impl Behavior for IncrSync {
         };
         let config = if settings.publishes {
             config.for_messages(self.sink.heartbeat())
-        } else if settings.conflicts.is_some() {
-            // Applications write the same rows there, and would wait for the locks of a long batch.
+        } else if !settings.batches_grow {
             SyncConfig {
                 batch_time: None,
                 ..config

@@ -35,13 +35,26 @@ impl AppliedSet {
         if first > last {
             return;
         }
-        // The ranges that it overlaps or touches become one with it.
-        let from = self.ranges.partition_point(|r| r.1.saturating_add(1) < first);
-        let near = self.ranges.iter().skip(from);
-        let near = near.take_while(|r| r.0 <= last.saturating_add(1));
-        let to = from + near.clone().count();
-        let joined = near.fold((first, last), |all, r| (all.0.min(r.0), all.1.max(r.1)));
-        self.ranges.splice(from..to, [joined]);
+        if let Some(tail) = self.ranges.last_mut()
+            && first >= tail.0
+        {
+            if first <= tail.1.saturating_add(1) {
+                tail.1 = tail.1.max(last);
+                return;
+            }
+            self.ranges.push((first, last));
+            return;
+        }
+        self.ranges.push((first, last));
+        self.ranges.sort_unstable();
+        let mut merged: Vec<(u64, u64)> = Vec::with_capacity(self.ranges.len());
+        for &(s, e) in &self.ranges {
+            match merged.last_mut() {
+                Some(m) if s <= m.1.saturating_add(1) => m.1 = m.1.max(e),
+                _ => merged.push((s, e)),
+            }
+        }
+        self.ranges = merged;
     }
 
     /// Whether the number is in the set.

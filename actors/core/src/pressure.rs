@@ -24,7 +24,7 @@ pub struct Memstore {
     pub used: u64,
     /// Above this the server flushes.
     pub flush_at: u64,
-    /// The most it may hold. The server refuses writes a little before.
+    /// At this the server refuses writes.
     pub limit: u64,
 }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_apply::{
-    ApplyProgress, ClimbConfig, CommitOrder, LeftOut, Setback, SyncConfig, SyncEnd, SyncPlan, Synchronizer,
+    ApplyProgress, ClimbConfig, CommitOrder, LeftOut, SyncConfig, SyncEnd, SyncPlan, Synchronizer,
     resume_or_initialize,
 };
 use oms_core::{
@@ -53,8 +53,6 @@ pub struct IncrSyncSettings {
     pub snapshots: Vec<(TableName, Position)>,
     /// Parallel lanes.
     pub lanes: Lanes,
-    /// Under a backlog transactions at a database grow beyond a thousand rows.
-    pub batches_grow: bool,
     /// In which order transactions become visible.
     pub commit_order: CommitOrder,
     /// It has caught up when the lag is below this.
@@ -104,7 +102,6 @@ pub struct IncrSync {
     left_out: Option<Arc<LeftOut>>,
     echoes: Option<EchoCount>,
     reconciling: Option<Reconciling>,
-    setback: Setback,
 }
 
 /// How many transactions of the other direction of a link were left out since the component was made.
@@ -127,7 +124,6 @@ impl IncrSync {
             left_out: None,
             echoes: None,
             reconciling: None,
-            setback: Setback::default(),
         }
     }
 
@@ -198,9 +194,8 @@ impl IncrSync {
                 p.lag_ms = lag_ms;
                 p.position = watermark.position.to_string();
                 p.detail = format!(
-                    "{} transactions in flight, lanes: {}, {}{}{}",
+                    "{} transactions in flight, {}{}{}",
                     now.transactions_in_flight,
-                    now.lanes,
                     link.place(),
                     left_out_words(self.left_out.as_deref()),
                     self.echo_words()
@@ -481,11 +476,6 @@ impl Behavior for IncrSync {
         };
         let config = if settings.publishes {
             config.for_messages(self.sink.heartbeat())
-        } else if !settings.batches_grow {
-            SyncConfig {
-                batch_time: None,
-                ..config
-            }
         } else {
             config
         };
@@ -536,7 +526,6 @@ impl Behavior for IncrSync {
                 }
                 (None, None) => Synchronizer::new(plan, config.clone()),
             };
-            let next = next.mindful_of(self.setback.clone());
             let end = self.round(context, &next, round, &mut caught_up).await?;
             synchronizer = Some(next);
             match end {

@@ -330,7 +330,6 @@ impl Node {
         let meta = self.meta.clone();
         until("the Store's start", || meta.start_position().is_some()).await;
         let settings = IncrSyncSettings {
-            batches_grow: true,
             tables: tables()
                 .iter()
                 .map(|t| Mapping {

@@ -348,9 +348,6 @@ impl Behaviors {
             } else {
                 lanes(&incremental)
             },
-            // Where a rule decides conflicts applications would wait for the locks of a long batch. And a seekdb that
-            // is killed in one may keep its locks for good (`node/docs/fencing-and-exactly-once.md`).
-            batches_grow: spec.conflicts.is_none() && destination.kind() != DataSourceKind::Oceanbase,
             log_project: shared_log::read_by(project),
             publishes: spec.publishes(),
             conflicts: spec.conflicts.as_ref().map(conflict_rule),

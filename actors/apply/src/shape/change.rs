@@ -46,7 +46,7 @@ impl Shape {
             return Ok(None);
         }
         let [before, after] = images;
-        let mut convert = |row: Option<_>| row.map(|row| program.convert_apart(row, builder)).transpose();
+        let mut convert = |row: Option<_>| row.map(|row| program.convert(row, builder)).transpose();
         Ok(Some(RowChange {
             table,
             before: convert(before)?,

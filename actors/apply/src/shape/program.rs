@@ -324,22 +324,6 @@ impl Program {
                     .map_err(|e| failure(&self.layout.name, &format!("the value of column `{name}`"), e))?,
             }
         }
-        self.finish(builder)
-    }
-
-    /// The same, sharing no block of memory with rows that are left out: it would keep them alive while it waits for a lane.
-    pub(super) fn convert_apart(&self, row: Row, builder: &mut RowBuilder) -> Result<Row, Failure> {
-        /// A larger row is most of its block.
-        const SMALL: usize = 32 << 10;
-        if self.cells.is_some() || row.size() > SMALL {
-            return self.convert(row, builder);
-        }
-        builder.begin(u16::try_from(row.len()).unwrap_or(u16::MAX));
-        (0..row.len()).for_each(|column| builder.push_cell(row.cell(column)));
-        self.finish(builder)
-    }
-
-    fn finish(&self, builder: &mut RowBuilder) -> Result<Row, Failure> {
         builder
             .finish()
             .map_err(|e| Failure::new(codes::apply::INTERNAL, format!("{}: {e}", self.layout.name)))

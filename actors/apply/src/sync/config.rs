@@ -58,9 +58,6 @@ pub struct SyncConfig {
     pub batch_rows: usize,
     /// Bytes of rows after which a destination transaction is committed.
     pub batch_bytes: usize,
-    /// Under a backlog both grow until a destination transaction takes about so long, as far as `window` and `memory_bytes` allow.
-    /// `None`, and in strict order: they stay.
-    pub batch_time: Option<Duration>,
     /// Age at which a destination transaction is committed although more is waiting.
     pub batch_age: Duration,
     /// Rows of a destination transaction that are handed to the destination together, as far as source transactions allow.
@@ -98,10 +95,10 @@ impl SyncConfig {
         Self {
             batch_rows: 128_000,
             batch_bytes: 96 << 20,
-            batch_time: None,
             write_rows: 1_024,
             linger: Duration::from_millis(10),
             memory_bytes: 8 << 20,
+            window: 40_000,
             heartbeat,
             origins: true,
             ..self
@@ -119,7 +116,6 @@ impl Default for SyncConfig {
             turn_patience: Duration::from_secs(1),
             batch_rows: 1_000,
             batch_bytes: 4 << 20,
-            batch_time: Some(Duration::from_secs(2)),
             batch_age: Duration::from_millis(500),
             write_rows: usize::MAX,
             linger: Duration::ZERO,
@@ -127,7 +123,7 @@ impl Default for SyncConfig {
             large_bytes: 16 << 20,
             large_rows: 100_000,
             feed_bytes: 1 << 20,
-            window: 40_000,
+            window: 4_096,
             mark_interval: Duration::from_secs(1),
             stop_grace: Duration::from_secs(10),
             heartbeat: None,

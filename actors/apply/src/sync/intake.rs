@@ -402,19 +402,17 @@ impl<'a> Intake<'a> {
                 });
                 let end = position.clone();
                 let number = running.tracker.begin(position, time_us);
-                running.tracker.weigh(open.bytes);
                 if ops.is_empty() {
                     running.pass(number);
                 } else {
                     let transaction = Transaction {
                         number,
                         previous: 0,
-                        closes: false,
                         ops,
                         bytes,
                         end,
                     };
-                    running.dispatch(transaction)?;
+                    running.dispatch(transaction).await?;
                 }
             }
         }

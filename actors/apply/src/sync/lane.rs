@@ -17,8 +17,6 @@ pub(super) struct Transaction {
     pub(super) number: u64,
     /// The one that was given to some lane before it; 0: none in this run.
     pub(super) previous: u64,
-    /// It makes a batch whole: nothing follows until it is committed.
-    pub(super) closes: bool,
     pub(super) ops: Vec<RowOp>,
     pub(super) bytes: usize,
     pub(super) end: Position,
@@ -70,8 +68,6 @@ pub(super) enum LaneReport {
         rows: u64,
         bytes: u64,
         watermark: Watermark,
-        /// How long it took, if it was a batch.
-        took: Option<Duration>,
     },
     /// A streamed transaction was given up as the log asked.
     Aborted,
@@ -129,7 +125,6 @@ struct Batch {
     kept_bytes: usize,
     rows: usize,
     bytes: usize,
-    whole: bool,
     /// Taken from the queue but not part of the batch.
     next: Option<LaneWork>,
 }
@@ -187,7 +182,6 @@ impl Lane {
             kept_bytes: 0,
             rows: 0,
             bytes: 0,
-            whole: false,
             next: Some(LaneWork::Apply(first)),
         };
         let mut open = false;
@@ -211,10 +205,10 @@ impl Lane {
                 }
                 written.map_err(|leave| leave.explained(what))?;
             }
-            if batch.next.is_none() && !batch.whole {
+            if batch.next.is_none() && !self.is_full(&batch) {
                 batch.next = self.more(&batch, begun.elapsed()).await;
             }
-            if !self.fits(&batch) || begun.elapsed() >= self.config.batch_age {
+            if !self.fits(&batch) || self.is_full(&batch) || begun.elapsed() >= self.config.batch_age {
                 break;
             }
             if self.halt.is_cancelled() {
@@ -234,8 +228,7 @@ impl Lane {
         drop(kept);
         self.gauge.remove(kept_bytes);
         let last = numbers.last().copied();
-        self.commit(numbers, rows as u64, bytes as u64, Some(begun))
-            .await?;
+        self.commit(numbers, rows as u64, bytes as u64).await?;
         if let (Some(turn), Some(last)) = (&self.turn, last) {
             turn.send_replace(last);
         }
@@ -312,19 +305,24 @@ impl Lane {
         Ok(())
     }
 
+    fn is_full(&self, batch: &Batch) -> bool {
+        batch.rows >= self.config.batch_rows || batch.bytes >= self.config.batch_bytes
+    }
+
     /// Joins the operations of waiting transactions, as far as they fit into the batch.
     fn gather(&mut self, batch: &mut Batch) -> (Vec<RowOp>, usize, String) {
         let mut ops: Vec<RowOp> = Vec::new();
         let mut bytes = 0;
         let mut first = 0;
         let mut end: Option<(u64, Position)> = None;
+        let mut rows = batch.rows;
         loop {
             let fits = self.fits(batch);
             match batch.next.take() {
                 Some(LaneWork::Apply(transaction)) if fits => {
                     bytes += transaction.bytes;
                     batch.bytes += transaction.bytes;
-                    batch.whole = transaction.closes;
+                    rows += transaction.ops.len();
                     batch.numbers.push(transaction.number);
                     if first == 0 {
                         first = transaction.number;
@@ -342,7 +340,8 @@ impl Lane {
                 }
                 None => {}
             }
-            if batch.whole || ops.len() >= self.config.write_rows {
+            let full = rows >= self.config.batch_rows || batch.bytes >= self.config.batch_bytes;
+            if full || ops.len() >= self.config.write_rows {
                 break;
             }
             match self.work.try_recv() {
@@ -367,7 +366,7 @@ impl Lane {
         if let Some(time_us) = time_us.filter(|_| timed) {
             self.guarded(Step::TellTime(time_us)).await?;
         }
-        self.commit(Vec::new(), 0, 0, None).await
+        self.commit(Vec::new(), 0, 0).await
     }
 
     /// One source transaction in one destination transaction, in parts.
@@ -389,7 +388,7 @@ impl Lane {
                     self.gauge.remove(bytes);
                     written.map_err(|leave| leave.explained(format!("large transaction {number}")))?;
                 }
-                Some(StreamPart::Commit) => return self.commit(vec![number], rows, total, None).await,
+                Some(StreamPart::Commit) => return self.commit(vec![number], rows, total).await,
                 Some(StreamPart::Abort) => {
                     self.applier.rollback().await?;
                     let _ = self.reports.send(LaneReport::Aborted).await;
@@ -400,13 +399,7 @@ impl Lane {
         }
     }
 
-    async fn commit(
-        &mut self,
-        numbers: Vec<u64>,
-        rows: u64,
-        bytes: u64,
-        begun: Option<Instant>,
-    ) -> Result<(), Leave> {
+    async fn commit(&mut self, numbers: Vec<u64>, rows: u64, bytes: u64) -> Result<(), Leave> {
         if self.halt.is_cancelled() {
             return Err(self.give_up().await);
         }
@@ -427,7 +420,6 @@ impl Lane {
             rows,
             bytes,
             watermark: state.watermark,
-            took: begun.map(|begun| begun.elapsed()),
         };
         let _ = self.reports.send(report).await;
         Ok(())

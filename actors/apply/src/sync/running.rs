@@ -1,8 +1,7 @@
 //! The moving parts of a run: lanes, locks, the watermark.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{collections::VecDeque, future::Future, sync::Arc, time::Duration};
 
-use futures::future::{BoxFuture, OptionFuture};
 use oms_core::{AppliedSet, Applier, Claim, Counters, Failure, LaneId, RowOp, Watermark};
 use tokio::{
     sync::{mpsc, watch},
@@ -12,13 +11,13 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ApplyProgress, CommitOrder, MemoryGauge, Setback, SyncConfig, SyncPlan, Tracker,
+    ApplyProgress, CommitOrder, MemoryGauge, SyncConfig, SyncPlan, Tracker,
     lane::{Lane, LaneReport, LaneWork, Mark, Transaction},
-    pace::{Pace, Timed},
     reason::Reason,
-    scheduler::Scheduler,
 };
-use crate::{ApplyError, KeyExtractor, TransactionKeys};
+use crate::{
+    ApplyError, ClimbConfig, Climber, ConflictGraph, KeyExtractor, Placement, Sample, Strain, TransactionKeys,
+};
 
 /// Why a run leaves its loop early.
 #[derive(Debug)]
@@ -39,6 +38,19 @@ impl From<ApplyError> for Halt {
     }
 }
 
+struct LaneHandle {
+    work: mpsc::Sender<LaneWork>,
+    /// What it was given and has not committed. It commits in this order.
+    in_flight: VecDeque<InFlight>,
+    rows: usize,
+}
+
+struct InFlight {
+    number: u64,
+    keys: TransactionKeys,
+    rows: usize,
+}
+
 /// The state of a run. Only the engine's own future touches it.
 pub(super) struct Running<'a> {
     pub(super) tracker: Tracker,
@@ -49,11 +61,13 @@ pub(super) struct Running<'a> {
     cancel: &'a CancellationToken,
     claim: &'a dyn Claim,
     keys: KeyExtractor,
-    pub(super) scheduler: Scheduler,
-    lanes: Vec<mpsc::Sender<LaneWork>>,
-    opening: Option<BoxFuture<'a, Result<Box<dyn Applier>, Failure>>>,
-    pace: Pace<'a>,
-    look: Interval,
+    graph: ConflictGraph,
+    lanes: Vec<LaneHandle>,
+    /// How many lanes are given work; those behind them finish what they have.
+    active: usize,
+    climb: Option<Climb>,
+    /// The lane that was given the last transaction, and that transaction.
+    latest: (u32, u64),
     turn: Option<Arc<watch::Sender<u64>>>,
     /// What the claim's checkpoint names above its watermark: every lane's row begins with it.
     above: AppliedSet,
@@ -81,7 +95,32 @@ pub(super) struct Environment<'a> {
     pub(super) counters: &'a Counters,
     pub(super) progress: &'a watch::Sender<ApplyProgress>,
     pub(super) cancel: &'a CancellationToken,
-    pub(super) setback: &'a Setback,
+}
+
+/// Looks for the best number of lanes.
+struct Climb {
+    climber: Climber,
+    tick: Interval,
+    rows: u64,
+    /// The lanes had as much to do as they can take when the interval began.
+    saturated: bool,
+}
+
+impl Climb {
+    fn new(config: &ClimbConfig, most: usize, interval_length: Duration) -> Self {
+        let config = ClimbConfig {
+            most: config.most.min(most),
+            ..config.clone()
+        };
+        let mut tick = interval(interval_length);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self {
+            climber: Climber::new(config),
+            tick,
+            rows: 0,
+            saturated: false,
+        }
+    }
 }
 
 impl<'a> Running<'a> {
@@ -98,7 +137,6 @@ impl<'a> Running<'a> {
             counters,
             progress,
             cancel,
-            setback,
         } = environment;
         let count = config.lanes.max(1);
         let gauge = Arc::new(MemoryGauge::default());
@@ -109,7 +147,14 @@ impl<'a> Running<'a> {
             time_us: None,
         });
         let (report, reports) = mpsc::channel(count as usize * 4);
+        let climb = config
+            .climb
+            .as_ref()
+            .map(|climb| Climb::new(climb, count as usize, config.climb_interval));
+        let active = climb.as_ref().map_or(count as usize, |c| c.climber.level());
         let turn = (config.commit_order == CommitOrder::Strict).then(|| Arc::new(watch::Sender::new(0)));
+        let mut tick = interval(config.mark_interval);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut running = Self {
             tracker: Tracker::new(watermark.clone()),
             gauge,
@@ -118,12 +163,12 @@ impl<'a> Running<'a> {
             progress,
             cancel,
             keys: KeyExtractor::new(&plan.tables, &plan.foreign_keys),
-            scheduler: Scheduler::new(config.commit_order),
+            graph: ConflictGraph::new(),
             claim,
             lanes: Vec::new(),
-            opening: None,
-            pace: Pace::new(config, setback),
-            look: every(config.climb_interval),
+            active,
+            climb,
+            latest: (0, 0),
             turn,
             above: above.clone(),
             report,
@@ -135,28 +180,35 @@ impl<'a> Running<'a> {
             durable: watermark,
             told: Instant::now(),
             marking: false,
-            tick: every(config.mark_interval),
+            tick,
             aborting: false,
             streaming: false,
         };
-        while running.lanes.len() < running.pace.lanes() {
-            let opened = claim.applier(running.next_lane()).await;
-            let applier = opened.map_err(|failure| running.noted(failure))?;
+        while running.lanes.len() < running.active {
+            let applier = running.claim.applier(running.next_lane()).await?;
             running.add_lane(applier);
         }
         running.show();
         Ok(running)
     }
 
-    /// Begins to open a lane that is to work and does not exist yet. A lane stays when there are fewer later: it ends what it
+    /// Opens the lanes that are to work and do not exist yet. A lane stays when there are fewer later: it ends what it
     /// has and is given nothing more, so nothing that its row names is lost, and its own set goes on when it is needed again.
     ///
     /// A destination that cannot be reached lets nobody in for long, and the lanes that there are learn of it sooner: what
     /// happens to them counts meanwhile, and so does a cancellation.
-    fn open_lane(&mut self) {
-        if self.opening.is_none() && self.lanes.len() < self.pace.lanes() {
-            self.opening = Some(self.claim.applier(self.next_lane()));
+    async fn open_lanes(&mut self) -> Result<(), Halt> {
+        while self.lanes.len() < self.active {
+            let claim = self.claim;
+            let mut opening = claim.applier(self.next_lane());
+            let applier = loop {
+                if let Some(opened) = self.step_or(&mut opening).await? {
+                    break opened?;
+                }
+            };
+            self.add_lane(applier);
         }
+        Ok(())
     }
 
     fn next_lane(&self) -> LaneId {
@@ -180,22 +232,16 @@ impl<'a> Running<'a> {
             turn: self.turn.clone(),
         };
         self.tasks.spawn(lane.run());
-        self.lanes.push(work);
-        self.scheduler.add_lane();
-    }
-
-    /// Passes a failure of the destination on.
-    fn noted(&self, failure: Failure) -> Failure {
-        if failure.is_transient() {
-            self.pace.failed();
-        }
-        failure
+        self.lanes.push(LaneHandle {
+            work,
+            in_flight: VecDeque::new(),
+            rows: 0,
+        });
     }
 
     /// Ends the lanes: open transactions are rolled back, commits under way are waited for a while.
     pub(super) async fn shut_down(mut self) {
         self.halt.cancel();
-        self.opening = None;
         self.lanes.clear();
         // The lanes may be about to report, and the queue of reports is bounded.
         self.reports.close();
@@ -216,7 +262,6 @@ impl<'a> Running<'a> {
         &mut self,
         other: &mut (impl Future<Output = T> + Unpin),
     ) -> Result<Option<T>, Halt> {
-        self.open_lane();
         tokio::select! {
             biased;
             () = self.cancel.cancelled() => Err(Halt::Cancelled),
@@ -225,17 +270,12 @@ impl<'a> Running<'a> {
                 Ok(None)
             }
             ended = self.tasks.join_next() => Err(self.on_lane_ended(ended)),
-            Some(opened) = OptionFuture::from(self.opening.as_mut()) => {
-                self.opening = None;
-                self.add_lane(opened.map_err(|failure| self.noted(failure))?);
-                self.hand_out().map(|()| None)
-            }
             _ = self.tick.tick() => {
                 self.on_tick()?;
                 Ok(None)
             }
-            _ = self.look.tick(), if self.config.climb.is_some() => {
-                self.pace.look(self.is_saturated());
+            () = looked(&mut self.climb) => {
+                self.on_look();
                 Ok(None)
             }
             value = other => Ok(Some(value)),
@@ -255,16 +295,7 @@ impl<'a> Running<'a> {
                 rows,
                 bytes,
                 watermark,
-                took,
             }) => {
-                if let Some(took) = took {
-                    self.pace.committed(Timed {
-                        transactions: numbers.len(),
-                        rows,
-                        bytes,
-                        took,
-                    });
-                }
                 self.counters.add_rows(rows, bytes);
                 self.counters.add_transactions(numbers.len() as u64);
                 if numbers.is_empty() {
@@ -277,14 +308,14 @@ impl<'a> Running<'a> {
                 }
                 let mut moved = false;
                 for number in numbers {
-                    self.scheduler.committed(lane, number)?;
+                    self.leave(number, lane)?;
                     moved |= self.tracker.complete(number);
                 }
                 if moved {
                     self.publish();
                 }
                 self.show();
-                self.hand_out()
+                Ok(())
             }
             Some(LaneReport::Aborted) => {
                 self.aborting = false;
@@ -297,7 +328,7 @@ impl<'a> Running<'a> {
     fn on_lane_ended(&mut self, ended: Option<Result<(), tokio::task::JoinError>>) -> Halt {
         self.halt.cancel();
         if let Some(failure) = self.reason.take() {
-            return Halt::Failed(self.noted(failure));
+            return Halt::Failed(failure);
         }
         match ended {
             Some(Err(error)) => ApplyError::Protocol(format!("a lane broke off: {error}")).into(),
@@ -306,7 +337,7 @@ impl<'a> Running<'a> {
     }
 
     fn on_tick(&mut self) -> Result<(), Halt> {
-        let idle = self.scheduler.busy().all(|lane| lane != 0);
+        let idle = self.lanes.first().is_some_and(|lane| lane.in_flight.is_empty());
         let moved = idle && self.durable != *self.tracker.watermark();
         // Not only where nothing happens: one table may be idle while others change.
         let timed = self
@@ -326,9 +357,24 @@ impl<'a> Running<'a> {
 
     /// Whether the lanes have as much to do as they can take, so that their number decides how fast it goes.
     fn is_saturated(&self) -> bool {
-        self.scheduler.rows() >= self.pace.lanes() * self.config.batch_rows / 2
-            || self.scheduler.in_flight() >= self.config.window / 2
+        let rows: usize = self.lanes.iter().map(|l| l.rows).sum();
+        rows >= self.active * self.config.batch_rows / 2
+            || self.in_flight() >= self.config.window / 2
             || self.is_over_budget()
+    }
+
+    fn on_look(&mut self) {
+        let saturated = self.is_saturated();
+        let rows = self.counters.read().rows;
+        let Some(climb) = &mut self.climb else { return };
+        let done = rows.saturating_sub(std::mem::replace(&mut climb.rows, rows));
+        // What is seen while there is too little to do says nothing about the number of lanes.
+        if std::mem::replace(&mut climb.saturated, saturated) && saturated {
+            self.active = climb.climber.observe(Sample {
+                throughput: done as f64,
+                strain: Strain::None,
+            });
+        }
     }
 
     /// Tells the lanes the watermark.
@@ -345,7 +391,6 @@ impl<'a> Running<'a> {
             durable: Some(self.durable.clone()),
             source_time_us: self.tracker.time_us(),
             transactions_in_flight: self.tracker.span(),
-            lanes: self.pace.lanes(),
             bytes_in_memory: self.gauge.now(),
             peak_bytes: self.gauge.peak(),
             streaming: self.streaming,
@@ -353,10 +398,10 @@ impl<'a> Running<'a> {
     }
 
     pub(super) fn send(&mut self, lane: u32, work: LaneWork) -> Result<(), Halt> {
-        let Some(queue) = self.lanes.get(lane as usize) else {
+        let Some(handle) = self.lanes.get_mut(lane as usize) else {
             return Err(ApplyError::Protocol(format!("there is no lane {lane}")).into());
         };
-        match queue.try_send(work) {
+        match handle.work.try_send(work) {
             Ok(()) => Ok(()),
             // The lane has ended; it says why.
             Err(mpsc::error::TrySendError::Closed(_)) => Err(self.on_lane_ended(None)),
@@ -384,28 +429,29 @@ impl<'a> Running<'a> {
 
     /// Waits until another transaction may be begun.
     pub(super) async fn make_room(&mut self) -> Result<(), Halt> {
-        // Rows share blocks of memory, so one that waits keeps its neighbours alive although they are written.
-        let most_bytes = self.config.memory_bytes.saturating_add(self.config.batch_bytes);
-        while self.tracker.span() >= self.config.window.max(1) || self.tracker.span_bytes() > most_bytes {
+        while self.tracker.span() >= self.config.window.max(1) {
             self.step().await?;
         }
         Ok(())
     }
 
-    /// Takes the next transaction. It goes to a lane now, or when a commit makes way for it.
-    pub(super) fn dispatch(&mut self, transaction: Transaction) -> Result<(), Halt> {
+    /// Gives a transaction to a lane; waits while it conflicts with several.
+    pub(super) async fn dispatch(&mut self, mut transaction: Transaction) -> Result<(), Halt> {
         let keys = self.locks_of(&transaction)?;
-        self.scheduler.push(transaction, keys);
-        self.hand_out()
-    }
-
-    fn hand_out(&mut self) -> Result<(), Halt> {
-        let (active, size) = (self.pace.lanes(), self.pace.batch());
-        while let Some((lane, transaction)) = self.scheduler.next(active, size) {
-            self.send(lane, LaneWork::Apply(transaction))?;
-        }
-        self.pace.occupied(self.scheduler.busy().count());
-        Ok(())
+        self.open_lanes().await?;
+        let lane = loop {
+            match self.graph.place(&keys) {
+                Placement::Anywhere => break self.free_lane(),
+                // A lane that is given up must come to its end.
+                Placement::Behind(lane) if (lane as usize) < self.active => break lane,
+                Placement::Behind(_) | Placement::Wait => self.step().await?,
+            }
+        };
+        transaction.previous = std::mem::replace(&mut self.latest, (lane, transaction.number)).1;
+        self.graph.enter(&keys, lane);
+        let rows = transaction.ops.len();
+        self.note(transaction.number, lane, keys, rows);
+        self.send(lane, LaneWork::Apply(transaction))
     }
 
     /// A single lane keeps the order by itself and needs no locks. Images that lack a key are refused all the same.
@@ -423,9 +469,54 @@ impl<'a> Running<'a> {
             .map_err(|e| Failure::from(e).context(format_args!("transaction ending at {}", transaction.end)))
     }
 
+    /// The lane for a transaction that conflicts with none.
+    ///
+    /// An idle one; or the last one for a while, because neighbours on one lane share statements, and their numbers are
+    /// one range of the checkpoint; or the one with the least work.
+    fn free_lane(&self) -> u32 {
+        let lanes = || (0u32..).zip(self.lanes.iter().take(self.active));
+        let Some((number, least)) = lanes().min_by_key(|(_, l)| (l.rows, l.in_flight.len())) else {
+            return 0;
+        };
+        let (latest, _) = self.latest;
+        let near = lanes().nth(latest as usize).filter(|(_, lane)| {
+            !least.in_flight.is_empty() && lane.rows < least.rows + self.config.batch_rows / 4
+        });
+        near.map_or(number, |(latest, _)| latest)
+    }
+
+    fn note(&mut self, number: u64, lane: u32, keys: TransactionKeys, rows: usize) {
+        if let Some(handle) = self.lanes.get_mut(lane as usize) {
+            handle.in_flight.push_back(InFlight { number, keys, rows });
+            handle.rows += rows;
+        }
+    }
+
+    /// Releases the locks of a transaction that a lane has committed.
+    fn leave(&mut self, number: u64, lane: u32) -> Result<(), ApplyError> {
+        let unknown =
+            || ApplyError::Protocol(format!("lane {lane} committed transaction {number} out of turn"));
+        let handle = self.lanes.get_mut(lane as usize).ok_or_else(unknown)?;
+        let done = handle.in_flight.pop_front().filter(|done| done.number == number);
+        let done = done.ok_or_else(unknown)?;
+        handle.rows -= done.rows;
+        self.graph.leave(&done.keys, lane);
+        Ok(())
+    }
+
+    /// How many transactions the lanes were given and have not committed.
+    fn in_flight(&self) -> usize {
+        self.lanes.iter().map(|lane| lane.in_flight.len()).sum()
+    }
+
+    /// Notes a transaction that lane 0 has been streamed and now commits.
+    pub(super) fn note_streamed(&mut self, number: u64) {
+        self.note(number, 0, TransactionKeys::default(), 0);
+    }
+
     /// Waits until nothing is in flight.
     pub(super) async fn drain(&mut self) -> Result<(), Halt> {
-        while self.scheduler.in_flight() > 0 || self.marking {
+        while self.in_flight() > 0 || self.marking {
             self.step().await?;
         }
         Ok(())
@@ -464,14 +555,18 @@ impl<'a> Running<'a> {
 
     /// Whether reading must pause.
     fn is_over_budget(&self) -> bool {
-        self.gauge.now() > self.config.memory_bytes && self.scheduler.in_flight() > 0
+        self.gauge.now() > self.config.memory_bytes && self.in_flight() > 0
     }
 }
 
-fn every(period: Duration) -> Interval {
-    let mut tick = interval(period);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    tick
+/// The end of the present interval of climbing; never where there is no climbing.
+async fn looked(climb: &mut Option<Climb>) {
+    match climb {
+        Some(climb) => {
+            climb.tick.tick().await;
+        }
+        None => std::future::pending().await,
+    }
 }
 
 fn lost_lane() -> Halt {

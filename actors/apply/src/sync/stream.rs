@@ -85,7 +85,7 @@ impl Streaming {
     /// Commits it as the transaction of this number, which the tracker knows.
     pub(super) async fn commit(mut self, running: &mut Running<'_>, number: u64) -> Result<(), Halt> {
         self.flush(running).await?;
-        running.scheduler.streamed(number);
+        running.note_streamed(number);
         self.send(running, StreamPart::Commit).await?;
         running.drain().await?;
         running.streaming = false;

@@ -11,14 +11,12 @@ pub struct Tracker {
     time_us: Option<i64>,
     /// The transactions behind the watermark, in order.
     slots: VecDeque<Slot>,
-    bytes: usize,
 }
 
 #[derive(Debug)]
 struct Slot {
     position: Position,
     time_us: i64,
-    bytes: usize,
     done: bool,
 }
 
@@ -29,7 +27,6 @@ impl Tracker {
             mark,
             time_us: None,
             slots: VecDeque::new(),
-            bytes: 0,
         }
     }
 
@@ -44,18 +41,9 @@ impl Tracker {
         self.slots.push_back(Slot {
             position,
             time_us,
-            bytes: 0,
             done: false,
         });
         number
-    }
-
-    /// Notes how many bytes of rows were collected for the last transaction that was begun.
-    pub fn weigh(&mut self, bytes: usize) {
-        if let Some(last) = self.slots.back_mut() {
-            last.bytes += bytes;
-            self.bytes += bytes;
-        }
     }
 
     /// Notes that nothing lies between the last transaction and the position.
@@ -88,7 +76,6 @@ impl Tracker {
                     position: slot.position,
                 };
                 self.time_us = Some(slot.time_us);
-                self.bytes -= slot.bytes;
                 moved = true;
             }
         }
@@ -108,11 +95,6 @@ impl Tracker {
     /// Transactions begun behind the watermark.
     pub fn span(&self) -> usize {
         self.slots.len()
-    }
-
-    /// Their bytes, applied or not.
-    pub fn span_bytes(&self) -> usize {
-        self.bytes
     }
 
     /// The position behind the last transaction that was begun.

@@ -10,8 +10,8 @@ use super::{DATABASE, TABLES, Tool};
 use crate::server::Server;
 
 const CONNECTIONS: usize = 2;
-/// Source transactions in one destination transaction of each connection: the most that omsnode ever puts into one.
-const TRANSACTIONS: u64 = 20_000;
+/// Source transactions in one destination transaction of each connection.
+const TRANSACTIONS: u64 = 1_000;
 /// Statements name a multiple of so many rows: OceanBase keeps a plan for each number of rows.
 const STEP: usize = 8;
 /// Those behind the key.

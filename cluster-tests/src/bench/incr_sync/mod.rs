@@ -85,7 +85,7 @@ impl Workload {
 /// stands at the end. Every turn begins with the same data folder, and ends with a comparison of all rows.
 ///
 /// The peer is MariaDB's own replication on a server with the settings of the MariaDB destination, in the best of several modes,
-/// which are tried before the rounds. The limit are the same changes as ready statements: the columns that 20,000
+/// which are tried before the rounds. The limit are the same changes as ready statements: the columns that a thousand
 /// transactions changed, in the order of the key, over two connections, without regard to the source's transactions.
 /// All destinations take their turns in the same rounds, beside one replica.
 pub async fn incr_sync(

@@ -1,5 +1,12 @@
 //! Finding out how many workers are worth having.
 
+use std::time::Duration;
+
+/// A batch of rows that took so long to write says that the destination is at its limit.
+const SLOW: Duration = Duration::from_secs(3);
+/// One that took so long says that it is beyond.
+const TOO_SLOW: Duration = Duration::from_secs(12);
+
 /// The bounds and the patience of a [`Climber`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClimbConfig {
@@ -47,10 +54,23 @@ pub enum Strain {
     Ease,
 }
 
-/// What was seen in one interval. All intervals are equally long.
+impl Strain {
+    /// What the time that a batch took says of the destination.
+    pub(crate) fn of_batch(took: Duration) -> Self {
+        if took >= TOO_SLOW {
+            Self::Ease
+        } else if took >= SLOW {
+            Self::Hold
+        } else {
+            Self::None
+        }
+    }
+}
+
+/// What was seen in one interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Sample {
-    /// Work done in the interval, in any unit.
+    /// Work done in a unit of time.
     pub throughput: f64,
     /// How source and destination felt.
     pub strain: Strain,
@@ -141,7 +161,7 @@ impl Climber {
     }
 
     /// A quarter fewer, and no more than that for a while.
-    fn ease(&mut self) -> usize {
+    pub(crate) fn ease(&mut self) -> usize {
         let lower = (self.level - self.level.div_ceil(4)).max(self.config.least);
         self.ceiling = Some((lower, self.config.rest * 4));
         self.rest = self.config.rest;

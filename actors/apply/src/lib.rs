@@ -35,6 +35,6 @@ pub use shape::{
     added_column_type,
 };
 pub use sync::{
-    AfterDdl, ApplyProgress, CommitOrder, DefinitionHandler, EventFeed, EventSource, SyncConfig, SyncEnd,
-    SyncPlan, Synchronizer, Tracker, resume_or_initialize,
+    AfterDdl, ApplyProgress, CommitOrder, DefinitionHandler, EventFeed, EventSource, Setback, SyncConfig,
+    SyncEnd, SyncPlan, Synchronizer, Tracker, resume_or_initialize,
 };

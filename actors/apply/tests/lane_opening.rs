@@ -6,9 +6,9 @@ mod model;
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use model::{options, pairs, row, shapes, token};
+use model::{options, pairs, plan, row, shapes, token};
 use oms_apply::{
-    ClimbConfig, SyncConfig, SyncEnd, SyncPlan, Synchronizer, resume_or_initialize,
+    ClimbConfig, SyncConfig, SyncEnd, Synchronizer, resume_or_initialize,
     testing::{MemorySink, MemorySource},
 };
 use oms_core::{
@@ -116,15 +116,7 @@ async fn end_of(meanwhile: Meanwhile) -> Result<SyncEnd, Failure> {
         cancel: cancel.clone(),
     };
     let checkpoint = resume_or_initialize(&claim, &source.start()).await.unwrap();
-    let plan = SyncPlan {
-        tables: pairs,
-        foreign_keys: Vec::new(),
-        skip_until: Default::default(),
-        safe_until: None,
-        always_safe: Default::default(),
-        stop_at: None,
-    };
-    let engine = Synchronizer::new(plan, config);
+    let engine = Synchronizer::new(plan(&pairs), config);
     let run = engine.run(&claim, &source, checkpoint, &cancel);
     let ended = tokio::time::timeout(Duration::from_secs(60), run).await;
     ended.expect("a run that ends although nobody lets its next lane in")

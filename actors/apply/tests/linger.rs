@@ -5,9 +5,9 @@ mod model;
 
 use std::time::Duration;
 
-use model::{options, pairs, row, shapes, token};
+use model::{options, pairs, plan, row, shapes, token};
 use oms_apply::{
-    SyncConfig, SyncPlan, Synchronizer, resume_or_initialize,
+    SyncConfig, Synchronizer, resume_or_initialize,
     testing::{MemorySink, MemorySource},
 };
 use oms_core::{RowChange, Sink};
@@ -25,14 +25,6 @@ async fn commits(pauses: &[u64]) -> usize {
         .await
         .unwrap();
     let checkpoint = resume_or_initialize(&*claim, &source.start()).await.unwrap();
-    let plan = SyncPlan {
-        tables: pairs,
-        foreign_keys: Vec::new(),
-        skip_until: Default::default(),
-        safe_until: None,
-        always_safe: Default::default(),
-        stop_at: None,
-    };
     let config = SyncConfig {
         lanes: 1,
         write_rows: 10,
@@ -55,7 +47,7 @@ async fn commits(pauses: &[u64]) -> usize {
         }
         source.close();
     };
-    let (engine, never) = (Synchronizer::new(plan, config), CancellationToken::new());
+    let (engine, never) = (Synchronizer::new(plan(&pairs), config), CancellationToken::new());
     let ((), ended) = tokio::join!(writing, engine.run(&*claim, &source, checkpoint, &never));
     ended.unwrap();
     assert_eq!(engine.counters().read().rows, pauses.len() as u64);

@@ -3,7 +3,7 @@
 
 mod model;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use model::*;
 use oms_apply::{
@@ -20,17 +20,6 @@ fn runtime() -> tokio::runtime::Runtime {
         .start_paused(true)
         .build()
         .unwrap()
-}
-
-fn plan(tables: &Arc<Vec<TablePair>>) -> SyncPlan {
-    SyncPlan {
-        tables: tables.clone(),
-        foreign_keys: Vec::new(),
-        skip_until: BTreeMap::new(),
-        safe_until: None,
-        always_safe: Default::default(),
-        stop_at: None,
-    }
 }
 
 /// How a run is disturbed.
@@ -99,6 +88,8 @@ fn config(run: &Run) -> SyncConfig {
         commit_order: run.order,
         turn_patience: Duration::from_micros(900),
         batch_rows: run.batch_rows,
+        // About what a batch takes, so that they grow and shrink.
+        batch_time: Duration::from_millis(4),
         // Less than a batch and more, each with and without waiting.
         write_rows: run.window.div_ceil(2),
         linger: Duration::from_millis(run.window as u64 % 2),

@@ -24,7 +24,7 @@ pub struct Memstore {
     pub used: u64,
     /// Above this the server flushes.
     pub flush_at: u64,
-    /// At this the server refuses writes.
+    /// The most it may hold. The server refuses writes a little before.
     pub limit: u64,
 }
 

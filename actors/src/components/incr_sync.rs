@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_apply::{
-    ApplyProgress, ClimbConfig, CommitOrder, LeftOut, SyncConfig, SyncEnd, SyncPlan, Synchronizer,
+    ApplyProgress, ClimbConfig, CommitOrder, LeftOut, Setback, SyncConfig, SyncEnd, SyncPlan, Synchronizer,
     resume_or_initialize,
 };
 use oms_core::{
@@ -102,6 +102,7 @@ pub struct IncrSync {
     left_out: Option<Arc<LeftOut>>,
     echoes: Option<EchoCount>,
     reconciling: Option<Reconciling>,
+    setback: Setback,
 }
 
 /// How many transactions of the other direction of a link were left out since the component was made.
@@ -124,6 +125,7 @@ impl IncrSync {
             left_out: None,
             echoes: None,
             reconciling: None,
+            setback: Setback::default(),
         }
     }
 
@@ -194,8 +196,9 @@ impl IncrSync {
                 p.lag_ms = lag_ms;
                 p.position = watermark.position.to_string();
                 p.detail = format!(
-                    "{} transactions in flight, {}{}{}",
+                    "{} transactions in flight, lanes: {}, {}{}{}",
                     now.transactions_in_flight,
+                    now.lanes,
                     link.place(),
                     left_out_words(self.left_out.as_deref()),
                     self.echo_words()
@@ -526,6 +529,7 @@ impl Behavior for IncrSync {
                 }
                 (None, None) => Synchronizer::new(plan, config.clone()),
             };
+            let next = next.mindful_of(self.setback.clone());
             let end = self.round(context, &next, round, &mut caught_up).await?;
             synchronizer = Some(next);
             match end {

@@ -16,10 +16,6 @@ use crate::{ClimbConfig, Climber, Sample, Strain};
 const SAMPLE: Duration = Duration::from_secs(1);
 /// Workers to begin with where their number is found.
 const START: usize = 4;
-/// A batch of rows that took so long to write says that the destination is at its limit.
-const SLOW: Duration = Duration::from_secs(3);
-/// One that took so long says that it is beyond.
-const TOO_SLOW: Duration = Duration::from_secs(12);
 
 /// Starts workers and lets them go. Only used by the pass that made it.
 pub(super) struct Crew {
@@ -124,12 +120,10 @@ impl Crew {
         if self.pass.brake.reason().is_some() {
             return;
         }
-        let strain = if troubles > before.1 || slowest >= TOO_SLOW {
+        let strain = if troubles > before.1 {
             Strain::Ease
-        } else if slowest >= SLOW {
-            Strain::Hold
         } else {
-            Strain::None
+            Strain::of_batch(slowest)
         };
         let from = climber.level();
         let level = climber.observe(Sample {

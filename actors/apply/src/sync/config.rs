@@ -58,6 +58,8 @@ pub struct SyncConfig {
     pub batch_rows: usize,
     /// Bytes of rows after which a destination transaction is committed.
     pub batch_bytes: usize,
+    /// Both shrink, down to an eighth, while writing so much takes longer than this.
+    pub batch_time: Duration,
     /// Age at which a destination transaction is committed although more is waiting.
     pub batch_age: Duration,
     /// Rows of a destination transaction that are handed to the destination together, as far as source transactions allow.
@@ -116,6 +118,7 @@ impl Default for SyncConfig {
             turn_patience: Duration::from_secs(1),
             batch_rows: 1_000,
             batch_bytes: 4 << 20,
+            batch_time: Duration::from_secs(2),
             batch_age: Duration::from_millis(500),
             write_rows: usize::MAX,
             linger: Duration::ZERO,

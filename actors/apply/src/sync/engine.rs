@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ApplyProgress, DefinitionHandler, EventSource, SyncConfig, SyncPlan,
+    ApplyProgress, DefinitionHandler, EventSource, Setback, SyncConfig, SyncPlan,
     intake::Intake,
     running::{Environment, Halt, Running},
     window::Window,
@@ -57,6 +57,7 @@ pub struct Synchronizer {
     counters: Arc<Counters>,
     progress: Arc<watch::Sender<ApplyProgress>>,
     definitions: Option<Arc<dyn DefinitionHandler>>,
+    setback: Setback,
 }
 
 impl std::fmt::Debug for Synchronizer {
@@ -77,6 +78,7 @@ impl Synchronizer {
             counters: Arc::default(),
             progress: Arc::new(watch::Sender::new(ApplyProgress::default())),
             definitions: None,
+            setback: Setback::default(),
         }
     }
 
@@ -85,6 +87,12 @@ impl Synchronizer {
     pub fn following(mut self, definitions: Arc<dyn DefinitionHandler>) -> Self {
         self.definitions = Some(definitions);
         self
+    }
+
+    /// The same, which knows how earlier engines failed and tells later ones.
+    #[must_use]
+    pub fn mindful_of(self, setback: Setback) -> Self {
+        Self { setback, ..self }
     }
 
     /// An engine for another plan that goes on with the same counters, progress and handler.
@@ -96,6 +104,7 @@ impl Synchronizer {
             counters: self.counters.clone(),
             progress: self.progress.clone(),
             definitions: self.definitions.clone(),
+            setback: self.setback.clone(),
         }
     }
 
@@ -136,6 +145,7 @@ impl Synchronizer {
             counters: &self.counters,
             progress: &self.progress,
             cancel,
+            setback: &self.setback,
         };
         let mut running = Running::start(claim, environment, watermark, &above).await?;
         let window = Window::new(&self.plan);

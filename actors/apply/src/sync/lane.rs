@@ -9,7 +9,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{MemoryGauge, SyncConfig, reason::Reason};
+use super::{MemoryGauge, SyncConfig, batch_size::BatchSize, pace::Effort, reason::Reason, seats::Seats};
 
 /// A whole source transaction on its way to the destination.
 #[derive(Debug)]
@@ -68,6 +68,8 @@ pub(super) enum LaneReport {
         rows: u64,
         bytes: u64,
         watermark: Watermark,
+        /// If it was a batch.
+        effort: Option<Effort>,
     },
     /// A streamed transaction was given up as the log asked.
     Aborted,
@@ -111,6 +113,8 @@ pub(super) struct Lane {
     pub(super) reason: Arc<Reason>,
     pub(super) gauge: Arc<MemoryGauge>,
     pub(super) config: SyncConfig,
+    pub(super) size: BatchSize,
+    pub(super) seats: Arc<Seats>,
     /// In strict order: the last transaction that any lane has committed.
     pub(super) turn: Option<Arc<watch::Sender<u64>>>,
 }
@@ -174,6 +178,9 @@ impl Lane {
     /// One destination transaction of one or more source transactions. Gives back the work it took
     /// from the queue and did not do.
     async fn apply(&mut self, first: Transaction) -> Result<Option<LaneWork>, Leave> {
+        let taken_up = Instant::now();
+        let seats = self.seats.clone();
+        let seat = seats.take(self.number).await;
         let begun = Instant::now();
         let mut batch = Batch {
             previous: first.previous,
@@ -215,6 +222,10 @@ impl Lane {
                 return Err(self.give_up().await);
             }
         }
+        let writing = begun.elapsed();
+        self.size.written(batch.rows, batch.bytes, writing);
+        // In strict order the lane whose turn it is may need the seat.
+        let _seat = self.turn.is_none().then_some(seat);
         self.take_turn(&batch).await?;
         let Batch {
             numbers,
@@ -228,7 +239,14 @@ impl Lane {
         drop(kept);
         self.gauge.remove(kept_bytes);
         let last = numbers.last().copied();
-        self.commit(numbers, rows as u64, bytes as u64).await?;
+        let committing = Instant::now();
+        let watermark = self.commit(&numbers).await?;
+        let effort = Effort {
+            took: taken_up.elapsed(),
+            strain: self.size.strain(rows, bytes, writing + committing.elapsed()),
+        };
+        self.report(watermark, numbers, rows as u64, bytes as u64, Some(effort))
+            .await;
         if let (Some(turn), Some(last)) = (&self.turn, last) {
             turn.send_replace(last);
         }
@@ -306,7 +324,7 @@ impl Lane {
     }
 
     fn is_full(&self, batch: &Batch) -> bool {
-        batch.rows >= self.config.batch_rows || batch.bytes >= self.config.batch_bytes
+        self.size.is_reached(batch.rows, batch.bytes)
     }
 
     /// Joins the operations of waiting transactions, as far as they fit into the batch.
@@ -340,8 +358,7 @@ impl Lane {
                 }
                 None => {}
             }
-            let full = rows >= self.config.batch_rows || batch.bytes >= self.config.batch_bytes;
-            if full || ops.len() >= self.config.write_rows {
+            if self.size.is_reached(rows, batch.bytes) || ops.len() >= self.config.write_rows {
                 break;
             }
             match self.work.try_recv() {
@@ -366,7 +383,9 @@ impl Lane {
         if let Some(time_us) = time_us.filter(|_| timed) {
             self.guarded(Step::TellTime(time_us)).await?;
         }
-        self.commit(Vec::new(), 0, 0).await
+        let watermark = self.commit(&[]).await?;
+        self.report(watermark, Vec::new(), 0, 0, None).await;
+        Ok(())
     }
 
     /// One source transaction in one destination transaction, in parts.
@@ -388,7 +407,11 @@ impl Lane {
                     self.gauge.remove(bytes);
                     written.map_err(|leave| leave.explained(format!("large transaction {number}")))?;
                 }
-                Some(StreamPart::Commit) => return self.commit(vec![number], rows, total).await,
+                Some(StreamPart::Commit) => {
+                    let watermark = self.commit(&[number]).await?;
+                    self.report(watermark, vec![number], rows, total, None).await;
+                    return Ok(());
+                }
                 Some(StreamPart::Abort) => {
                     self.applier.rollback().await?;
                     let _ = self.reports.send(LaneReport::Aborted).await;
@@ -399,12 +422,13 @@ impl Lane {
         }
     }
 
-    async fn commit(&mut self, numbers: Vec<u64>, rows: u64, bytes: u64) -> Result<(), Leave> {
+    /// Gives the watermark that was written with them.
+    async fn commit(&mut self, numbers: &[u64]) -> Result<Watermark, Leave> {
         if self.halt.is_cancelled() {
             return Err(self.give_up().await);
         }
         let watermark = self.mark.borrow().watermark.clone();
-        for number in &numbers {
+        for number in numbers {
             self.above.insert(*number);
         }
         self.above.remove_through(watermark.applied);
@@ -414,15 +438,26 @@ impl Lane {
         };
         // Not interrupted by a halt: the engine waits for a while, and a commit cut off is unknown.
         self.applier.commit(&state).await?;
+        Ok(state.watermark)
+    }
+
+    async fn report(
+        &mut self,
+        watermark: Watermark,
+        numbers: Vec<u64>,
+        rows: u64,
+        bytes: u64,
+        effort: Option<Effort>,
+    ) {
         let report = LaneReport::Committed {
             lane: self.number,
             numbers,
             rows,
             bytes,
-            watermark: state.watermark,
+            watermark,
+            effort,
         };
         let _ = self.reports.send(report).await;
-        Ok(())
     }
 
     /// One step of the applier. A halt in the middle drops the step; the connection is then closed

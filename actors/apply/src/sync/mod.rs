@@ -1,5 +1,6 @@
 //! Incremental synchronization: from log events to destination transactions.
 
+mod batch_size;
 mod config;
 mod definitions;
 mod engine;
@@ -7,9 +8,12 @@ mod feed;
 mod gauge;
 mod intake;
 mod lane;
+mod pace;
 mod progress;
 mod reason;
 mod running;
+mod seats;
+mod setback;
 mod stream;
 mod tracker;
 mod window;
@@ -20,4 +24,5 @@ pub use engine::{SyncEnd, Synchronizer, resume_or_initialize};
 pub use feed::{EventFeed, EventSource};
 use gauge::MemoryGauge;
 pub use progress::ApplyProgress;
+pub use setback::Setback;
 pub use tracker::Tracker;

@@ -15,6 +15,8 @@ pub struct ApplyProgress {
     pub source_time_us: Option<i64>,
     /// Transactions that were read and are not at the destination.
     pub transactions_in_flight: usize,
+    /// How many lanes are given work.
+    pub lanes: usize,
     /// Bytes of rows in memory.
     pub bytes_in_memory: usize,
     /// The most bytes of rows that were in memory at any time of the run.

@@ -11,13 +11,14 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ApplyProgress, CommitOrder, MemoryGauge, SyncConfig, SyncPlan, Tracker,
+    ApplyProgress, CommitOrder, MemoryGauge, Setback, SyncConfig, SyncPlan, Tracker,
+    batch_size::BatchSize,
     lane::{Lane, LaneReport, LaneWork, Mark, Transaction},
+    pace::Pace,
     reason::Reason,
+    seats::Seats,
 };
-use crate::{
-    ApplyError, ClimbConfig, Climber, ConflictGraph, KeyExtractor, Placement, Sample, Strain, TransactionKeys,
-};
+use crate::{ApplyError, ConflictGraph, KeyExtractor, Placement, TransactionKeys};
 
 /// Why a run leaves its loop early.
 #[derive(Debug)]
@@ -64,8 +65,10 @@ pub(super) struct Running<'a> {
     graph: ConflictGraph,
     lanes: Vec<LaneHandle>,
     /// How many lanes are given work; those behind them finish what they have.
-    active: usize,
-    climb: Option<Climb>,
+    pace: Pace<'a>,
+    seats: Arc<Seats>,
+    /// When the pace is looked at; `None`: it is fixed.
+    looks: Option<Interval>,
     /// The lane that was given the last transaction, and that transaction.
     latest: (u32, u64),
     turn: Option<Arc<watch::Sender<u64>>>,
@@ -95,32 +98,7 @@ pub(super) struct Environment<'a> {
     pub(super) counters: &'a Counters,
     pub(super) progress: &'a watch::Sender<ApplyProgress>,
     pub(super) cancel: &'a CancellationToken,
-}
-
-/// Looks for the best number of lanes.
-struct Climb {
-    climber: Climber,
-    tick: Interval,
-    rows: u64,
-    /// The lanes had as much to do as they can take when the interval began.
-    saturated: bool,
-}
-
-impl Climb {
-    fn new(config: &ClimbConfig, most: usize, interval_length: Duration) -> Self {
-        let config = ClimbConfig {
-            most: config.most.min(most),
-            ..config.clone()
-        };
-        let mut tick = interval(interval_length);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self {
-            climber: Climber::new(config),
-            tick,
-            rows: 0,
-            saturated: false,
-        }
-    }
+    pub(super) setback: &'a Setback,
 }
 
 impl<'a> Running<'a> {
@@ -137,6 +115,7 @@ impl<'a> Running<'a> {
             counters,
             progress,
             cancel,
+            setback,
         } = environment;
         let count = config.lanes.max(1);
         let gauge = Arc::new(MemoryGauge::default());
@@ -147,14 +126,7 @@ impl<'a> Running<'a> {
             time_us: None,
         });
         let (report, reports) = mpsc::channel(count as usize * 4);
-        let climb = config
-            .climb
-            .as_ref()
-            .map(|climb| Climb::new(climb, count as usize, config.climb_interval));
-        let active = climb.as_ref().map_or(count as usize, |c| c.climber.level());
         let turn = (config.commit_order == CommitOrder::Strict).then(|| Arc::new(watch::Sender::new(0)));
-        let mut tick = interval(config.mark_interval);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut running = Self {
             tracker: Tracker::new(watermark.clone()),
             gauge,
@@ -166,8 +138,9 @@ impl<'a> Running<'a> {
             graph: ConflictGraph::new(),
             claim,
             lanes: Vec::new(),
-            active,
-            climb,
+            pace: Pace::new(config, setback),
+            seats: Arc::new(Seats::new(count as usize)),
+            looks: config.climb.as_ref().map(|_| every(config.climb_interval)),
             latest: (0, 0),
             turn,
             above: above.clone(),
@@ -180,13 +153,13 @@ impl<'a> Running<'a> {
             durable: watermark,
             told: Instant::now(),
             marking: false,
-            tick,
+            tick: every(config.mark_interval),
             aborting: false,
             streaming: false,
         };
-        while running.lanes.len() < running.active {
-            let applier = running.claim.applier(running.next_lane()).await?;
-            running.add_lane(applier);
+        while running.lanes.len() < running.pace.lanes() {
+            let applier = running.claim.applier(running.next_lane()).await;
+            running.add_lane(applier.map_err(|failure| running.pace.failed(failure))?);
         }
         running.show();
         Ok(running)
@@ -198,12 +171,12 @@ impl<'a> Running<'a> {
     /// A destination that cannot be reached lets nobody in for long, and the lanes that there are learn of it sooner: what
     /// happens to them counts meanwhile, and so does a cancellation.
     async fn open_lanes(&mut self) -> Result<(), Halt> {
-        while self.lanes.len() < self.active {
+        while self.lanes.len() < self.pace.lanes() {
             let claim = self.claim;
             let mut opening = claim.applier(self.next_lane());
             let applier = loop {
                 if let Some(opened) = self.step_or(&mut opening).await? {
-                    break opened?;
+                    break opened.map_err(|failure| self.pace.failed(failure))?;
                 }
             };
             self.add_lane(applier);
@@ -229,6 +202,8 @@ impl<'a> Running<'a> {
             reason: self.reason.clone(),
             gauge: self.gauge.clone(),
             config: self.config.clone(),
+            size: BatchSize::new(self.config),
+            seats: self.seats.clone(),
             turn: self.turn.clone(),
         };
         self.tasks.spawn(lane.run());
@@ -274,7 +249,7 @@ impl<'a> Running<'a> {
                 self.on_tick()?;
                 Ok(None)
             }
-            () = looked(&mut self.climb) => {
+            () = looked(&mut self.looks) => {
                 self.on_look();
                 Ok(None)
             }
@@ -295,7 +270,11 @@ impl<'a> Running<'a> {
                 rows,
                 bytes,
                 watermark,
+                effort,
             }) => {
+                if let Some(effort) = effort {
+                    self.pace.committed(rows, effort);
+                }
                 self.counters.add_rows(rows, bytes);
                 self.counters.add_transactions(numbers.len() as u64);
                 if numbers.is_empty() {
@@ -311,6 +290,7 @@ impl<'a> Running<'a> {
                     self.leave(number, lane)?;
                     moved |= self.tracker.complete(number);
                 }
+                self.count_occupied();
                 if moved {
                     self.publish();
                 }
@@ -328,7 +308,7 @@ impl<'a> Running<'a> {
     fn on_lane_ended(&mut self, ended: Option<Result<(), tokio::task::JoinError>>) -> Halt {
         self.halt.cancel();
         if let Some(failure) = self.reason.take() {
-            return Halt::Failed(failure);
+            return Halt::Failed(self.pace.failed(failure));
         }
         match ended {
             Some(Err(error)) => ApplyError::Protocol(format!("a lane broke off: {error}")).into(),
@@ -358,23 +338,20 @@ impl<'a> Running<'a> {
     /// Whether the lanes have as much to do as they can take, so that their number decides how fast it goes.
     fn is_saturated(&self) -> bool {
         let rows: usize = self.lanes.iter().map(|l| l.rows).sum();
-        rows >= self.active * self.config.batch_rows / 2
+        rows >= self.pace.lanes() * self.config.batch_rows / 2
             || self.in_flight() >= self.config.window / 2
             || self.is_over_budget()
     }
 
     fn on_look(&mut self) {
         let saturated = self.is_saturated();
-        let rows = self.counters.read().rows;
-        let Some(climb) = &mut self.climb else { return };
-        let done = rows.saturating_sub(std::mem::replace(&mut climb.rows, rows));
-        // What is seen while there is too little to do says nothing about the number of lanes.
-        if std::mem::replace(&mut climb.saturated, saturated) && saturated {
-            self.active = climb.climber.observe(Sample {
-                throughput: done as f64,
-                strain: Strain::None,
-            });
-        }
+        self.pace.look(saturated);
+        self.seats.leave_open(self.pace.lanes());
+    }
+
+    fn count_occupied(&mut self) {
+        let occupied = self.lanes.iter().filter(|lane| lane.rows > 0);
+        self.pace.occupied(occupied.count());
     }
 
     /// Tells the lanes the watermark.
@@ -391,6 +368,7 @@ impl<'a> Running<'a> {
             durable: Some(self.durable.clone()),
             source_time_us: self.tracker.time_us(),
             transactions_in_flight: self.tracker.span(),
+            lanes: self.pace.lanes(),
             bytes_in_memory: self.gauge.now(),
             peak_bytes: self.gauge.peak(),
             streaming: self.streaming,
@@ -443,7 +421,7 @@ impl<'a> Running<'a> {
             match self.graph.place(&keys) {
                 Placement::Anywhere => break self.free_lane(),
                 // A lane that is given up must come to its end.
-                Placement::Behind(lane) if (lane as usize) < self.active => break lane,
+                Placement::Behind(lane) if (lane as usize) < self.pace.lanes() => break lane,
                 Placement::Behind(_) | Placement::Wait => self.step().await?,
             }
         };
@@ -474,7 +452,7 @@ impl<'a> Running<'a> {
     /// An idle one; or the last one for a while, because neighbours on one lane share statements, and their numbers are
     /// one range of the checkpoint; or the one with the least work.
     fn free_lane(&self) -> u32 {
-        let lanes = || (0u32..).zip(self.lanes.iter().take(self.active));
+        let lanes = || (0u32..).zip(self.lanes.iter().take(self.pace.lanes()));
         let Some((number, least)) = lanes().min_by_key(|(_, l)| (l.rows, l.in_flight.len())) else {
             return 0;
         };
@@ -490,6 +468,7 @@ impl<'a> Running<'a> {
             handle.in_flight.push_back(InFlight { number, keys, rows });
             handle.rows += rows;
         }
+        self.count_occupied();
     }
 
     /// Releases the locks of a transaction that a lane has committed.
@@ -559,11 +538,17 @@ impl<'a> Running<'a> {
     }
 }
 
+fn every(period: Duration) -> Interval {
+    let mut tick = interval(period);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    tick
+}
+
 /// The end of the present interval of climbing; never where there is no climbing.
-async fn looked(climb: &mut Option<Climb>) {
-    match climb {
-        Some(climb) => {
-            climb.tick.tick().await;
+async fn looked(looks: &mut Option<Interval>) {
+    match looks {
+        Some(looks) => {
+            looks.tick().await;
         }
         None => std::future::pending().await,
     }

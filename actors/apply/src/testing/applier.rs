@@ -1,6 +1,6 @@
 //! A lane's connection.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_core::{Applier, ClaimNumber, ClaimToken, Failure, LaneId, LaneState, RowOp, TablePair, codes};
@@ -70,6 +70,13 @@ impl Applier for MemoryApplier {
 
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         self.shared.latency().await;
+        let time: Duration = {
+            let state = self.shared.state();
+            ops.iter().filter_map(|op| state.row_times.get(&op.table)).sum()
+        };
+        if !time.is_zero() {
+            tokio::time::sleep(time).await;
+        }
         let fault = self.shared.state().step();
         // A statement that fails has executed some of its rows.
         let count = if fault.is_some() { ops.len() / 2 } else { ops.len() };

@@ -56,6 +56,7 @@ pub(super) struct State {
     transactions: u64,
     random: u64,
     max_latency_us: u64,
+    pub(super) row_times: HashMap<u32, Duration>,
     faults: Vec<Fault>,
     steps: u64,
     pub(super) waits: u64,
@@ -170,6 +171,7 @@ impl MemorySink {
             transactions: 0,
             random: seed,
             max_latency_us,
+            row_times: HashMap::new(),
             faults: Vec::new(),
             steps: 0,
             waits: 0,
@@ -187,6 +189,11 @@ impl MemorySink {
     /// Makes steps fail; replaces earlier faults.
     pub fn set_faults(&self, faults: Vec<Fault>) {
         self.shared.state().faults = faults;
+    }
+
+    /// From now on a lane takes so long for each row of the table with this number.
+    pub fn set_row_time(&self, table: u32, time: Duration) {
+        self.shared.state().row_times.insert(table, time);
     }
 
     /// Steps executed so far.

@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use oms_apply::testing::{MemorySink, MemorySource, MemoryTable};
+use oms_apply::{
+    SyncPlan,
+    testing::{MemorySink, MemorySource, MemoryTable},
+};
 use oms_core::{
     ClaimToken, Column, ColumnType, ComponentId, Epoch, Key, KeyPart, Row, RowBuilder, RowChange,
     SinkOptions, TableName, TablePair, TableSchema, Value,
@@ -239,6 +242,17 @@ pub(crate) fn append(
 pub(crate) fn pairs(tables: &[Arc<TableSchema>]) -> Arc<Vec<TablePair>> {
     let pair = |t: &Arc<TableSchema>| TablePair::by_name(t.clone(), t.clone()).unwrap();
     Arc::new(tables.iter().map(pair).collect())
+}
+
+pub(crate) fn plan(tables: &Arc<Vec<TablePair>>) -> SyncPlan {
+    SyncPlan {
+        tables: tables.clone(),
+        foreign_keys: Vec::new(),
+        skip_until: Default::default(),
+        safe_until: None,
+        always_safe: Default::default(),
+        stop_at: None,
+    }
 }
 
 pub(crate) fn token(kind: &str, epoch: u64) -> ClaimToken {

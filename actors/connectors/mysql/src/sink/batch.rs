@@ -293,6 +293,8 @@ fn net_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Option<Vec<Step>>,
             return Ok(None);
         }
     }
+    // Within a step rows commute, and neighbours share pages.
+    all.nets.sort_by_cached_key(|net| plan.rank_of(&net.first));
     let mut deletes = Vec::new();
     let mut updates = Vec::new();
     let mut inserts = Vec::new();

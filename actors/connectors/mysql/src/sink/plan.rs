@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oms_core::{Column, ColumnType, Failure, Row, RowBuilder, TableName, TablePair, codes};
+use oms_core::{Column, ColumnType, Failure, Row, RowBuilder, TableName, TablePair, Value, codes};
 use smallvec::SmallVec;
 
 use super::{bulk::BulkInsert, charset::Decoder, dialect::Dialect, literal, load};
@@ -183,6 +183,23 @@ impl TablePlan {
             key.extend_from_slice(cell);
         }
         Some(key)
+    }
+
+    /// Bytes that sort about as the server's index does. Only speed depends on how well.
+    pub(crate) fn rank_of(&self, row: &Row) -> KeyBytes {
+        let mut rank = KeyBytes::new();
+        for column in self.key_plans() {
+            match row.get(column.source) {
+                Value::Int(n) | Value::Timestamp(n) => rank.extend_from_slice(&(n ^ i64::MIN).to_be_bytes()),
+                Value::UInt(n) => rank.extend_from_slice(&n.to_be_bytes()),
+                Value::Text(bytes) | Value::Bytes(bytes) => {
+                    rank.extend_from_slice(bytes);
+                    rank.push(0);
+                }
+                _ => rank.extend_from_slice(row.cell(column.source)),
+            }
+        }
+        rank
     }
 
     /// Whether all written columns are there.

@@ -149,6 +149,12 @@ fn changes_of_a_row_are_merged_where_only_the_key_matters() {
 }
 
 #[test]
+fn merged_rows_come_in_the_order_of_their_key() {
+    let ops = [256, 1, -3, 2].map(|id| strict(Some(r(id, 0)), Some(r(id, 1))));
+    assert_eq!(told(&ops, &plans(false)).unwrap(), "=-3,=1,=2,=256");
+}
+
+#[test]
 fn rows_may_move_and_what_cannot_be_merged_keeps_its_order() {
     let moving = [strict(Some(r(1, 0)), Some(r(2, 0))), strict(None, Some(r(1, 5)))];
     assert_eq!(told(&moving, &plans(false)).unwrap(), "=1 +2");

@@ -1,0 +1,53 @@
+//! How much a lane commits at once.
+
+use std::time::Duration;
+
+use super::SyncConfig;
+use crate::Strain;
+
+/// Where the time is that of the network, smaller batches only get less done.
+const LEAST: f64 = 0.125;
+
+/// The bound of a lane's batches, which follows how long they take to write.
+#[derive(Debug)]
+pub(super) struct BatchSize {
+    most_rows: f64,
+    most_bytes: f64,
+    time: Duration,
+    /// Of the most, from [`LEAST`] to 1.
+    share: f64,
+}
+
+impl BatchSize {
+    pub(super) fn new(config: &SyncConfig) -> Self {
+        Self {
+            most_rows: config.batch_rows.max(1) as f64,
+            most_bytes: config.batch_bytes.max(1) as f64,
+            time: config.batch_time,
+            share: 1.0,
+        }
+    }
+
+    fn share_of(&self, rows: usize, bytes: usize) -> f64 {
+        f64::max(rows as f64 / self.most_rows, bytes as f64 / self.most_bytes)
+    }
+
+    pub(super) fn is_reached(&self, rows: usize, bytes: usize) -> bool {
+        self.share_of(rows, bytes) >= self.share
+    }
+
+    /// Shrinks at once to what would have been in time, and grows to at most twice what was.
+    pub(super) fn written(&mut self, rows: usize, bytes: usize, took: Duration) {
+        let fitting = self.share_of(rows, bytes) * self.time.div_duration_f64(took).min(2.0);
+        self.share = if took > self.time {
+            self.share.min(fitting).max(LEAST)
+        } else {
+            self.share.max(fitting).min(1.0)
+        };
+    }
+
+    /// A source transaction that is larger than any batch may take as much longer.
+    pub(super) fn strain(&self, rows: usize, bytes: usize, took: Duration) -> Strain {
+        Strain::of_batch(took.div_f64(self.share_of(rows, bytes).max(1.0)))
+    }
+}

@@ -1,0 +1,126 @@
+//! How many lanes work.
+
+use std::time::Duration;
+
+use oms_core::Failure;
+use tokio::time::Instant;
+
+use super::{Setback, SyncConfig};
+use crate::{ClimbConfig, Climber, Sample, Strain};
+
+/// What a committed batch cost the destination.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Effort {
+    /// From when the lane took it up, with all waits for other lanes.
+    pub(super) took: Duration,
+    pub(super) strain: Strain,
+}
+
+/// Follows what the destination does with batches. Nothing here bears on what is written.
+#[derive(Debug)]
+pub(super) struct Pace<'a> {
+    config: &'a SyncConfig,
+    setback: &'a Setback,
+    climber: Option<Climber>,
+    /// How many lanes have work, and since when that is not counted.
+    busy: (usize, Instant),
+    stretch: Stretch,
+}
+
+/// What becomes one sample. Times are in seconds.
+#[derive(Debug, Default)]
+struct Stretch {
+    /// There was a backlog when it began.
+    saturated: bool,
+    length: f64,
+    /// For how long lanes had work, summed.
+    worked: f64,
+    /// Of the batches that were committed.
+    rows: u64,
+    took: f64,
+    strain: Strain,
+}
+
+impl<'a> Pace<'a> {
+    pub(super) fn new(config: &'a SyncConfig, setback: &'a Setback) -> Self {
+        let climber = config.climb.as_ref().map(|climb| {
+            let failed = setback.lanes();
+            let mut climber = Climber::new(ClimbConfig {
+                most: climb.most.min(config.lanes as usize),
+                start: failed.unwrap_or(climb.start),
+                ..climb.clone()
+            });
+            if failed.is_some() {
+                climber.ease();
+            }
+            climber
+        });
+        Self {
+            config,
+            setback,
+            climber,
+            busy: (0, Instant::now()),
+            stretch: Stretch::default(),
+        }
+    }
+
+    /// How many lanes are to be given work; at least 1.
+    pub(super) fn lanes(&self) -> usize {
+        self.climber
+            .as_ref()
+            .map_or(self.config.lanes.max(1) as usize, Climber::level)
+    }
+
+    /// Passes a failure of the destination on.
+    pub(super) fn failed(&self, failure: Failure) -> Failure {
+        if failure.is_transient() {
+            self.setback.note(self.lanes());
+        }
+        failure
+    }
+
+    /// So many lanes have work from now on.
+    pub(super) fn occupied(&mut self, lanes: usize) {
+        if lanes != self.busy.0 {
+            self.count_time();
+            self.busy.0 = lanes;
+        }
+    }
+
+    fn count_time(&mut self) {
+        let now = Instant::now();
+        let passed = (now - std::mem::replace(&mut self.busy.1, now)).as_secs_f64();
+        self.stretch.length += passed;
+        self.stretch.worked += passed * self.busy.0 as f64;
+    }
+
+    pub(super) fn committed(&mut self, rows: u64, effort: Effort) {
+        self.stretch.strain = self.stretch.strain.max(effort.strain);
+        self.stretch.rows += rows;
+        self.stretch.took += effort.took.as_secs_f64();
+    }
+
+    /// Called at intervals; `saturated`: the lanes have as much to do as they can take.
+    pub(super) fn look(&mut self, saturated: bool) {
+        self.count_time();
+        let Some(climber) = &mut self.climber else { return };
+        let seen = &self.stretch;
+        if seen.strain == Strain::Ease {
+            climber.ease();
+        } else if seen.saturated && saturated {
+            // A batch may take longer than an interval. So the stretch goes on until most of its work is committed, and
+            // throughput is that of a lane at work times the lanes that were at work.
+            if seen.took <= seen.worked * 0.75 {
+                return;
+            }
+            climber.observe(Sample {
+                throughput: seen.rows as f64 / seen.took * seen.worked / seen.length,
+                strain: seen.strain,
+            });
+        }
+        self.stretch = Stretch {
+            saturated,
+            ..Stretch::default()
+        };
+    }
+}

@@ -116,7 +116,7 @@ impl BenchServer {
             words.push(row.join("="));
         }
         if words.iter().any(|w| w.to_lowercase().contains("oceanbase")) {
-            let sql = "SHOW PARAMETERS WHERE name IN ('memory_budget','memory_limit','log_disk_size','datafile_size')";
+            let sql = "SHOW PARAMETERS WHERE name IN ('memory_budget','memory_limit','freeze_trigger_percentage','log_disk_size','datafile_size')";
             for row in client.query_rows(sql).await? {
                 // seekdb gives: server type, name, data type, value, …
                 let text = |i: usize| match row.get(i) {

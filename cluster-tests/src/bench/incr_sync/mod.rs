@@ -50,16 +50,19 @@ const WORKLOADS: [Workload; 2] = [
 struct Destination {
     name: &'static str,
     kind: ServerKind,
+    /// Over those of all benches.
+    settings: &'static [(&'static str, &'static str)],
     ours: &'static str,
     limit: &'static str,
     /// In a ready statement.
     rows_per_update: usize,
 }
 
-const DESTINATIONS: [Destination; 2] = [
+const DESTINATIONS: [Destination; 3] = [
     Destination {
         name: "MariaDB",
         kind: ServerKind::MariaDb,
+        settings: &[],
         ours: "omsnode to MariaDB",
         limit: "ready statements to MariaDB",
         rows_per_update: 48,
@@ -67,8 +70,18 @@ const DESTINATIONS: [Destination; 2] = [
     Destination {
         name: "OceanBase",
         kind: ServerKind::SeekDb,
+        settings: &[],
         ours: "omsnode to OceanBase",
         limit: "ready statements to OceanBase",
+        rows_per_update: 96,
+    },
+    // Its memstore holds the backlog, as the peer's cache does.
+    Destination {
+        name: "a larger OceanBase",
+        kind: ServerKind::SeekDb,
+        settings: &[("memory_budget", "12G"), ("freeze_trigger_percentage", "50")],
+        ours: "omsnode to a larger OceanBase",
+        limit: "ready statements to a larger OceanBase",
         rows_per_update: 96,
     },
 ];

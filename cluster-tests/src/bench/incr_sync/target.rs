@@ -37,12 +37,16 @@ impl Target {
         progress: &mut dyn FnMut(String),
     ) -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
-        let mut server = BenchServer::start(destination.kind, Role::Destination, rows, progress).await?;
+        let mut options = BenchServer::options_of(destination.kind, Role::Destination, rows);
+        for (name, value) in destination.settings {
+            options = options.set(name, value);
+        }
+        let mut server = BenchServer::start_with(destination.kind, options, progress).await?;
         let node = OmsNode::start(&folder.path().join("node")).await?;
         node.register("src", source).await?;
         node.register("dst", &server).await?;
         let project = ProjectClient {
-            name: destination.name.to_lowercase(),
+            name: destination.name.to_lowercase().replace(' ', "-"),
         };
         let spec = ProjectSpec {
             steps: Some(Steps {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oms_core::{CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, RowBuilder};
+use oms_core::{CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, Row, RowBuilder, codes};
 
 use super::{LeftOut, LeftOutCounts, Shape};
 
@@ -12,7 +12,10 @@ pub(super) struct ShapedDecoder {
     inner: Box<dyn LogDecoder>,
     /// By number of the table.
     shapes: Vec<Option<Arc<Shape>>>,
+    any_shaped: bool,
     builder: RowBuilder,
+    /// Its blocks hold only rows that are seen.
+    kept: RowBuilder,
     left_out: Arc<LeftOut>,
 }
 
@@ -24,19 +27,32 @@ impl ShapedDecoder {
     ) -> Self {
         Self {
             inner,
+            any_shaped: shapes.iter().any(Option::is_some),
             shapes,
+            kept: RowBuilder::new(),
             builder: RowBuilder::new(),
             left_out,
         }
     }
 
+    /// Rows share blocks of memory. One that waits for a lane would keep those alive that are left out, which no bound counts.
+    fn set_apart(&mut self, row: &mut Row) -> Result<(), Failure> {
+        /// A larger row is most of its block.
+        const SMALL: usize = 32 << 10;
+        if row.size() <= SMALL {
+            self.kept.begin(u16::try_from(row.len()).unwrap_or(u16::MAX));
+            (0..row.len()).for_each(|column| self.kept.push_cell(row.cell(column)));
+            *row = self
+                .kept
+                .finish()
+                .map_err(|e| Failure::new(codes::apply::INTERNAL, format!("copying a row: {e}")))?;
+        }
+        Ok(())
+    }
+
     /// Goes over the events behind the first `known`.
     fn see(&mut self, out: &mut Vec<LogEvent>, known: usize) -> Result<(), Failure> {
-        let is_shaped = |event: &LogEvent| match event {
-            LogEvent::Row(change) => matches!(self.shapes.get(change.table as usize), Some(Some(_))),
-            _ => false,
-        };
-        if !out.iter().skip(known).any(is_shaped) {
+        if !self.any_shaped {
             return Ok(());
         }
         let mut counts = LeftOutCounts::default();
@@ -46,12 +62,15 @@ impl ShapedDecoder {
                 out.push(event);
                 continue;
             };
-            match self.shapes.get(change.table as usize) {
-                Some(Some(shape)) => {
-                    let seen = shape.change(change, &mut self.builder, &mut counts)?;
-                    out.extend(seen.map(LogEvent::Row));
+            let seen = match self.shapes.get(change.table as usize) {
+                Some(Some(shape)) => shape.change(change, &mut self.builder, &mut counts)?,
+                _ => Some(change),
+            };
+            if let Some(mut change) = seen {
+                for row in [&mut change.before, &mut change.after].into_iter().flatten() {
+                    self.set_apart(row)?;
                 }
-                _ => out.push(LogEvent::Row(change)),
+                out.push(LogEvent::Row(change));
             }
         }
         self.left_out.add(counts);
@@ -76,5 +95,83 @@ impl LogDecoder for ShapedDecoder {
         let progress = self.inner.decode_part(record, out, max_bytes)?;
         self.see(out, known)?;
         Ok(progress)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use oms_core::{RowChange, TableName, TableSchema, Value};
+
+    use super::*;
+    use crate::{
+        ChangeKinds, TableShape,
+        condition::{TextDecoder, Utf8Only},
+    };
+
+    struct Silent;
+
+    impl LogDecoder for Silent {
+        fn decode(&mut self, _: &CapturedRecord, _: &mut Vec<LogEvent>) -> Result<(), Failure> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn rows_that_are_seen_do_not_lie_among_those_left_out() {
+        let table = TableSchema {
+            name: TableName::new("d", "t"),
+            engine: String::new(),
+            columns: vec![oms_core::Column {
+                name: "a".into(),
+                ty: oms_core::ColumnType::Integer {
+                    bytes: 8,
+                    unsigned: false,
+                },
+                nullable: false,
+                generated: None,
+                invisible: false,
+            }],
+            keys: Vec::new(),
+            estimated_rows: 0,
+            estimated_bytes: 0,
+        };
+        let no_inserts = TableShape {
+            changes: ChangeKinds {
+                insert: false,
+                ..ChangeKinds::default()
+            },
+            ..TableShape::default()
+        };
+        let texts: Arc<dyn TextDecoder> = Arc::new(Utf8Only);
+        let shape = Shape::new(&no_inserts, Arc::new(table), &texts).unwrap();
+        let mut decoder = ShapedDecoder::new(
+            Box::new(Silent),
+            vec![Some(Arc::new(shape)), None],
+            Arc::default(),
+        );
+        let mut builder = RowBuilder::new();
+        let insert = |n| {
+            builder.begin(1);
+            builder.push(Value::Int(n));
+            LogEvent::Row(RowChange {
+                table: u32::from(n % 1_000 == 0),
+                before: None,
+                after: builder.finish().ok(),
+            })
+        };
+        let mut events = (0..100_000).map(insert).collect();
+        decoder.see(&mut events, 0).unwrap();
+        assert_eq!(events.len(), 100);
+        let mut pages = BTreeSet::new();
+        for (n, event) in (0..).zip(&events) {
+            let LogEvent::Row(RowChange { after: Some(row), .. }) = event else {
+                panic!("{event:?}")
+            };
+            assert_eq!(row.get(0), Value::Int(n * 1_000));
+            pages.insert(row.cell(0).as_ptr().addr() / 4_096);
+        }
+        assert!(pages.len() < 20, "{}", pages.len());
     }
 }

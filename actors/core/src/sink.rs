@@ -115,9 +115,16 @@ pub trait Definer: Send {
     ///
     /// # Errors
     /// `OMS-APPLY-0004` when the claim is no longer the latest: the statement was not executed. After a transient
-    /// error, or when the call was dropped, it is not known whether it was, or still is: get another definer and look
-    /// at the outcome.
+    /// error, or when the call was dropped, it is not known whether it was, or still is: get another definer, let it
+    /// [`settle`](Definer::settle), and look at the outcome.
     async fn execute(&mut self, statement: &str) -> Result<(), Failure>;
+
+    /// Waits until a statement that an earlier definer of the component began, about something in these databases, has taken
+    /// effect or is taken back. Until then the destination may show a key or a constraint that it will not keep.
+    ///
+    /// # Errors
+    /// A transient one when it has waited for a while; another one when the destination does not tell.
+    async fn settle(&mut self, databases: &[&str]) -> Result<(), Failure>;
 
     /// Gives the lock back. Without it the destination does when it notices that the connection is gone.
     async fn close(self: Box<Self>);

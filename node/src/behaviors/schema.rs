@@ -3,6 +3,7 @@
 mod hindrance;
 mod planning;
 mod shown;
+mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,11 +56,8 @@ pub(crate) enum Moment {
     Switchover,
 }
 
-/// `ER_DUP_KEYNAME`.
-const DUPLICATE_KEY_NAME: u16 = 1061;
-
-/// What servers say of an object that is there: `ER_DB_CREATE_EXISTS`, `ER_TABLE_EXISTS_ERROR`, `ER_FK_DUP_NAME`.
-const EXISTS: [u16; 3] = [1007, 1050, 1826];
+/// What servers say of an object that is there: `ER_DB_CREATE_EXISTS`, `ER_TABLE_EXISTS_ERROR`, `ER_DUP_KEYNAME`, `ER_FK_DUP_NAME`.
+const EXISTS: [u16; 4] = [1007, 1050, 1061, 1826];
 
 /// A key by which planned and recorded objects find each other: names at the source.
 type Key = (i32, String, String, String);
@@ -337,6 +335,10 @@ fn overlay(fresh: &mut SchemaObject, recorded: &BTreeMap<Key, &SchemaObject>, ta
 #[async_trait]
 impl Behavior for SchemaMigration {
     async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+        tasks::settle(&self.planning, context).await?;
+        if context.cancel.is_cancelled() {
+            return Ok(Completion::Stopped);
+        }
         let (plan, tables) = self.planning.plan().await?;
         let recorded: BTreeMap<Key, &SchemaObject> = self.recorded.iter().map(|o| (key_of(o), o)).collect();
         let mut objects: Vec<SchemaObject> = plan.objects.iter().map(shown).collect();
@@ -374,8 +376,18 @@ impl Behavior for SchemaMigration {
                     self.record(context, vec![object.clone()], false).await?;
                 }
                 let mut executed = self.watched(context, execute(&mut conn, object)).await;
-                if matches!(executed, Err(Refusal::Exists(_))) && self.came_meanwhile(object).await? {
-                    executed = Ok(());
+                if matches!(executed, Err(Refusal::Exists(_))) {
+                    tasks::settle(&self.planning, context).await?;
+                    if context.cancel.is_cancelled() {
+                        self.record(context, changed, false).await?;
+                        return Ok(Completion::Stopped);
+                    }
+                    executed = if self.came_meanwhile(object).await? {
+                        Ok(())
+                    } else {
+                        // What was in the way may have been taken back.
+                        self.watched(context, execute(&mut conn, object)).await
+                    };
                 }
                 object.ended_at_ms = context.clock.now_ms();
                 match executed {
@@ -430,12 +442,6 @@ async fn execute(conn: &mut Conn, object: &SchemaObject) -> Result<(), Refusal> 
     for statement in &object.statements {
         match conn.query_drop(statement.as_str()).await {
             Ok(()) => {}
-            // A server goes on building an index for a client that is gone: the run before this one was cut off, and by
-            // now its index is there, which the plan of this run had not yet seen.
-            Err(Error::Server(e))
-                if e.code == DUPLICATE_KEY_NAME
-                    && object.kind() == v1::ObjectKind::Index
-                    && !object.edited => {}
             Err(e) => {
                 let exists = matches!(&e, Error::Server(e) if EXISTS.contains(&e.code));
                 let failure = failure(e, Side::Destination).context(label(object));

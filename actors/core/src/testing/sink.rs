@@ -780,6 +780,7 @@ pub async fn definitions_are_kept_from_former_owners(bed: &dyn SinkBed) {
     // One that was dropped, as by a process that ended, is in nobody's way.
     drop(second.definer(&[]).await.expect("a definer"));
     let mut again = second.definer(&[]).await.expect("a definer");
+    again.settle(&[DATABASE]).await.expect("nothing is under way");
     for table in ["defined_1", "defined_2", "defined_4"] {
         let drop = format!("DROP TABLE {}", name(table));
         again.execute(&drop).await.expect("drop");

@@ -8,7 +8,7 @@ use std::{
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DefinitionHandler, EventSource};
 use oms_core::{
-    Announcement, Claim, DefinitionKind, Failure, LogEvent, LoggedDdl, Position, RecordReader, Sink,
+    Announcement, Claim, Definer, DefinitionKind, Failure, LogEvent, LoggedDdl, Position, RecordReader, Sink,
     TableName, TablePair, TableSchema, Watermark, codes,
 };
 use oms_schema::{DdlSelection as _, DdlStatement, StatementContext};
@@ -416,6 +416,11 @@ impl Follower {
         let claim = self.claim.lock().clone();
         // Under the component's lock from here on: whether a step ran is asked when no former owner's can run any more.
         let mut definer = claim.definer(&settings).await?;
+        if entry.begun
+            && let Err(failure) = definer.settle(&self.parts.selection.destinations()).await
+        {
+            return Err(self.refused(entry, definer, "an interrupted step", failure).await);
+        }
         // What the user set for the statements behind it, in a session that is gone.
         let set = entry.steps.iter().take(entry.done).map(|step| &step.sql);
         for sql in set.filter(|sql| EntryStep::is_setting(sql)) {
@@ -455,20 +460,31 @@ impl Follower {
                     .map_err(|failure| failure.context(format!("statement {}", entry.number)))?;
             }
             if let Err(failure) = definer.execute(&step.sql).await {
-                if failure.is_transient() || failure.is_fenced() {
-                    return Err(failure.context(format!("statement {}", entry.number)));
-                }
-                definer.close().await;
-                // The destination refused it: it did not run.
+                // If the destination refused it, it did not run.
                 entry.begun = false;
-                let reason = format!("{}: {}", shortened(&step.sql), failure.text());
-                return Err(self.wait(entry, failure.code().as_str(), reason).await);
+                return Err(self.refused(entry, definer, &step.sql, failure).await);
             }
             entry.done += 1;
             entry.begun = false;
         }
         definer.close().await;
         self.close(entry, EntryState::Done).await
+    }
+
+    /// A failure that passes leaves the entry as it was kept; any other stops the project in front of the statement.
+    async fn refused(
+        &self,
+        entry: DdlEntry,
+        definer: Box<dyn Definer>,
+        what: &str,
+        failure: Failure,
+    ) -> Failure {
+        if failure.is_transient() || failure.is_fenced() {
+            return failure.context(format!("statement {}", entry.number));
+        }
+        definer.close().await;
+        let reason = format!("{}: {}", shortened(what), failure.text());
+        self.wait(entry, failure.code().as_str(), reason).await
     }
 
     /// What the destination lacks of the tables that a skipped statement was about.

@@ -30,6 +30,17 @@ pub struct FollowedSelection {
     pub choices: TableChoices,
 }
 
+impl FollowedSelection {
+    /// The databases of the destination in which something is defined.
+    pub(super) fn destinations(&self) -> Vec<&str> {
+        let of_tables = self.named.values().map(|name| &*name.database);
+        let all: BTreeSet<&str> = of_tables
+            .chain(self.databases.values().map(String::as_str))
+            .collect();
+        all.into_iter().collect()
+    }
+}
+
 impl std::fmt::Debug for FollowedSelection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("FollowedSelection")

@@ -419,6 +419,9 @@ impl Definer for FakeDefiner {
             None => Ok(()),
         }
     }
+    async fn settle(&mut self, _: &[&str]) -> Result<(), Failure> {
+        Ok(())
+    }
     async fn close(self: Box<Self>) {}
 }
 

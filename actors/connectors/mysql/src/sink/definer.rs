@@ -1,6 +1,6 @@
 //! Statements that define, kept from former owners.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_core::{Definer, Failure, codes};
@@ -10,13 +10,17 @@ use super::{
     fence::{Fence, Holder, Opening},
     session::Session,
 };
-use crate::connection::Flavor;
+use crate::{catalog::TABLES_UNDER_TASKS, connection::Flavor};
 
 /// How often the lock is asked for before the caller is told that it is held.
 const ATTEMPTS: u32 = 20;
 
 /// How long the server waits for it each time, in seconds.
 const WAIT: u32 = 1;
+
+/// How often OceanBase is asked whether it still works on a statement before the caller is told so, and the pause between.
+const LOOKS: u32 = 200;
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// A session that holds the component's lock.
 ///
@@ -25,7 +29,7 @@ const WAIT: u32 = 1;
 /// until the statement has ended or the server has ended the session.
 ///
 /// Not on OceanBase: it keeps such locks for more than a minute after their session is gone (seen on seekdb 1.4.0), and a
-/// new owner would wait for nobody. There the check in front of the statement is all.
+/// new owner would wait for nobody. There a statement carries the lock's name in a comment, by which the next owner finds it.
 pub(super) struct MysqlDefiner {
     session: Session,
     fence: Fence,
@@ -58,6 +62,30 @@ impl MysqlDefiner {
             _row: row,
             lock,
         })
+    }
+
+    /// Whether OceanBase works on a statement of the component, or on a task about a table in these databases.
+    /// Not every task tells its statement.
+    async fn is_at_work(&mut self, databases: &[&str]) -> Result<bool, Failure> {
+        // Sessions first: one that has gone by then has left its task.
+        let executing = format!(
+            "SELECT id FROM information_schema.processlist WHERE id<>CONNECTION_ID() AND command<>'Sleep' \
+             AND INSTR(info,'/* {} */')=1",
+            self.lock
+        );
+        if !self.session.sessions(&executing).await?.is_empty() {
+            return Ok(true);
+        }
+        let tables: Vec<(String, String)> = self.session.rows(TABLES_UNDER_TASKS).await.map_err(|e| {
+            e.failure
+                .context("asking whether the server still works on it, which needs SELECT ON oceanbase.*")
+        })?;
+        let own = |database: &str| {
+            databases
+                .iter()
+                .any(|d| d.to_lowercase() == database.to_lowercase())
+        };
+        Ok(tables.iter().any(|(database, _)| own(database)))
     }
 }
 
@@ -103,13 +131,14 @@ async fn take(session: &mut Session, lock: &str, holder: &Holder) -> Result<(), 
             }
         }
     }
-    Err(Failure::new(
+    Err(still_executed().context(&holder.component))
+}
+
+fn still_executed() -> Failure {
+    Failure::new(
         codes::dst::TRANSIENT,
-        format!(
-            "{}: a statement of a former owner is still executed at the destination; it is waited for",
-            holder.component
-        ),
-    ))
+        "a statement of a former owner is still executed at the destination; it is waited for",
+    )
 }
 
 #[async_trait]
@@ -117,6 +146,9 @@ impl Definer for MysqlDefiner {
     async fn execute(&mut self, statement: &str) -> Result<(), Failure> {
         let opening = self.fence.opening(&self.session);
         let mut packet = opening.sql().to_vec();
+        if self.session.server.flavor == Flavor::OceanBase {
+            packet.extend_from_slice(format!("/* {} */ ", self.lock).as_bytes());
+        }
         packet.extend_from_slice(statement.as_bytes());
         match self.session.run_all(&packet, Opening::STATEMENTS + 1).await {
             Ok(outcomes) => opening.verify(&outcomes),
@@ -128,6 +160,23 @@ impl Definer for MysqlDefiner {
                 Err(opening.refusal(&error).unwrap_or(error.failure))
             }
         }
+    }
+
+    async fn settle(&mut self, databases: &[&str]) -> Result<(), Failure> {
+        // Elsewhere the lock was waited for.
+        if self.session.server.flavor != Flavor::OceanBase {
+            return Ok(());
+        }
+        for look in 0..LOOKS {
+            if !self.is_at_work(databases).await? {
+                return Ok(());
+            }
+            if look == 0 {
+                tracing::info!("waiting for the destination to end an interrupted statement");
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        Err(still_executed())
     }
 
     async fn close(mut self: Box<Self>) {

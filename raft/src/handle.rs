@@ -92,13 +92,16 @@ impl<S: StateMachine> RaftHandle<S> {
     /// a node that is a member of a cluster already it does nothing but wait for a leader, so it may be
     /// called at every start.
     pub async fn initialize_single(&self) -> RaftResult<()> {
-        let members = BTreeMap::from([(self.config.node_id, self.config.node.clone())]);
-        match self.raft.initialize(members).await {
-            Ok(()) | Err(OpenraftError::APIError(InitializeError::NotAllowed(_))) => {}
-            Err(OpenraftError::APIError(InitializeError::NotInMembers(error))) => {
-                return Err(RaftError::Config(error.to_string()));
+        // openraft logs its refusal as an error, which would stand in the log of every restart.
+        if !self.is_initialized().await? {
+            let members = BTreeMap::from([(self.config.node_id, self.config.node.clone())]);
+            match self.raft.initialize(members).await {
+                Ok(()) | Err(OpenraftError::APIError(InitializeError::NotAllowed(_))) => {}
+                Err(OpenraftError::APIError(InitializeError::NotInMembers(error))) => {
+                    return Err(RaftError::Config(error.to_string()));
+                }
+                Err(OpenraftError::Fatal(fatal)) => return Err(RaftError::Stopped(fatal.to_string())),
             }
-            Err(OpenraftError::Fatal(fatal)) => return Err(RaftError::Stopped(fatal.to_string())),
         }
         self.wait_for_leader(self.config.timings.operation)
             .await

@@ -39,11 +39,14 @@ async fn monitoring(scenario: &Scenario) {
         .unwrap();
 }
 
+const PATIENCE: Duration = Duration::from_secs(60);
+
 async fn caught_up(scenario: &Scenario) {
-    let waited = tokio::time::timeout(
-        Duration::from_secs(60),
-        scenario.project.wait_caught_up(&scenario.node),
-    );
+    caught_up_within(scenario, PATIENCE).await;
+}
+
+async fn caught_up_within(scenario: &Scenario, patience: Duration) {
+    let waited = tokio::time::timeout(patience, scenario.project.wait_caught_up(&scenario.node));
     if !matches!(waited.await, Ok(Ok(()))) {
         let project = scenario.project.get(&scenario.node).await.unwrap();
         panic!("not caught up: {:?}\n{}", project.error, scenario.node.log());
@@ -395,7 +398,8 @@ async fn kills_around_statements_under_load() {
     monitoring(&scenario).await;
     bank.more(100).await;
     let total = bank.stop().await.unwrap();
-    caught_up(&scenario).await;
+    // A task whose client was killed before it was scheduled lies until the server looks for such, once a minute.
+    caught_up_within(&scenario, 2 * PATIENCE).await;
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 10, "{audit:?}");
     let mut to = scenario.destination.client().await.unwrap();

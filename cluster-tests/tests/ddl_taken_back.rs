@@ -81,7 +81,12 @@ impl Bed {
         let Self {
             scenario, watcher, ..
         } = self;
-        until("a task", async || watcher.query_count(TASKS).await.unwrap() > 0).await;
+        // Not while the server still makes the new definition known: that may jam it (`OMS-DST-0013`).
+        let waiting = format!("{STATEMENTS} AND time >= 3");
+        until("a statement that waits for its task", async || {
+            watcher.query_count(&waiting).await.unwrap() > 0 && watcher.query_count(TASKS).await.unwrap() > 0
+        })
+        .await;
         let waits = |scenario: &Scenario| scenario.node.log().matches(WAITS).count();
         let waited = waits(scenario);
         scenario.node.kill().unwrap();

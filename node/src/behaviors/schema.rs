@@ -335,7 +335,8 @@ fn overlay(fresh: &mut SchemaObject, recorded: &BTreeMap<Key, &SchemaObject>, ta
 #[async_trait]
 impl Behavior for SchemaMigration {
     async fn run(&self, context: &Context) -> Result<Completion, Failure> {
-        tasks::settle(&self.planning, context).await?;
+        self.watched(context, tasks::settle(&self.planning, context))
+            .await?;
         if context.cancel.is_cancelled() {
             return Ok(Completion::Stopped);
         }
@@ -377,7 +378,8 @@ impl Behavior for SchemaMigration {
                 }
                 let mut executed = self.watched(context, execute(&mut conn, object)).await;
                 if matches!(executed, Err(Refusal::Exists(_))) {
-                    tasks::settle(&self.planning, context).await?;
+                    self.watched(context, tasks::settle(&self.planning, context))
+                        .await?;
                     if context.cancel.is_cancelled() {
                         self.record(context, changed, false).await?;
                         return Ok(Completion::Stopped);

@@ -64,17 +64,24 @@ impl MysqlDefiner {
         })
     }
 
-    /// Whether OceanBase works on a statement of the component, or on a task about a table in these databases.
-    /// Not every task tells its statement.
-    async fn is_at_work(&mut self, databases: &[&str]) -> Result<bool, Failure> {
+    /// What OceanBase is still at: a statement of the component, or a task about a table in these databases. Not every task
+    /// tells its statement.
+    async fn work(&mut self, databases: &[&str]) -> Result<Option<Failure>, Failure> {
         // Sessions first: one that has gone by then has left its task.
         let executing = format!(
-            "SELECT id FROM information_schema.processlist WHERE id<>CONNECTION_ID() AND command<>'Sleep' \
+            "SELECT id, state FROM information_schema.processlist WHERE id<>CONNECTION_ID() AND command<>'Sleep' \
              AND INSTR(info,'/* {} */')=1",
             self.lock
         );
-        if !self.session.sessions(&executing).await?.is_empty() {
-            return Ok(true);
+        let sessions: Vec<(u64, Option<String>)> = self.session.rows(executing).await?;
+        if let Some((id, state)) = sessions.first() {
+            return Ok(Some(match state.as_deref() {
+                Some("SESSION_KILLED") => Failure::new(
+                    codes::dst::KILLED_SESSION_STAYS,
+                    format!("session {id} was killed in a statement of a former owner"),
+                ),
+                _ => still_executed().context(format!("session {id}")),
+            }));
         }
         let tables: Vec<(String, String)> = self.session.rows(TABLES_UNDER_TASKS).await.map_err(|e| {
             e.failure
@@ -85,7 +92,9 @@ impl MysqlDefiner {
                 .iter()
                 .any(|d| d.to_lowercase() == database.to_lowercase())
         };
-        Ok(tables.iter().any(|(database, _)| own(database)))
+        let found = tables.iter().find(|(database, _)| own(database));
+        Ok(found
+            .map(|(database, table)| still_executed().context(format!("a task about {database}.{table}"))))
     }
 }
 
@@ -167,16 +176,17 @@ impl Definer for MysqlDefiner {
         if self.session.server.flavor != Flavor::OceanBase {
             return Ok(());
         }
-        for look in 0..LOOKS {
-            if !self.is_at_work(databases).await? {
-                return Ok(());
+        let mut looks = 0;
+        while let Some(work) = self.work(databases).await? {
+            match looks {
+                0 => tracing::info!("waiting for the destination to end an interrupted statement"),
+                LOOKS => return Err(work),
+                _ => {}
             }
-            if look == 0 {
-                tracing::info!("waiting for the destination to end an interrupted statement");
-            }
+            looks += 1;
             tokio::time::sleep(PAUSE).await;
         }
-        Err(still_executed())
+        Ok(())
     }
 
     async fn close(mut self: Box<Self>) {

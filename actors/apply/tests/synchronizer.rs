@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 mod model;
+mod references;
 
 use std::{sync::Arc, time::Duration};
 
@@ -293,6 +294,35 @@ proptest! {
             }
             Ok(())
         })?;
+    }
+
+    /// Tables that refer to each other come to be equal whether the lanes know of it or not. If they do, no commit leaves a
+    /// row without the one that it refers to.
+    #[test]
+    fn foreign_keys_hold_at_every_commit_where_they_are_known(
+        history in history(60),
+        runs in prop::collection::vec(run(), 1..4),
+        known in any::<bool>(),
+        seed in any::<u64>(),
+    ) {
+        let world = World::new(references::tables(), &references::without_orphans(history), seed);
+        let foreign_keys = if known { references::edges() } else { Vec::new() };
+        let plan = SyncPlan { foreign_keys, ..plan(&world.pairs) };
+        runtime().block_on(async {
+            let mut epoch = 1;
+            for run in &runs {
+                world.run(&mut epoch, run, plan.clone(), true).await;
+            }
+            world.run(&mut epoch, &runs[0], plan, false).await;
+        });
+        prop_assert!(sink_contents(&world.tables, &world.sink) == source_contents(&world.tables, &world.source));
+        let states = if known { world.sink.history() } else { Vec::new() };
+        for seen in 1..=states.len() {
+            let shown = ApplyCheckpoint::from_lanes(states[..seen].iter().cloned()).unwrap();
+            let applied = (1u64..).zip(&world.commits).filter(|(n, _)| shown.contains(*n));
+            let rows = serial(&world.tables, applied.map(|(_, changes)| changes));
+            prop_assert!(!references::has_orphan(&rows), "{shown:?}");
+        }
     }
 
     /// Stop positions are exact, wherever they lie.

@@ -16,10 +16,15 @@ use tokio_util::sync::CancellationToken;
 /// How often the destination commits when the source commits a row behind each of these pauses, in milliseconds. Ten rows in 20 ms
 /// count as a backlog.
 async fn commits(pauses: &[u64]) -> usize {
+    commits_with(pauses, Duration::from_millis(20), Duration::ZERO).await
+}
+
+async fn commits_with(pauses: &[u64], linger: Duration, row_time: Duration) -> usize {
     let tables = shapes();
     let pairs = pairs(&tables);
     let source = MemorySource::new(tables.iter().cloned());
     let sink = MemorySink::new(tables.iter().cloned(), 1, 0);
+    sink.set_row_time(0, row_time);
     let claim = sink
         .claim(token("incr-sync", 1), options(&pairs, 1))
         .await
@@ -28,7 +33,7 @@ async fn commits(pauses: &[u64]) -> usize {
     let config = SyncConfig {
         lanes: 1,
         write_rows: 10,
-        linger: Duration::from_millis(20),
+        linger,
         // Far less than a transaction holds: reading has to go on before it is committed.
         memory_bytes: 2_000,
         feed_bytes: 1_000,
@@ -68,4 +73,11 @@ async fn a_trickle_is_committed_as_it_comes() {
     assert_eq!(commits(&[10; 20]).await, 20);
     // Also soon behind a burst.
     assert!(commits(&[[0; 20], [10; 20]].concat()).await >= 15);
+}
+
+/// Whenever a row is written the next one is there.
+#[tokio::test(start_paused = true)]
+async fn elsewhere_a_steady_load_does_not_put_the_commit_off() {
+    let commits = commits_with(&[2; 100], Duration::ZERO, Duration::from_millis(3)).await;
+    assert!(commits >= 8, "{commits}");
 }

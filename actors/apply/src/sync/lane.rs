@@ -212,7 +212,8 @@ impl Lane {
                 }
                 written.map_err(|leave| leave.explained(what))?;
             }
-            if batch.next.is_none() && !self.is_full(&batch) {
+            // What came meanwhile is left to the next batch: were it taken, a steady load would put the commit off again and again.
+            if batch.next.is_none() && !self.is_full(&batch) && !self.config.linger.is_zero() {
                 batch.next = self.more(&batch, begun.elapsed()).await;
             }
             if !self.fits(&batch) || self.is_full(&batch) || begun.elapsed() >= self.config.batch_age {

@@ -9,6 +9,9 @@ use crate::{ChangeLogError, EncodedPosition, LogRecord, LogSeq, Result};
 use super::engine::{Engine, Readable};
 use super::frame::{FrameHead, HEAD, checksum};
 
+/// Bytes up to which a cursor is near the end.
+const NEAR: u64 = 32 << 10;
+
 /// A place in the durable part of the log. Blocking; makes no change to anything but itself.
 #[derive(Debug)]
 pub(crate) struct Cursor {
@@ -43,6 +46,15 @@ impl Cursor {
             open: None,
             usual: 0,
         }
+    }
+
+    /// Whether what is left to read is a little, at the end of the file that is open. No I/O.
+    pub(crate) fn is_near_end(&self, engine: &Engine) -> bool {
+        let state = engine.state();
+        let (Some(open), Some(last)) = (&self.open, state.segments.back()) else {
+            return false;
+        };
+        open.segment.first == last.first() && last.len.saturating_sub(open.offset) <= NEAR
     }
 
     /// Reads on. Nothing comes back at the durable end, and where `amount` says so.

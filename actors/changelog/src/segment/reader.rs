@@ -56,6 +56,10 @@ impl SegmentReader {
         let result = running.await;
         self.running = None;
         let (cursor, records) = result.map_err(|error| interrupted(&error))?;
+        self.accept(cursor, records)
+    }
+
+    fn accept(&mut self, cursor: Cursor, records: Result<Vec<LogRecord>>) -> Result<()> {
         // After an error the next attempt begins with a fresh cursor at the same record.
         let records = records?;
         self.cursor = Some(cursor);
@@ -97,6 +101,14 @@ impl LogReader for SegmentReader {
                         return Err(ChangeLogError::Closed);
                     }
                     continue;
+                }
+                // What was just written is in the system's cache: another thread would take longer to wake than this to read.
+                if let Some(mut cursor) = self.cursor.take_if(|cursor| cursor.is_near_end(&self.engine)) {
+                    let records = cursor.read(&self.engine, Amount::Buffer);
+                    self.accept(cursor, records)?;
+                    if !self.ready.is_empty() {
+                        break;
+                    }
                 }
                 self.start(Amount::AtLeastOne);
             }

@@ -243,10 +243,6 @@ impl Tail {
         let Some(now) = self.current().cloned() else {
             return;
         };
-        if let Err(error) = engine.mark.set(self.chain.last) {
-            // The note only ever adds proof; without it recovery is as good as after a power cut.
-            tracing::warn!(dir = %engine.disk.dir().display(), %error, "cannot note the acknowledged record");
-        }
         let mut state = engine.state();
         state.segments.pop_back();
         state.segments.extend(self.segments.drain(..));
@@ -256,6 +252,11 @@ impl Tail {
         engine
             .published
             .send_modify(|published| published.last = self.chain.last);
+        // Readers need not wait for it: the records count as acknowledged when the commit returns.
+        if let Err(error) = engine.mark.set(self.chain.last) {
+            // The note only ever adds proof; without it recovery is as good as after a power cut.
+            tracing::warn!(dir = %engine.disk.dir().display(), %error, "cannot note the acknowledged record");
+        }
     }
 
     /// Turns a failure into the caller's error and cuts back what was written.

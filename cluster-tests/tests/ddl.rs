@@ -375,6 +375,8 @@ async fn kills_around_statements_under_load() {
     });
     scenario.launch(spec).await.unwrap();
     monitoring(&scenario).await;
+    // A small lag does not yet say that all is replayed that happened during the import.
+    caught_up(&scenario).await;
     let auditor = Auditor::start(&scenario.destination, "bank").await.unwrap();
     let mut client = scenario.source.client().await.unwrap();
     for n in 0..10u64 {

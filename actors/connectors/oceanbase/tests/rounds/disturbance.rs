@@ -31,7 +31,7 @@ pub(crate) struct Disturbance {
 pub(crate) struct Disturbed {
     freezes: u32,
     harmless: u32,
-    redefined: u32,
+    pub(crate) redefined: u32,
 }
 
 impl Disturbance {

@@ -20,6 +20,7 @@ pub(crate) struct Follower {
     rng: StdRng,
     ledger: Arc<Ledger>,
     report: Followed,
+    begun: CancellationToken,
 }
 
 /// What was compared.
@@ -52,10 +53,16 @@ impl Follower {
             rng: StdRng::seed_from_u64(seed.rotate_left(32)),
             ledger,
             report: Followed::default(),
+            begun: CancellationToken::new(),
         }
     }
 
-    /// Follows until it is over, and then to the end of one more round.
+    /// Cancelled once all rows were imported and a round with changes was compared.
+    pub(crate) fn has_begun(&self) -> CancellationToken {
+        self.begun.clone()
+    }
+
+    /// Follows until it is over, and then up to that moment: rounds that wait to be taken are older.
     pub(crate) async fn run(mut self, over: CancellationToken) -> Followed {
         loop {
             let redefinitions = self.ledger.settled().await;
@@ -116,13 +123,16 @@ impl Follower {
         let mut replica = self.import(&tables, &began).await?;
         self.must_equal(scn(&began), &replica).await;
         let mut position = began.clone();
+        let mut end = None;
         loop {
             let mut capture = self.source.open_capture(&position).await?;
             let mut decoder = self.source.decoder(tables.clone(), &position)?;
             let mut round = Vec::new();
             // Now and then it ends somewhere, also within a round, and goes on behind the last whole one.
             while self.rng.random_bool(0.99) {
-                let was_over = over.is_cancelled();
+                if end.is_none() && over.is_cancelled() {
+                    end = Some(scn(&self.source.current_position().await?));
+                }
                 let record = capture.next().await?;
                 let mut events = Vec::new();
                 decoder.decode(&record, &mut events)?;
@@ -170,7 +180,10 @@ impl Follower {
                     }
                     self.report.rounds += 1;
                     position = reached;
-                    if was_over {
+                    if self.report.changes > 0 {
+                        self.begun.cancel();
+                    }
+                    if end.is_some_and(|end| end <= to) {
                         return Ok(());
                     }
                 }

@@ -135,16 +135,22 @@ async fn soak(kind: ServerKind, definitions: Definitions) {
         let writer = Writer::start(&server, number, seed, writers.clone(), ledger.clone()).await;
         writing.spawn(writer.run(quiet.clone()));
     }
+    let follower = Follower::new(source(&server, definitions), definitions, seed, ledger.clone());
+    let has_begun = follower.has_begun();
+    let mut following = tokio::spawn(follower.run(over.clone()));
+    // A redefinition voids an import, and on a slow machine no import would fit between two of them.
+    tokio::select! {
+        () = has_begun.cancelled() => {}
+        // It ends early only when something is wrong.
+        ended = &mut following => panic!("{:?}", ended.unwrap()),
+    }
     let pause = Duration::from_secs(asked("ROUNDS_PAUSE").unwrap_or(1));
     let disturbance =
         Disturbance::start(&server, seed, writers.clone(), ledger.clone(), definitions, pause).await;
     let disturbing = tokio::spawn(disturbance.run(quiet.clone()));
-    let follower = Follower::new(source(&server, definitions), definitions, seed, ledger.clone());
-    let mut following = tokio::spawn(follower.run(over.clone()));
 
     tokio::select! {
         () = tokio::time::sleep(Duration::from_secs(seconds)) => {}
-        // It ends early only when something is wrong.
         ended = &mut following => panic!("{:?}", ended.unwrap()),
     }
     quiet.cancel();
@@ -153,7 +159,7 @@ async fn soak(kind: ServerKind, definitions: Definitions) {
         committed += ended.unwrap();
     }
     let disturbed = disturbing.await.unwrap();
-    // Nothing is written any more: the next round's end is the last state.
+    // Nothing is written any more: what is there now is the last state.
     over.cancel();
     let followed = following.await.unwrap();
     println!("{committed} transactions, {disturbed:?}, {followed:?}");
@@ -163,6 +169,10 @@ async fn soak(kind: ServerKind, definitions: Definitions) {
     assert!(committed > 0 && followed.changes > 0, "nothing was tried");
     if definitions == Definitions::Follow {
         assert_eq!(followed.imports, 1, "it stopped at a statement");
+        assert!(
+            followed.statements >= u64::from(disturbed.redefined),
+            "not all statements were given"
+        );
     }
     server.stop().await.unwrap();
 }

@@ -7,9 +7,9 @@ use oms_proto::v1::{ComponentState, ListComponentsRequest, ProjectSpec, ProjectS
 use tempfile::TempDir;
 use tokio::time::sleep;
 
-use super::{Bare, BenchServer, Content, DATABASE, Destination, Kept, Meter, ProcessUse};
+use super::{Bare, BenchServer, Content, DATABASE, Destination, Kept, Meter, ProcessUse, TABLES};
 use crate::node::{OmsNode, ProjectClient};
-use crate::server::{Role, Server};
+use crate::server::{Role, Server, ServerKind};
 
 /// The name of the node among the processes.
 pub(super) const NODE: &str = "omsnode";
@@ -60,6 +60,14 @@ impl Target {
         node.launch(spec).await?;
         project.wait_caught_up(&node).await?;
         pause(&project, &node).await?;
+        if destination.kind == ServerKind::MariaDb {
+            // It is stopped before it has counted the imported rows, and would begin each turn by scanning tables that it takes for tiny.
+            let mut client = server.client().await?;
+            client
+                .run_all(&TABLES.map(|table| format!("ANALYZE TABLE {DATABASE}.{table}")))
+                .await?;
+            client.close().await?;
+        }
         let kept = Kept::of(&mut server).await?;
         Ok(Self {
             destination,

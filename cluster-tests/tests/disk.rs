@@ -267,7 +267,10 @@ async fn change_log_has_a_torn_tail() {
     commits(&load, 30).await;
     scenario.node.kill().unwrap();
     let segment = last_segment(scenario.node.data());
-    cut(&segment, 100);
+    // Into the records, behind which the file may be filled ahead.
+    let bytes = fs::read(&segment).unwrap();
+    let zeros = bytes.iter().rev().take_while(|byte| **byte == 0).count();
+    cut(&segment, zeros as u64 + 100);
     scenario.node.restart().await.unwrap();
     let (code, message) = scenario.project.wait_failed(&scenario.node).await.unwrap();
     println!("{code} {message}");

@@ -1,4 +1,4 @@
-//! Where ending a transaction is dear, it is long under a backlog, and only then.
+//! How many transactions share a commit. Where ending one is dear, it is long under a backlog, and only then.
 #![allow(clippy::unwrap_used)]
 
 mod model;
@@ -16,22 +16,22 @@ use tokio_util::sync::CancellationToken;
 /// How often the destination commits when the source commits a row behind each of these pauses, in milliseconds. Ten rows in 20 ms
 /// count as a backlog.
 async fn commits(pauses: &[u64]) -> usize {
-    commits_with(pauses, Duration::from_millis(20), Duration::ZERO).await
+    commits_with(pauses, 1, Duration::from_millis(20), Duration::ZERO).await
 }
 
-async fn commits_with(pauses: &[u64], linger: Duration, row_time: Duration) -> usize {
+async fn commits_with(pauses: &[u64], lanes: u32, linger: Duration, row_time: Duration) -> usize {
     let tables = shapes();
     let pairs = pairs(&tables);
     let source = MemorySource::new(tables.iter().cloned());
     let sink = MemorySink::new(tables.iter().cloned(), 1, 0);
     sink.set_row_time(0, row_time);
     let claim = sink
-        .claim(token("incr-sync", 1), options(&pairs, 1))
+        .claim(token("incr-sync", 1), options(&pairs, lanes))
         .await
         .unwrap();
     let checkpoint = resume_or_initialize(&*claim, &source.start()).await.unwrap();
     let config = SyncConfig {
-        lanes: 1,
+        lanes,
         write_rows: 10,
         linger,
         // Far less than a transaction holds: reading has to go on before it is committed.
@@ -78,6 +78,19 @@ async fn a_trickle_is_committed_as_it_comes() {
 /// Whenever a row is written the next one is there.
 #[tokio::test(start_paused = true)]
 async fn elsewhere_a_steady_load_does_not_put_the_commit_off() {
-    let commits = commits_with(&[2; 100], Duration::ZERO, Duration::from_millis(3)).await;
+    let commits = commits_with(&[2; 100], 1, Duration::ZERO, Duration::from_millis(3)).await;
     assert!(commits >= 8, "{commits}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_light_load_stays_on_one_lane_while_the_destination_is_quick() {
+    let commits = async |pause, row_time| {
+        let pauses = [pause, 0, 0, 0].repeat(20);
+        commits_with(&pauses, 4, Duration::ZERO, Duration::from_millis(row_time)).await
+    };
+    let quick = commits(8, 1).await;
+    assert!(quick < 30, "{quick}");
+    // Each on a lane of its own where they take long, and where nothing says how long they take by now.
+    assert_eq!(commits(12, 10).await, 80);
+    assert_eq!(commits(100, 1).await, 80);
 }

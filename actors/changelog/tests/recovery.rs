@@ -90,7 +90,12 @@ async fn check_cut(image: &[u8], header: usize, records: &[LogRecord], len: usiz
         whole += 1;
     }
     let (log, recovery) = open(folder.path(), 1 << 30).await.unwrap();
-    assert_eq!(recovery.torn_bytes as usize, len - end, "cut at {len}");
+    let is_torn = image[end..len].iter().any(|byte| *byte != 0);
+    assert_eq!(
+        recovery.torn_bytes as usize,
+        if is_torn { len - end } else { 0 },
+        "cut at {len}"
+    );
     assert_eq!(log.durable_seq(), LogSeq(whole as u64), "cut at {len}");
     assert_eq!(log.resume_position().unwrap(), position(whole as u64));
     let mut writer = log.writer().await.unwrap();
@@ -131,6 +136,42 @@ proptest! {
             }
         });
     }
+}
+
+#[tokio::test]
+async fn small_commits_leave_the_length_of_the_file_alone() {
+    let folder = tempfile::tempdir().unwrap();
+    let (log, _) = open(folder.path(), 1 << 30).await.unwrap();
+    let path = segments(folder.path()).remove(0);
+    let header = fs::metadata(&path).unwrap().len();
+    let mut writer = log.writer().await.unwrap();
+    let mut lengths = Vec::new();
+    for (n, len) in (1..).zip([100_000, 100, 100, 100]) {
+        let record = NewRecord::single(1, position(n), payload(n, len));
+        writer.append(vec![record]).await.unwrap();
+        writer.commit().await.unwrap();
+        lengths.push(fs::metadata(&path).unwrap().len());
+    }
+    let records = read_to(&mut *log.open_reader(ReadFrom::Start).await.unwrap(), LogSeq(4)).await;
+    let end = |count: usize| header + records[..count].iter().map(LogRecord::size).sum::<usize>() as u64;
+    let filled = end(2) + (256 << 10);
+    assert_eq!(lengths, [end(1), filled, filled, filled]);
+
+    // What a killed process leaves is not called torn.
+    let image = fs::read(&path).unwrap();
+    check_cut(&image, header as usize, &records, image.len()).await;
+    log.close().await.unwrap();
+    assert_eq!(fs::metadata(&path).unwrap().len(), end(4));
+
+    // Zeros in place of an acknowledged record are damage.
+    let mut image = image;
+    image[end(3) as usize..].fill(0);
+    fs::write(&path, image).unwrap();
+    let error = open(folder.path(), 1 << 30).await.map(drop).unwrap_err();
+    assert!(
+        matches!(error, ChangeLogError::Corrupt { seq: LogSeq(4), .. }),
+        "{error}"
+    );
 }
 
 #[tokio::test]

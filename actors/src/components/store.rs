@@ -201,7 +201,8 @@ impl Store {
         receiver: &mut mpsc::Receiver<(CapturedRecord, tokio::sync::OwnedSemaphorePermit)>,
         acknowledge: mpsc::Sender<Position>,
     ) -> Result<(), Failure> {
-        let mut batch = Vec::with_capacity(BATCH);
+        // Grows with the load: a node may have a hundred Stores at rest.
+        let mut batch = Vec::new();
         let mut last_heartbeat: Option<Instant> = None;
         let mut last_noted = String::new();
         let mut sweep = interval(Duration::from_secs(30));

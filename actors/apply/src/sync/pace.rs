@@ -8,6 +8,9 @@ use tokio::time::Instant;
 use super::{Setback, SyncConfig};
 use crate::{ClimbConfig, Climber, Sample, Strain};
 
+/// A batch that takes no longer than this is mostly its round trips and its sync.
+const BRISK: Duration = Duration::from_millis(5);
+
 /// What a committed batch cost the destination.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Effort {
@@ -25,6 +28,8 @@ pub(super) struct Pace<'a> {
     /// How many lanes have work, and since when that is not counted.
     busy: (usize, Instant),
     stretch: Stretch,
+    /// When the last batch was committed, if it was brisk.
+    brisk: Option<Instant>,
 }
 
 /// What becomes one sample. Times are in seconds.
@@ -61,7 +66,14 @@ impl<'a> Pace<'a> {
             climber,
             busy: (0, Instant::now()),
             stretch: Stretch::default(),
+            brisk: None,
         }
+    }
+
+    /// Whether the last batch was over in a moment, and that a moment ago: then waiting for the next one's end costs little.
+    /// It soon ends when the destination holds a lane up.
+    pub(super) fn is_brisk(&self) -> bool {
+        self.brisk.is_some_and(|at| at.elapsed() <= BRISK * 2)
     }
 
     /// How many lanes are to be given work; at least 1.
@@ -97,6 +109,7 @@ impl<'a> Pace<'a> {
     pub(super) fn committed(&mut self, rows: u64, effort: Effort) {
         self.stretch.strain = self.stretch.strain.max(effort.strain);
         self.stretch.rows += rows;
+        self.brisk = (effort.took <= BRISK).then(Instant::now);
         self.stretch.took += effort.took.as_secs_f64();
     }
 

@@ -20,6 +20,9 @@ use super::{
 };
 use crate::{ApplyError, ConflictGraph, KeyExtractor, Placement, TransactionKeys};
 
+/// So many rows stay on one lane beside idle ones, at a destination that answers at once.
+const FEW_ROWS: usize = 32;
+
 /// Why a run leaves its loop early.
 #[derive(Debug)]
 pub(super) enum Halt {
@@ -450,7 +453,8 @@ impl<'a> Running<'a> {
     /// The lane for a transaction that conflicts with none.
     ///
     /// An idle one; or the last one for a while, because neighbours on one lane share statements, and their numbers are
-    /// one range of the checkpoint; or the one with the least work.
+    /// one range of the checkpoint; or the one with the least work. A light load stays on the last one: commits side by side
+    /// wait for each other at the destination's disk, and each costs more than the few rows in it.
     fn free_lane(&self) -> u32 {
         let lanes = || (0u32..).zip(self.lanes.iter().take(self.pace.lanes()));
         let Some((number, least)) = lanes().min_by_key(|(_, l)| (l.rows, l.in_flight.len())) else {
@@ -458,7 +462,8 @@ impl<'a> Running<'a> {
         };
         let (latest, _) = self.latest;
         let near = lanes().nth(latest as usize).filter(|(_, lane)| {
-            !least.in_flight.is_empty() && lane.rows < least.rows + self.config.batch_rows / 4
+            let is_light = || lane.rows < FEW_ROWS && self.pace.is_brisk();
+            (!least.in_flight.is_empty() || is_light()) && lane.rows < least.rows + self.config.batch_rows / 4
         });
         near.map_or(number, |(latest, _)| latest)
     }

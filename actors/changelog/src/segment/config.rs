@@ -14,18 +14,22 @@ pub struct LogConfig {
     pub write_buffer: usize,
     /// How much a reader reads at a time, and holds in advance.
     pub read_ahead: usize,
+    /// Zeros that are written behind a commit of at most a sixteenth of this which makes the file longer, so that the next
+    /// ones do not.
+    pub fill_ahead: usize,
     /// Appending stops when the file system has less than this free.
     pub reserve_bytes: u64,
 }
 
 impl LogConfig {
-    /// The defaults for a folder: segments of 128 MiB, 1 MiB buffers, 512 MiB in reserve.
+    /// The defaults for a folder: segments of 128 MiB, 1 MiB buffers, 256 KiB of zeros, 512 MiB in reserve.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self {
             dir: dir.into(),
             segment_bytes: 128 << 20,
             write_buffer: 1 << 20,
             read_ahead: 1 << 20,
+            fill_ahead: 256 << 10,
             reserve_bytes: 512 << 20,
         }
     }

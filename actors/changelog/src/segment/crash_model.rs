@@ -86,6 +86,8 @@ fn config(dir: &Path) -> LogConfig {
         segment_bytes: 9_000,
         write_buffer: 1_500,
         read_ahead: 4_000,
+        // Behind some commits and not behind others.
+        fill_ahead: 32_000,
         reserve_bytes: 0,
         ..LogConfig::new(dir)
     }
@@ -218,6 +220,11 @@ fn id_of(record: &LogRecord) -> Option<u64> {
 async fn a_power_cut_at_any_moment_loses_nothing_acknowledged() {
     let mut rng = TestRng::from_seed(RngAlgorithm::ChaCha, &[42; 32]);
     let (ops, acknowledged_ids) = workload(&mut rng).await;
+    let are_zeros = |op: &&Op| matches!(op, Op::Write { bytes, .. } if bytes.iter().all(|byte| *byte == 0));
+    assert!(
+        ops.iter().filter(are_zeros).count() >= 3,
+        "the workload fills nothing ahead"
+    );
     let (mut kept_more, mut cut_torn) = (0, 0);
     for count in 1..=ops.len() {
         let (files, acknowledged) = images(&ops[..count]);

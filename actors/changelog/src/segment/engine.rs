@@ -120,7 +120,7 @@ impl Engine {
     /// Waits for everything under way, then gives the folder back. Blocking.
     pub(crate) fn close(&self) -> Result<()> {
         self.published.send_modify(|published| published.closed = true);
-        self.tail().shut();
+        self.tail().shut(self);
         let _idle = self.housekeeping.lock().unwrap_or_else(PoisonError::into_inner);
         let synced = self
             .mark

@@ -15,7 +15,7 @@ use super::engine::{Engine, SegmentInfo, State};
 use super::frame::{FrameHead, HEAD, seed};
 use super::header::{SegmentHeader, name_to_seq};
 use super::mark::Mark;
-use super::scan::{Scanner, Stop, find_proof};
+use super::scan::{Scanner, Stop, find_proof, is_zeros};
 use super::tail::Tail;
 
 /// What opening found.
@@ -23,7 +23,7 @@ use super::tail::Tail;
 pub struct Recovery {
     /// The log was created.
     pub created: bool,
-    /// Bytes of a torn, never acknowledged end that were cut off.
+    /// Bytes of a torn, never acknowledged end that were cut off. An end of nothing but zeros is not torn.
     pub torn_bytes: u64,
     /// The transaction the log ends inside of; the next writer voids it.
     pub open_transaction: Option<LogSeq>,
@@ -320,8 +320,10 @@ fn recover_last(
         });
     }
     if bad.is_some() {
-        recovery.torn_bytes = last.len - end;
-        tracing::info!(file = %path.display(), bytes = recovery.torn_bytes, "cut off a torn end of the change log");
+        if !is_zeros(&file, end, last.len).map_err(io)? {
+            recovery.torn_bytes = last.len - end;
+            tracing::info!(file = %path.display(), bytes = recovery.torn_bytes, "cut off a torn end of the change log");
+        }
         disk.truncate(last.first(), &file, end).map_err(io)?;
         last.len = end;
     } else {

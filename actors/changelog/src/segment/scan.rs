@@ -34,7 +34,7 @@ pub(crate) enum Stop {
 
 impl<'a> Scanner<'a> {
     pub(crate) fn new(file: &'a File, seed: u32, offset: u64, end: u64) -> io::Result<Self> {
-        let mut input = BufReader::with_capacity(BUFFER, file);
+        let mut input = BufReader::with_capacity(buffer_for(offset, end), file);
         input.seek(SeekFrom::Start(offset))?;
         Ok(Self {
             input,
@@ -90,6 +90,24 @@ impl<'a> Scanner<'a> {
     }
 }
 
+fn buffer_for(from: u64, end: u64) -> usize {
+    usize::try_from(end.saturating_sub(from)).map_or(BUFFER, |len| len.min(BUFFER))
+}
+
+/// Whether there is nothing but zeros between two offsets.
+pub(crate) fn is_zeros(file: &File, mut from: u64, end: u64) -> io::Result<bool> {
+    let mut window = Vec::new();
+    while from < end {
+        window.resize(buffer_for(from, end), 0);
+        file.read_exact_at(&mut window, from)?;
+        if window.iter().any(|byte| *byte != 0) {
+            return Ok(false);
+        }
+        from += window.len() as u64;
+    }
+    Ok(true)
+}
+
 /// Looks behind a bad frame for proof that it had been durable: a sound later frame that was written when
 /// `missing` or a later record was known to be durable. Returns the offset of the proof.
 pub(crate) fn find_proof(
@@ -99,10 +117,10 @@ pub(crate) fn find_proof(
     end: u64,
     missing: LogSeq,
 ) -> io::Result<Option<u64>> {
-    let mut window = vec![0u8; BUFFER];
+    let mut window = vec![0u8; buffer_for(from, end)];
     let mut start = from;
     while end.saturating_sub(start) >= HEAD as u64 {
-        let len = usize::try_from(end - start).unwrap_or(BUFFER).min(BUFFER);
+        let len = buffer_for(start, end);
         let Some(window) = window.get_mut(..len) else {
             break;
         };

@@ -62,6 +62,10 @@ pub(crate) struct Tail {
     /// The point after what is written.
     chain: Chain,
     gather: Vec<u8>,
+    /// Up to here the last segment may have been filled with zeros.
+    filled: u64,
+    /// Bytes of records since the last sync.
+    unsynced: usize,
     /// Written bytes must be cut off before anything else is written.
     dirty: bool,
     /// Which writer may write; raised to shut out the work of an earlier one.
@@ -81,6 +85,8 @@ impl Tail {
             segments: vec![last],
             chain,
             gather: Vec::new(),
+            filled: 0,
+            unsynced: 0,
             dirty: false,
             generation: 0,
         }
@@ -98,8 +104,14 @@ impl Tail {
     }
 
     /// Shuts out every writer for good.
-    pub(crate) fn shut(&mut self) {
+    pub(crate) fn shut(&mut self, engine: &Engine) {
         self.generation += 1;
+        // Zeros that stay are cut off when the log is opened.
+        if !self.dirty
+            && let Err(Failed { path, source }) = self.cut_zeros(engine)
+        {
+            tracing::debug!(file = %path.display(), "zeros stay at the end: {source}");
+        }
     }
 
     /// Writes records without making them durable. On an error the log is cut back to its durable end.
@@ -112,7 +124,10 @@ impl Tail {
     /// Writes records, makes all that is written durable and shows it to the readers.
     pub(crate) fn commit(&mut self, engine: &Engine, generation: u64, records: &[Staged]) -> Result<()> {
         self.check(engine, generation)?;
-        let synced = self.write_all(engine, records).and_then(|()| self.sync(engine));
+        let synced = self.write_all(engine, records).and_then(|()| {
+            self.fill_ahead(engine);
+            self.sync(engine)
+        });
         self.conclude(engine, synced)?;
         self.publish(engine);
         Ok(())
@@ -201,12 +216,43 @@ impl Tail {
         let written = engine.disk.write(now.first(), &self.file, bytes, now.len);
         if written.is_ok() {
             now.len += bytes.len() as u64;
+            self.unsynced += bytes.len();
         }
         written.map_err(|error| self.failed(engine, error))
     }
 
-    /// Begins a new segment. The finished one is durable first: only the last can ever be torn.
+    /// The sync of a file that grew waits for the file system's journal, too, which is most of what a small commit takes.
+    /// Behind a large one zeros would only double what is written.
+    fn fill_ahead(&mut self, engine: &Engine) {
+        let config = &engine.config;
+        let Some(now) = self.segments.last() else { return };
+        if now.len <= self.filled || self.unsynced > config.fill_ahead / 16 {
+            return;
+        }
+        let room = usize::try_from(config.segment_bytes.saturating_sub(now.len)).unwrap_or(usize::MAX);
+        let zeros = vec![0; config.fill_ahead.min(room)];
+        self.filled = now.len + zeros.len() as u64;
+        // No record depends on them: a disk without room for them may have room for the next record.
+        if let Err(error) = engine.disk.write(now.first(), &self.file, &zeros, now.len) {
+            tracing::debug!(dir = %engine.disk.dir().display(), %error, "the change log is not filled ahead");
+        }
+    }
+
+    /// Makes the last segment end with its last record.
+    fn cut_zeros(&mut self, engine: &Engine) -> Result<(), Failed> {
+        let filled = std::mem::take(&mut self.filled);
+        let Some(now) = self.current().filter(|now| now.len < filled) else {
+            return Ok(());
+        };
+        engine
+            .disk
+            .truncate(now.first(), &self.file, now.len)
+            .map_err(|error| self.failed(engine, error))
+    }
+
+    /// Begins a new segment. The finished one is durable first, and so is its length: only the last can ever be torn.
     fn rotate(&mut self, engine: &Engine) -> Result<(), Failed> {
+        self.cut_zeros(engine)?;
         self.sync(engine)?;
         let Some(finished) = self.current() else {
             return Ok(());
@@ -232,6 +278,7 @@ impl Tail {
     }
 
     fn sync(&mut self, engine: &Engine) -> Result<(), Failed> {
+        self.unsynced = 0;
         let Some(now) = self.current() else { return Ok(()) };
         engine
             .disk
@@ -308,6 +355,7 @@ impl Tail {
         self.segments = vec![durable];
         self.chain = chain;
         self.gather.clear();
+        (self.filled, self.unsynced) = (0, 0);
         self.dirty = false;
         Ok(())
     }

@@ -11,6 +11,8 @@ use super::encryption::Stream;
 const FULL: usize = 0xff_ffff;
 /// What is copied to go in one write with what stands before it.
 const SMALL: usize = 16 << 10;
+/// What is read at a time: the first at rest, and twice as much whenever a read fills most of it, up to the second.
+const LEAST_BLOCK: usize = 8 << 10;
 const READ_BLOCK: usize = 256 << 10;
 /// Bytes in front of an event of the binary log that tell its size.
 const EVENT_HEADER: usize = 19;
@@ -22,6 +24,8 @@ const EVENT_HEADER: usize = 19;
 pub(crate) struct PacketStream<S> {
     stream: S,
     received: BytesMut,
+    /// Bytes of the next buffer.
+    block: usize,
     /// The front of a packet that continues.
     continued: BytesMut,
     sequence: u8,
@@ -34,6 +38,7 @@ impl<S> PacketStream<S> {
         Self {
             stream,
             received: BytesMut::new(),
+            block: LEAST_BLOCK,
             continued: BytesMut::new(),
             sequence: 0,
             limit,
@@ -136,10 +141,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PacketStream<S> {
             }
             let wanted = self.wanted();
             if self.received.capacity() - self.received.len() < wanted.min(READ_BLOCK) {
-                self.received.reserve(wanted.max(READ_BLOCK));
+                self.received.reserve(wanted.max(self.block));
             }
-            if self.stream.read_buf(&mut self.received).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
+            match self.stream.read_buf(&mut self.received).await? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                read if read > self.block / 2 => self.block = (self.block * 2).min(READ_BLOCK),
+                _ => {}
             }
         }
     }
@@ -165,7 +172,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PacketStream<S> {
             let (part, later) = body.split_at(body.len().min(FULL.saturating_sub(head.len())));
             let length = head.len() + part.len();
             let [a, b, c, _] = (length as u32).to_le_bytes();
-            let mut front = Vec::with_capacity(4 + head.len() + SMALL);
+            let mut front = Vec::with_capacity(4 + head.len() + part.len().min(SMALL));
             front.extend([a, b, c, self.sequence]);
             front.extend(head);
             self.sequence = self.sequence.wrapping_add(1);

@@ -4,11 +4,14 @@ use std::{env, os::unix::process::CommandExt as _, process::Command};
 
 /// Names and values of mimalloc, which reads them when the first byte is allocated, before `main`, and of the MySQL driver, which has no
 /// other place for them.
-const SETTINGS: [(&str, &str); 4] = [
+const SETTINGS: [(&str, &str); 5] = [
     // What is larger is taken from the system each time, and given back at once.
     ("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "2M"),
     // Large pages make it half as much again, and nothing faster.
     ("MIMALLOC_ALLOW_THP", "0"),
+    // Milliseconds until what is free goes back to the system. Meanwhile each new thread takes such memory for pages of its own, of
+    // which it uses little: with the usual second a hundred projects need twice as much.
+    ("MIMALLOC_PURGE_DELAY", "10"),
     // Buffers of packets that the driver keeps for the next ones, and the bytes of each. By itself it may keep half a GiB.
     ("MYSQL_ASYNC_BUFFER_POOL_CAP", "16"),
     ("MYSQL_ASYNC_BUFFER_SIZE_CAP", "1048576"),

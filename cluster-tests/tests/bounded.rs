@@ -110,6 +110,7 @@ async fn memory_of_large_values_is_not_kept() {
     for setting in [
         "MIMALLOC_ARENA_MAX_OBJECT_SIZE=2M",
         "MIMALLOC_ALLOW_THP=0",
+        "MIMALLOC_PURGE_DELAY=10",
         "MYSQL_ASYNC_BUFFER_POOL_CAP=16",
         "MYSQL_ASYNC_BUFFER_SIZE_CAP=1048576",
     ] {

@@ -120,9 +120,13 @@ impl World {
             .filter_map(|entry| append(&source, &tables, entry))
             .collect();
         source.close();
+        let sink = MemorySink::new(tables.iter().cloned(), seed, 300);
+        if seed.is_multiple_of(2) {
+            sink.allow_at_once();
+        }
         Self {
             pairs: pairs(&tables),
-            sink: MemorySink::new(tables.iter().cloned(), seed, 300),
+            sink,
             source,
             commits,
             tables,

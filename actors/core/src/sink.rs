@@ -313,6 +313,17 @@ pub trait Applier: Send {
         self.write(ops).await
     }
 
+    /// A whole transaction, from [`Applier::begin`] to [`Applier::commit`], in one round trip and without waiting for a lock.
+    /// `true`: it is committed. `false`: nothing has happened, for whatever reason; done in steps it succeeds or says why not.
+    ///
+    /// Like a commit it may take effect although its future is dropped.
+    ///
+    /// # Errors
+    /// As those steps.
+    async fn try_at_once(&mut self, _ops: &[RowOp], _state: &LaneState) -> Result<bool, Failure> {
+        Ok(false)
+    }
+
     /// Applies changes in order. May be called often in one transaction; memory is bounded by the
     /// call's arguments.
     ///

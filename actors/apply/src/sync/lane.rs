@@ -11,6 +11,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::{MemoryGauge, SyncConfig, batch_size::BatchSize, pace::Effort, reason::Reason, seats::Seats};
 
+/// Up to so many rows a batch is offered to the destination as a whole.
+const AT_ONCE_ROWS: usize = 64;
+
 /// A whole source transaction on its way to the destination.
 #[derive(Debug)]
 pub(super) struct Transaction {
@@ -192,10 +195,20 @@ impl Lane {
             next: Some(LaneWork::Apply(first)),
         };
         let mut open = false;
+        let mut committed = None;
         loop {
             let (ops, bytes, what) = self.gather(&mut batch);
             if !ops.is_empty() {
                 batch.rows += ops.len();
+                if !open && self.may_go_at_once(&batch) {
+                    let tried = self.try_at_once(&ops, &batch.numbers).await;
+                    committed = tried.map_err(|leave| leave.explained(what.clone()))?;
+                    if committed.is_some() {
+                        drop(ops);
+                        self.gauge.release(bytes);
+                        break;
+                    }
+                }
                 let step = if open {
                     Step::Write(&ops)
                 } else {
@@ -227,7 +240,9 @@ impl Lane {
         self.size.written(batch.rows, batch.bytes, writing);
         // In strict order the lane whose turn it is may need the seat.
         let _seat = self.turn.is_none().then_some(seat);
-        self.take_turn(&batch).await?;
+        if committed.is_none() {
+            self.take_turn(&batch).await?;
+        }
         let Batch {
             numbers,
             rows,
@@ -241,7 +256,10 @@ impl Lane {
         self.gauge.remove(kept_bytes);
         let last = numbers.last().copied();
         let committing = Instant::now();
-        let watermark = self.commit(&numbers).await?;
+        let watermark = match committed {
+            Some(watermark) => watermark,
+            None => self.commit(&numbers).await?,
+        };
         let effort = Effort {
             took: taken_up.elapsed(),
             strain: self.size.strain(rows, bytes, writing + committing.elapsed()),
@@ -252,6 +270,27 @@ impl Lane {
             turn.send_replace(last);
         }
         Ok(next)
+    }
+
+    /// Whether the batch is small, complete, and free to commit.
+    fn may_go_at_once(&self, batch: &Batch) -> bool {
+        batch.rows <= AT_ONCE_ROWS
+            && !self.fits(batch)
+            && !self.halt.is_cancelled()
+            && self
+                .turn
+                .as_ref()
+                .is_none_or(|turn| *turn.borrow() == batch.previous)
+    }
+
+    /// Gives the watermark that was written, if the destination has committed. As a commit it is not interrupted by a halt.
+    async fn try_at_once(&mut self, ops: &[RowOp], numbers: &[u64]) -> Result<Option<Watermark>, Leave> {
+        let state = self.state_with(numbers);
+        if !self.applier.try_at_once(ops, &state).await? {
+            return Ok(None);
+        }
+        self.above = state.above;
+        Ok(Some(state.watermark))
     }
 
     /// What waits, or under a backlog comes in a moment ([`SyncConfig::linger`]).
@@ -428,18 +467,22 @@ impl Lane {
         if self.halt.is_cancelled() {
             return Err(self.give_up().await);
         }
-        let watermark = self.mark.borrow().watermark.clone();
-        for number in numbers {
-            self.above.insert(*number);
-        }
-        self.above.remove_through(watermark.applied);
-        let state = LaneState {
-            watermark,
-            above: self.above.clone(),
-        };
+        let state = self.state_with(numbers);
         // Not interrupted by a halt: the engine waits for a while, and a commit cut off is unknown.
         self.applier.commit(&state).await?;
+        self.above = state.above;
         Ok(state.watermark)
+    }
+
+    /// What the lane's row says once these transactions are committed.
+    fn state_with(&self, numbers: &[u64]) -> LaneState {
+        let watermark = self.mark.borrow().watermark.clone();
+        let mut above = self.above.clone();
+        for number in numbers {
+            above.insert(*number);
+        }
+        above.remove_through(watermark.applied);
+        LaneState { watermark, above }
     }
 
     async fn report(

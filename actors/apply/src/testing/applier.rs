@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use oms_core::{Applier, ClaimNumber, ClaimToken, Failure, LaneId, LaneState, RowOp, TablePair, codes};
 
 use super::{
-    sink::{MemoryClaim, Shared},
+    sink::{MemoryClaim, Shared, State},
     transaction::Transaction,
 };
 
@@ -36,6 +36,15 @@ impl MemoryApplier {
         }
     }
 
+    fn open(&mut self, state: &mut State) -> Result<(), Failure> {
+        state.check(&self.token.component, self.token.epoch, self.number)?;
+        if let Some(owner) = state.components.get_mut(&self.token.component) {
+            owner.open += 1;
+        }
+        self.transaction = Some(Transaction::begin(state));
+        Ok(())
+    }
+
     fn end(&mut self, commit: bool) {
         self.shared
             .end(&self.token.component, self.transaction.take(), commit);
@@ -56,16 +65,36 @@ impl Applier for MemoryApplier {
             return Err(misuse("begin within a transaction"));
         }
         self.shared.latency().await;
-        let mut state = self.shared.state();
+        let shared = self.shared.clone();
+        let mut state = shared.state();
         if let Some(fault) = state.step() {
             return Err(fault.failure());
         }
-        state.check(&self.token.component, self.token.epoch, self.number)?;
-        if let Some(owner) = state.components.get_mut(&self.token.component) {
-            owner.open += 1;
+        self.open(&mut state)
+    }
+
+    async fn try_at_once(&mut self, ops: &[RowOp], lane: &LaneState) -> Result<bool, Failure> {
+        if self.transaction.is_some() {
+            return Err(misuse("a whole transaction within a transaction"));
         }
-        self.transaction = Some(Transaction::begin(&mut state));
-        Ok(())
+        if !self.shared.state().at_once {
+            return Ok(false);
+        }
+        let written = {
+            let shared = self.shared.clone();
+            let mut state = shared.state();
+            self.open(&mut state)?;
+            ops.iter().all(|op| {
+                let found = self.transaction.as_mut().zip(self.tables.get(op.table as usize));
+                found.is_some_and(|(open, pair)| matches!(open.execute(&mut state, pair, op), Ok(Ok(_))))
+            })
+        };
+        if written {
+            self.commit(lane).await?;
+        } else {
+            self.rollback().await?;
+        }
+        Ok(written)
     }
 
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {

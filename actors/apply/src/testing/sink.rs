@@ -56,6 +56,7 @@ pub(super) struct State {
     transactions: u64,
     random: u64,
     max_latency_us: u64,
+    pub(super) at_once: bool,
     pub(super) row_times: HashMap<u32, Duration>,
     faults: Vec<Fault>,
     steps: u64,
@@ -171,6 +172,7 @@ impl MemorySink {
             transactions: 0,
             random: seed,
             max_latency_us,
+            at_once: false,
             row_times: HashMap::new(),
             faults: Vec::new(),
             steps: 0,
@@ -194,6 +196,11 @@ impl MemorySink {
     /// From now on a lane takes so long for each row of the table with this number.
     pub fn set_row_time(&self, table: u32, time: Duration) {
         self.shared.state().row_times.insert(table, time);
+    }
+
+    /// From now on a lane may commit a transaction at once ([`Applier::try_at_once`]), which is one step.
+    pub fn allow_at_once(&self) {
+        self.shared.state().at_once = true;
     }
 
     /// Steps executed so far.

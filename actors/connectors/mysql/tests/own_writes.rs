@@ -89,6 +89,9 @@ async fn write_in_every_way(bed: &Bed, project: &str, first: i64) -> u64 {
     lane.commit(&state(2)).await.unwrap();
     lane.begin_writing(&[insert(0, first + 2)]).await.unwrap();
     lane.rollback().await.unwrap();
+    // As one statement, where the server can.
+    let whole = [insert(0, first + 3), insert(1, first + 3)];
+    let at_once = lane.try_at_once(&whole, &state(2)).await.unwrap();
     // A transaction of many parts and of many events of the log.
     let mut streamed = claim.applier(LaneId(1)).await.unwrap();
     streamed.begin_streamed().await.unwrap();
@@ -119,8 +122,8 @@ async fn write_in_every_way(bed: &Bed, project: &str, first: i64) -> u64 {
         };
         chunks.commit(&receipt).await.unwrap();
     }
-    // Two by the lane, the streamed one, three chunks.
-    6
+    // Two or three by the lane, the streamed one, three chunks.
+    6 + u64::from(at_once)
 }
 
 /// Decodes in small parts, as incremental synchronization does.

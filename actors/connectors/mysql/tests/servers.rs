@@ -24,6 +24,8 @@ mod connection_errors;
 mod own_writes;
 mod precheck_items;
 mod row_filters;
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod sink_blocks;
 mod sink_contract;
 mod sink_texts;
 mod sink_values;

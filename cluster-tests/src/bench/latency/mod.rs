@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use self::relay::{Keeping, Relay};
+use self::relay::{Care, Relay};
 use super::{BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures, Meter, Spread};
 use crate::client::Client;
 use crate::node::Scenario;
@@ -20,7 +20,7 @@ const OURS: &str = "omsnode";
 const SERIAL: &str = "MariaDB replication";
 const PARALLEL: &str = "MariaDB replication, 4 threads";
 const BARE: &str = "a bare relay";
-const SYNCED: &str = "a bare relay that syncs its log";
+const FENCED: &str = "a relay that fences";
 const TABLES: [&str; 2] = ["accounts", "marks"];
 /// Transactions a second, over all writers.
 const RATE: u64 = 1_000;
@@ -40,8 +40,8 @@ const GOALS: [(&str, usize, f64); 2] = [("p50", 50, 20.0), ("p99", 99, 150.0)];
 /// The peer is MariaDB's own replication, with one applier and with four (optimistic); the better one counts. Each has a
 /// database of its own at one source and is stopped while it is not its turn.
 ///
-/// The limit of a program between the servers is a [`Relay`] to our destination: one that keeps nothing, and one that has each
-/// transaction on disk before it applies it, as we do and a replica does not.
+/// The limit of a program between the servers is a [`Relay`] to our destination: a bare one, and one that fences, keeps a checkpoint
+/// and has its counts checked. Both have each transaction on disk before they apply it, as we do and a replica does not.
 pub async fn latency(
     options: &BenchOptions,
     progress: &mut dyn FnMut(String),
@@ -67,7 +67,7 @@ pub async fn latency(
     let mut percentiles: Vec<Figures> = GOALS.iter().map(|_| Figures::new()).collect();
     let mut used = Vec::new();
     let mut next = 0;
-    for turn in Contest::new(&[OURS, SERIAL, SYNCED, PARALLEL, BARE], options.rounds).turns() {
+    for turn in Contest::new(&[OURS, SERIAL, FENCED, PARALLEL, BARE], options.rounds).turns() {
         let source_pid = scenario.source.pid().context("the source runs")?;
         if turn.name != OURS && scenario.node.pid().is_some() {
             scenario.node.stop()?;
@@ -86,8 +86,8 @@ pub async fn latency(
                 ("source with omsnode", source_pid),
             ])?;
             ("ours", &scenario.destination, meter)
-        } else if let Some(keeping) = keeping_of(turn.name) {
-            relay = Some(Relay::start(&scenario.source, &scenario.destination, keeping).await?);
+        } else if let Some(care) = care_of(turn.name) {
+            relay = Some(Relay::start(&scenario.source, &scenario.destination, care).await?);
             let pid = scenario.destination.pid().context("the destination runs")?;
             let meter = Meter::start(&[("destination of a relay", pid)])?;
             (relay::DATABASE, &scenario.destination, meter)
@@ -136,10 +136,10 @@ pub async fn latency(
     results(options, &percentiles, &used, progress)
 }
 
-fn keeping_of(contestant: &str) -> Option<Keeping> {
+fn care_of(contestant: &str) -> Option<Care> {
     match contestant {
-        BARE => Some(Keeping::Nothing),
-        SYNCED => Some(Keeping::Synced),
+        BARE => Some(Care::None),
+        FENCED => Some(Care::Fenced),
         _ => None,
     }
 }
@@ -165,13 +165,13 @@ fn results(
                 .bounded(*goal)
                 .with_processes(used.iter().cloned(), &[OURS]),
         );
-        let case = format!("{case}, beside bare relays");
+        let case = format!("{case}, beside relays");
         results.push(
             BenchResult::new("latency", &case, "ms", Better::Lower, spread, options.rounds)
                 .against(figures, OURS, BARE, None)
-                .within(figures, OURS, SYNCED, None),
+                .within(figures, OURS, FENCED, None),
         );
-        for relay in [BARE, SYNCED] {
+        for relay in [BARE, FENCED] {
             let ratio = figures.ratio(relay, best).context("no turn")?;
             let bounds = figures.ratio_bounds(relay, best);
             let bounds =

@@ -1,6 +1,5 @@
 //! The shortest way from a commit at the source to one at the destination.
 
-use std::fmt::Write as _;
 use std::fs::File;
 use std::future::Future;
 use std::os::unix::fs::FileExt as _;
@@ -28,16 +27,18 @@ const RING: usize = 16 << 20;
 /// Transactions that may wait for the destination.
 const WAITING: usize = 4_096;
 
-/// What a relay keeps of the source's log.
+/// What a relay does for each transaction at the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Keeping {
-    Nothing,
-    /// Each transaction is on disk before it is applied, as in the change log.
-    Synced,
+pub(super) enum Care {
+    /// Nothing but its changes.
+    None,
+    /// What exactly once asks for, in the cheapest form that is known: it writes a checkpoint to a row that fences, and the server
+    /// checks each count.
+    Fenced,
 }
 
-/// Follows the bench's two tables and does nothing that could be left out: one thread reads and decodes, another sends whatever
-/// waits as one transaction in one packet. There is no fence, no checkpoint, no look for conflicts and no check of an outcome.
+/// Follows the bench's two tables and does nothing that could be left out: one thread reads, decodes and syncs a log, another sends
+/// whatever waits as one transaction in one packet. There is no look for conflicts.
 pub(super) struct Relay {
     stop: CancellationToken,
     threads: [JoinHandle<anyhow::Result<()>>; 2],
@@ -45,21 +46,14 @@ pub(super) struct Relay {
 
 impl Relay {
     /// Relays what is committed from now on.
-    pub(super) async fn start(
-        source: &Server,
-        destination: &Server,
-        keeping: Keeping,
-    ) -> anyhow::Result<Self> {
+    pub(super) async fn start(source: &Server, destination: &Server, care: Care) -> anyhow::Result<Self> {
         let options = CaptureOptions {
             server_id: 77,
             ..CaptureOptions::default()
         };
         let source = MysqlSource::new(BenchServer::endpoint(source), options);
         let from = source.current_position().await?;
-        let ring = match keeping {
-            Keeping::Nothing => None,
-            Keeping::Synced => Some(Ring::new()?),
-        };
+        let ring = Ring::new()?;
         let stop = CancellationToken::new();
         let (give, take) = mpsc::channel(WAITING);
         let (ready, is_ready) = oneshot::channel();
@@ -70,7 +64,12 @@ impl Relay {
         let (host, port) = (destination.host().to_owned(), destination.port());
         let (user, password) = (destination.user().to_owned(), destination.password().to_owned());
         let writing = on_a_thread(async move {
-            write(Client::connect_to(&host, port, &user, &password).await?, take).await
+            write(
+                Client::connect_to(&host, port, &user, &password).await?,
+                care,
+                take,
+            )
+            .await
         });
         let relay = Self {
             stop,
@@ -132,7 +131,7 @@ impl Ring {
 async fn read(
     source: MysqlSource,
     from: Position,
-    mut ring: Option<Ring>,
+    mut ring: Ring,
     give: mpsc::Sender<Vec<RowChange>>,
     ready: oneshot::Sender<()>,
 ) -> anyhow::Result<()> {
@@ -161,35 +160,60 @@ async fn read(
         if committed.is_empty() {
             continue;
         }
-        if let Some(ring) = &mut ring {
-            ring.keep(&bytes)?;
-        }
+        ring.keep(&bytes)?;
         bytes.clear();
         give.send(committed).await?;
     }
 }
 
-async fn write(mut client: Client, mut take: mpsc::Receiver<Vec<RowChange>>) -> anyhow::Result<()> {
+async fn write(
+    mut client: Client,
+    care: Care,
+    mut take: mpsc::Receiver<Vec<RowChange>>,
+) -> anyhow::Result<()> {
+    let fence = format!("{DATABASE}.fence");
+    client
+        .run_all(&[
+            &format!("CREATE TABLE IF NOT EXISTS {fence} (lane INT PRIMARY KEY, claim INT, applied BIGINT)"),
+            &format!("REPLACE INTO {fence} VALUES (0, 1, 0)"),
+        ])
+        .await?;
     let mut waiting = Vec::new();
+    let mut applied = 0;
     while take.recv_many(&mut waiting, WAITING).await > 0 {
-        client.query_drop(&packet(waiting.drain(..).flatten())?).await?;
+        applied += 1;
+        let (accounts, marks, count) = values(waiting.drain(..).flatten())?;
+        let update = format!(
+            "INSERT INTO {DATABASE}.accounts VALUES {accounts} ON DUPLICATE KEY UPDATE balance=VALUES(balance)"
+        );
+        let insert = format!("INSERT INTO {DATABASE}.marks VALUES {marks}");
+        let expect = |rows| format!("IF ROW_COUNT()<>{rows} THEN SIGNAL SQLSTATE '45000';END IF");
+        let sql = match care {
+            Care::None => format!("BEGIN;{update};{insert};COMMIT"),
+            // A row that was there and is changed counts twice.
+            Care::Fenced => format!(
+                "BEGIN NOT ATOMIC START TRANSACTION;UPDATE {fence} SET applied={applied} WHERE lane=0 AND claim=1;{};\
+                 {update};{};{insert};COMMIT;END",
+                expect(1),
+                expect(2 * count)
+            ),
+        };
+        client.query_drop(&sql).await?;
     }
     Ok(client.close().await?)
 }
 
-/// One statement for each table, in one transaction.
-fn packet(changes: impl Iterator<Item = RowChange>) -> anyhow::Result<String> {
-    let (mut accounts, mut marks) = (String::new(), String::new());
+/// The rows of each table, and how many those of the accounts are.
+fn values(changes: impl Iterator<Item = RowChange>) -> anyhow::Result<(String, String, usize)> {
+    let (mut accounts, mut marks) = (Vec::new(), Vec::new());
     for change in changes {
         match change.after.as_ref().map(|row| (row.get(0), row.get(1))) {
-            Some((Value::Int(id), Value::Int(balance))) => write!(accounts, ",({id},{balance})")?,
-            Some((Value::Int(id), Value::Text(pad))) => write!(marks, ",({id},'{}')", str::from_utf8(pad)?)?,
+            Some((Value::Int(id), Value::Int(balance))) => accounts.push(format!("({id},{balance})")),
+            Some((Value::Int(id), Value::Text(pad))) => {
+                marks.push(format!("({id},'{}')", str::from_utf8(pad)?))
+            }
             _ => bail!("a change that the load does not make"),
         }
     }
-    let (accounts, marks) = (accounts.trim_start_matches(','), marks.trim_start_matches(','));
-    Ok(format!(
-        "BEGIN;INSERT INTO {DATABASE}.accounts VALUES {accounts} ON DUPLICATE KEY UPDATE balance=VALUES(balance);\
-         INSERT INTO {DATABASE}.marks VALUES {marks};COMMIT"
-    ))
+    Ok((accounts.join(","), marks.join(","), accounts.len()))
 }

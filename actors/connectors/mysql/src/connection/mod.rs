@@ -15,4 +15,4 @@ pub use open::{CONNECT_TIMEOUT, connect};
 pub(crate) use reach::{lost, unless_lost};
 pub(crate) use server_info::variables;
 pub use server_info::{Flavor, ServerInfo};
-pub(crate) use session::{is_missing_setting, optional_settings, required_settings};
+pub(crate) use session::{DESTINATION_LOCK_WAITS, is_missing_setting, optional_settings, required_settings};

@@ -47,6 +47,10 @@ pub(crate) fn required_settings(side: Side) -> [String; 2] {
     ]
 }
 
+/// How many seconds a session at a destination waits for a row and for a table.
+pub(crate) const DESTINATION_LOCK_WAITS: &str =
+    "SET SESSION innodb_lock_wait_timeout = 30, lock_wait_timeout = 60";
+
 /// Settings that not every server of a flavor knows, or not every account may change.
 pub(crate) fn optional_settings(flavor: Flavor, side: Side) -> Vec<&'static str> {
     let mut all = vec![
@@ -58,7 +62,7 @@ pub(crate) fn optional_settings(flavor: Flavor, side: Side) -> Vec<&'static str>
         "SET SESSION group_concat_max_len = 16777216",
     ];
     if side == Side::Destination {
-        all.push("SET SESSION innodb_lock_wait_timeout = 30, lock_wait_timeout = 60");
+        all.push(DESTINATION_LOCK_WAITS);
     } else {
         all.push("SET SESSION lock_wait_timeout = 60");
     }

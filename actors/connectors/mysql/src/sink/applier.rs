@@ -7,14 +7,21 @@ use oms_core::{Applier, Failure, LaneState, Row, RowOp};
 
 use super::{
     batch::{self, Change, Step},
+    block,
     fence::{Fence, Opening},
     journal::Journal,
-    packet::{Expect, Origin, Packet},
+    packet::{Expect, Origin, Outlet, Packet},
     plan::{Plans, TablePlan},
     resolver::Resolver,
     session::{Session, impossible},
     statement::{self, InsertKind},
 };
+use crate::connection::DESTINATION_LOCK_WAITS;
+
+/// A block that waited could commit long after its owner has stopped.
+const NO_LOCK_WAITS: &str = "SET SESSION innodb_lock_wait_timeout = 0, lock_wait_timeout = 0";
+/// `ER_LOCK_WAIT_TIMEOUT` and `ER_LOCK_DEADLOCK`.
+const LOCKED: [u16; 2] = [1205, 1213];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
@@ -33,6 +40,10 @@ pub(crate) struct MysqlApplier {
     stage: Stage,
     /// The session has the time bound of streamed transactions.
     streamed: bool,
+    /// Small transactions are tried as one statement.
+    blocks: bool,
+    /// The session waits for locks.
+    waits: bool,
     /// Decides where others change rows, too.
     resolver: Option<Resolver>,
     /// Notes what is written.
@@ -56,7 +67,10 @@ impl MysqlApplier {
         resolver: Option<Resolver>,
         journal: Option<Journal>,
     ) -> Self {
+        let blocks = session.dialect().executes_blocks(&session.server);
         Self {
+            blocks: blocks && resolver.is_none() && journal.is_none(),
+            waits: true,
             session,
             fence,
             plans,
@@ -75,8 +89,11 @@ impl MysqlApplier {
         Ok(())
     }
 
-    /// Sets the time bound of the next transaction.
+    /// Sets the time bounds of the next transaction that is sent in steps.
     async fn bound(&mut self, streamed: bool) -> Result<(), Failure> {
+        if !std::mem::replace(&mut self.waits, true) {
+            self.session.run(DESTINATION_LOCK_WAITS.as_bytes()).await?;
+        }
         if self.streamed != streamed
             && let Some(bound) = self.session.dialect().transaction_bound(streamed)
         {
@@ -84,6 +101,42 @@ impl MysqlApplier {
         }
         self.streamed = streamed;
         Ok(())
+    }
+
+    /// The statement that is the whole transaction, if there can be one.
+    async fn block(&mut self, ops: &[RowOp], state: &LaneState) -> Result<Option<Vec<u8>>, Failure> {
+        let rows = ops.iter().flat_map(|op| [&op.before, &op.after]).flatten();
+        if !self.blocks || self.session.one_by_one || rows.map(Row::size).sum::<usize>() > block::MOST_BYTES {
+            return Ok(None);
+        }
+        let mut block = self.fence.block(&self.session, state)?;
+        add_all(&mut self.session, &mut block, &self.plans, ops, Matching::Key).await?;
+        Ok(block
+            .finish()
+            .filter(|sql| sql.len() < self.session.max_packet() / 2))
+    }
+
+    /// Whether it was committed; otherwise nothing of it is left.
+    async fn run_block(&mut self, sql: &[u8]) -> Result<bool, Failure> {
+        if self.waits {
+            let set = match self.session.run(NO_LOCK_WAITS.as_bytes()).await {
+                Err(error) if error.number.is_none() => return Err(error.into()),
+                set => set.ok(),
+            };
+            self.waits = set.is_none();
+            // Where the least is a second, a warning says so.
+            self.blocks = set.is_some_and(|set| set.warnings == 0);
+            if !self.blocks {
+                return Ok(false);
+            }
+        }
+        let Err(error) = self.session.run(sql).await else {
+            return Ok(true);
+        };
+        // Anything else either stops the lane when it is done in steps, or would happen to the next block, too.
+        self.blocks = error.number.is_some_and(|number| LOCKED.contains(&number));
+        self.fence.take_back(&mut self.session, error).await?;
+        Ok(false)
     }
 
     /// Enters the void until the caller has succeeded, so that a dropped future leaves it void too.
@@ -130,16 +183,27 @@ pub(crate) async fn execute(
     matching: Matching,
 ) -> Result<(), Failure> {
     let mut packet = Packet::new(session, opening);
+    add_all(session, &mut packet, plans, ops, matching).await?;
+    packet.send(session).await
+}
+
+async fn add_all(
+    session: &mut Session,
+    packet: &mut impl Outlet,
+    plans: &Plans,
+    ops: &[RowOp],
+    matching: Matching,
+) -> Result<(), Failure> {
     for table in batch::plan(ops, plans)? {
         let plan = plans.get(table.table)?;
         for step in table.steps {
             match matching {
-                Matching::Key => execute_step(session, &mut packet, plan, step).await?,
-                Matching::WholeRow => execute_guarded(session, &mut packet, plan, step).await?,
+                Matching::Key => execute_step(session, packet, plan, step).await?,
+                Matching::WholeRow => execute_guarded(session, packet, plan, step).await?,
             }
         }
     }
-    packet.send(session).await
+    Ok(())
 }
 
 fn origin(plan: &TablePlan, what: &'static str, first: usize, last: usize) -> Origin {
@@ -153,7 +217,7 @@ fn origin(plan: &TablePlan, what: &'static str, first: usize, last: usize) -> Or
 
 async fn execute_step(
     session: &mut Session,
-    packet: &mut Packet,
+    packet: &mut impl Outlet,
     plan: &TablePlan,
     step: Step,
 ) -> Result<(), Failure> {
@@ -202,7 +266,7 @@ async fn execute_step(
 /// The same, but a row is changed and deleted only if it is as it was before.
 async fn execute_guarded(
     session: &mut Session,
-    packet: &mut Packet,
+    packet: &mut impl Outlet,
     plan: &TablePlan,
     step: Step,
 ) -> Result<(), Failure> {
@@ -248,7 +312,7 @@ const MOST_SETS: usize = 64;
 /// Updates that commute: those that change the same columns go together.
 async fn updates(
     session: &mut Session,
-    packet: &mut Packet,
+    packet: &mut impl Outlet,
     plan: &TablePlan,
     changes: &[Change],
 ) -> Result<(), Failure> {
@@ -302,7 +366,7 @@ async fn updates(
 
 async fn insert(
     session: &mut Session,
-    packet: &mut Packet,
+    packet: &mut impl Outlet,
     plan: &TablePlan,
     kind: InsertKind,
     rows: &[(usize, Row)],
@@ -366,6 +430,16 @@ impl Applier for MysqlApplier {
         self.note(ops).await?;
         self.stage = Stage::Open;
         Ok(())
+    }
+
+    async fn try_at_once(&mut self, ops: &[RowOp], state: &LaneState) -> Result<bool, Failure> {
+        self.leave(Stage::Idle)?;
+        let committed = match self.block(ops, state).await? {
+            Some(sql) => self.run_block(&sql).await?,
+            None => false,
+        };
+        self.stage = Stage::Idle;
+        Ok(committed)
     }
 
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {

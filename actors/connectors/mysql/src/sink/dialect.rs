@@ -86,6 +86,11 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
     fn executes_in_bulk(&self, _server: &ServerInfo) -> bool {
         false
     }
+
+    /// Whether the server executes a compound statement outside of a stored program, and can be told not to wait for locks.
+    fn executes_blocks(&self, _server: &ServerInfo) -> bool {
+        false
+    }
 }
 
 /// What the session settings of a dialect depend on.
@@ -176,6 +181,10 @@ impl Dialect for MysqlDialect {
     }
 
     fn executes_in_bulk(&self, server: &ServerInfo) -> bool {
+        server.flavor == Flavor::MariaDb
+    }
+
+    fn executes_blocks(&self, server: &ServerInfo) -> bool {
         server.flavor == Flavor::MariaDb
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use oms_core::{ApplyCheckpoint, ClaimNumber, ComponentId, Epoch, Failure, LaneState, codes};
 
 use super::{
+    block::Block,
     literal,
     locker::Locker,
     session::{Outcome, Session, SqlError},
@@ -142,6 +143,36 @@ impl Fence {
         }
     }
 
+    /// Begins a transaction that is sent as a whole: its first statement locks the row and writes the lane's state.
+    pub(crate) fn block(&mut self, session: &Session, state: &LaneState) -> Result<Block, Failure> {
+        self.turn += 1;
+        let mut sql = format!("UPDATE {} SET turn={},state=", session.meta().fence(), self.turn).into_bytes();
+        literal::text(&mut sql, &encode_state(state)?);
+        sql.extend_from_slice(b" WHERE ");
+        sql.extend_from_slice(self.holder.row(self.lane).as_bytes());
+        Ok(Block::new(&sql))
+    }
+
+    /// Ends the transaction of a block that failed, and makes sure that nothing of it was committed: the error does not tell how
+    /// far the server came, the row does.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0005` when it was or may have been committed, `OMS-APPLY-0004`.
+    pub(crate) async fn take_back(&self, session: &mut Session, error: SqlError) -> Result<(), Failure> {
+        if error.number.is_none() {
+            return Err(self.unknown(&error));
+        }
+        session.run(b"ROLLBACK").await.map_err(|_| self.unknown(&error))?;
+        let (table, row) = (session.meta().fence(), self.holder.row(self.lane));
+        let sql = format!("SELECT turn FROM {table} WHERE {row}");
+        let turn: Vec<(u64,)> = session.rows(sql).await.map_err(|_| self.unknown(&error))?;
+        match turn.first() {
+            Some((turn,)) if *turn < self.turn => Ok(()),
+            Some(_) => Err(self.unknown(&error)),
+            None => Err(self.holder.fenced()),
+        }
+    }
+
     /// Commits, with the lane's state and a chunk's receipt if there are such.
     ///
     /// The statement before COMMIT fails by itself (NULL for a NOT NULL column) unless the row still
@@ -201,12 +232,13 @@ impl Fence {
             ),
             // Refused before COMMIT was reached.
             (true, Some(_)) => error.failure,
-            _ => Failure::new(
-                codes::apply::COMMIT_UNKNOWN,
-                format!("{component}: {}", error.failure.detail()),
-            )
-            .lasting_for(error.failure.lasting()),
+            _ => self.unknown(&error),
         }
+    }
+
+    fn unknown(&self, error: &SqlError) -> Failure {
+        let what = format!("{}: {}", self.holder.component, error.failure.detail());
+        Failure::new(codes::apply::COMMIT_UNKNOWN, what).lasting_for(error.failure.lasting())
     }
 }
 

@@ -12,6 +12,7 @@
 
 mod applier;
 mod batch;
+mod block;
 mod bulk;
 pub mod charset;
 mod chunk_writer;

@@ -42,6 +42,18 @@ impl Origin {
     }
 }
 
+/// Where the statements of a transaction go, in the order in which they are to be executed.
+pub(crate) trait Outlet {
+    /// Takes the next one.
+    async fn add(
+        &mut self,
+        session: &mut Session,
+        statement: Statement,
+        expect: Expect,
+        origin: Origin,
+    ) -> Result<(), Failure>;
+}
+
 /// In front of every packet of several statements, which may have to be sent again one by one.
 const SAVEPOINT: &[u8] = b"SAVEPOINT omsnode_packet;";
 
@@ -74,43 +86,6 @@ impl Packet {
             most_bytes: session.dialect().bytes_per_insert(),
             most_statements: session.dialect().statements_per_packet(),
         }
-    }
-
-    /// Adds a statement; sends what was collected when that is enough.
-    pub(crate) async fn add(
-        &mut self,
-        session: &mut Session,
-        statement: Statement,
-        expect: Expect,
-        origin: Origin,
-    ) -> Result<(), Failure> {
-        if statement.is_alone() || session.one_by_one && self.opening.is_some() {
-            self.send(session).await?;
-        }
-        if statement.is_alone() {
-            let outcome = session
-                .run_alone(&statement)
-                .await
-                .map_err(|e| explain(e, &origin))?;
-            return verify(outcome.affected, expect, &origin);
-        }
-        if !self.items.is_empty() && self.sql.len() + statement.sql.len() > self.most_bytes {
-            self.send(session).await?;
-        }
-        if !self.items.is_empty() {
-            self.sql.push(b';');
-        }
-        self.sql.extend_from_slice(&statement.sql);
-        self.items.push(Item {
-            end: self.sql.len(),
-            expect,
-            origin,
-        });
-        let full = self.sql.len() >= self.most_bytes || self.items.len() >= self.most_statements;
-        if full || session.one_by_one {
-            self.send(session).await?;
-        }
-        Ok(())
     }
 
     /// Sends what was collected and checks every outcome. Behind it the transaction has begun.
@@ -156,6 +131,45 @@ impl Packet {
                 Err(explain_one(session, error, (&sql, &items), ahead).await)
             }
         }
+    }
+}
+
+impl Outlet for Packet {
+    /// Sends what was collected when that is enough.
+    async fn add(
+        &mut self,
+        session: &mut Session,
+        statement: Statement,
+        expect: Expect,
+        origin: Origin,
+    ) -> Result<(), Failure> {
+        if statement.is_alone() || session.one_by_one && self.opening.is_some() {
+            self.send(session).await?;
+        }
+        if statement.is_alone() {
+            let outcome = session
+                .run_alone(&statement)
+                .await
+                .map_err(|e| explain(e, &origin))?;
+            return verify(outcome.affected, expect, &origin);
+        }
+        if !self.items.is_empty() && self.sql.len() + statement.sql.len() > self.most_bytes {
+            self.send(session).await?;
+        }
+        if !self.items.is_empty() {
+            self.sql.push(b';');
+        }
+        self.sql.extend_from_slice(&statement.sql);
+        self.items.push(Item {
+            end: self.sql.len(),
+            expect,
+            origin,
+        });
+        let full = self.sql.len() >= self.most_bytes || self.items.len() >= self.most_statements;
+        if full || session.one_by_one {
+            self.send(session).await?;
+        }
+        Ok(())
     }
 }
 

@@ -419,7 +419,7 @@ pub(crate) async fn round_trip(bed: &Bed, samples: &[Sample]) {
     assert!(bed.rows(&name).await == sorted(all), "keyless updates");
 }
 
-async fn narrow(bed: &Bed, shape: TableShape) -> (TableName, Arc<dyn Claim>) {
+pub(crate) async fn narrow(bed: &Bed, shape: TableShape) -> (TableName, Arc<dyn Claim>) {
     let name = TableName::new("sink_contract", "narrow");
     bed.create_table(&name, shape).await;
     let schema = load(bed, &name).await;

@@ -20,6 +20,9 @@ const PROJECTS: &str = "100 projects on a node, idle";
 /// Tables of the case of tables when nothing else is asked for; the other cases go with it.
 const WHOLE: f64 = 10_000.0;
 
+/// For the large transaction, which takes a slow machine minutes.
+const APPLYING: Duration = Duration::from_secs(1_200);
+
 /// The peak of a node's resident memory (`VmHWM`) from its start on, in four cases. Contents are compared at the end.
 ///
 /// `rows` is the number of tables; values, the transaction and the projects become fewer in proportion.
@@ -159,7 +162,8 @@ async fn transaction(parts: u64, progress: &mut dyn FnMut(String)) -> anyhow::Re
         .query_strings("SHOW STATUS LIKE 'Binlog_bytes_written'")
         .await?;
     let mb = (number(&size)? - before) / 1e6;
-    scenario.project.wait_caught_up(&scenario.node).await?;
+    let (project, node) = (&scenario.project, &scenario.node);
+    project.wait_caught_up_within(node, APPLYING).await?;
     let used = watch.end()?;
     progress(format!(
         "a transaction of {mb:.0} MB was applied {:.1} s after it was committed; at most {:.0} MiB",

@@ -131,7 +131,12 @@ impl ProjectClient {
 
     /// Waits until everything that the source has now is at the destination.
     pub async fn wait_caught_up(&self, node: &OmsNode) -> anyhow::Result<()> {
-        let deadline = Instant::now() + PATIENCE;
+        self.wait_caught_up_within(node, PATIENCE).await
+    }
+
+    /// The same for what may take longer.
+    pub async fn wait_caught_up_within(&self, node: &OmsNode, patience: Duration) -> anyhow::Result<()> {
+        let deadline = Instant::now() + patience;
         loop {
             let attempt = async {
                 let mut stream = node

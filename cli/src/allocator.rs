@@ -10,7 +10,7 @@ const SETTINGS: [(&str, &str); 5] = [
     // Large pages make it half as much again, and nothing faster.
     ("MIMALLOC_ALLOW_THP", "0"),
     // Milliseconds until what is free goes back to the system. Meanwhile each new thread takes such memory for pages of its own, of
-    // which it uses little: with the usual second a hundred projects need twice as much.
+    // which it uses little: with the usual second a hundred projects need half as much again.
     ("MIMALLOC_PURGE_DELAY", "10"),
     // Buffers of packets that the driver keeps for the next ones, and the bytes of each. By itself it may keep half a GiB.
     ("MYSQL_ASYNC_BUFFER_POOL_CAP", "16"),

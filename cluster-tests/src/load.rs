@@ -19,6 +19,9 @@ use crate::server::Server;
 pub const LOAD_TABLES: [&str; 4] = ["load_single", "load_composite", "load_unique", "load_nokey"];
 
 const KEYS: u32 = 5_000;
+/// Without an index each change of a table without a key reads it at the destination: 5 ms for 10,000 rows at seekdb, by which a
+/// busy machine never catches up with the load. Above so many rows the table has an index, which is not unique.
+const MOST_SCANNED: u32 = 4_000;
 
 /// What a load does.
 #[derive(Debug, Clone)]
@@ -101,6 +104,9 @@ impl Load {
                 "CREATE TABLE load_nokey (id INT NOT NULL, n BIGINT NOT NULL, v VARCHAR(200), at DATETIME(6))",
             ])
             .await?;
+        if rows > MOST_SCANNED {
+            client.query_drop("CREATE INDEX by_id ON load_nokey (id)").await?;
+        }
         let mut rng = StdRng::seed_from_u64(options.seed);
         for first in (0..rows).step_by(500) {
             let last = rows.min(first + 500);
@@ -280,7 +286,7 @@ async fn transaction(client: &mut Client, rng: &mut StdRng) -> Result<Option<Don
 fn filter(table: &str, id: u32, rng: &mut StdRng) -> String {
     match table {
         "load_composite" => format!("b = 'b{}' AND a = {id}", id % 7),
-        // No index: a short range, so that several rows change in one statement.
+        // A short range, so that several rows change in one statement.
         "load_nokey" => format!("id BETWEEN {id} AND {}", id + rng.random_range(0..3)),
         _ => format!("id = {id}"),
     }

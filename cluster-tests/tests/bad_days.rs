@@ -81,7 +81,7 @@ async fn restart_if_asked(scenario: &mut Scenario) {
     }
 }
 
-/// Asks without a pause until the step runs; a step that is over by then was too short for the test.
+/// Asks every few milliseconds until the step runs; a step that is over by then was too short for the test.
 async fn wait_running(scenario: &mut Scenario, step: StepKind) {
     let deadline = Instant::now() + PATIENCE;
     let mut seen = Vec::new();
@@ -114,7 +114,7 @@ async fn wait_running(scenario: &mut Scenario, step: StepKind) {
                 Some(StepState::Finished | StepState::Monitoring) => {
                     panic!("{} was over before it was seen", step.name())
                 }
-                _ => {}
+                _ => sleep(Duration::from_millis(3)).await,
             }
         }
     }

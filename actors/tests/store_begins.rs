@@ -1,14 +1,14 @@
-//! Where a Store begins on a node that has the log, an old one, or none.
+//! Where a Store begins on a node that has the log, an old one, or none, and when it makes records durable.
 #![allow(clippy::unwrap_used)]
 
 mod bed;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bed::*;
 use oms_actors::Facts;
-use oms_apply::testing::MemorySource;
+use oms_apply::testing::{MemorySink, MemorySource};
 use oms_changelog::{LogSeq, ReadFrom};
 use oms_core::{
     Capture, CapturedRecord, Failure, LogDecoder, Position, SnapshotReader, Source, TableMap, TableName,
@@ -286,4 +286,52 @@ async fn a_log_is_discarded_when_nobody_has_it_open() {
         oms_actors::Store::discard(&node.log_dir()).await.unwrap();
         assert!(!node.log_dir().exists());
     }
+}
+
+/// Commits a row and waits until it is at the destination, without letting the clock go on. Tells whether it is durable then.
+async fn applied_is_durable(node: &Node, source: &MemorySource, sink: &MemorySink, n: i64) -> bool {
+    commit(source, n, n + 1);
+    let begun = std::time::Instant::now();
+    while !equal(source, sink) {
+        assert!(begun.elapsed() < Duration::from_secs(60), "it is not applied");
+        tokio::task::yield_now().await;
+    }
+    let log = node.shelf.wait_for(&project()).await.log;
+    log.resume_position().unwrap() >= source.end()
+}
+
+async fn synchronizing(source: Arc<dyn Source>, memory: &MemorySource) -> (Node, MemorySink) {
+    let (node, sink) = (Node::new(1, &Meta::new()).await, MemorySink::new(tables(), 7, 0));
+    node.run_store_from(source, 1).await;
+    node.run_incr_sync(memory, &sink, 1).await;
+    commit(memory, 0, 1);
+    until("the first row", || equal(memory, &sink)).await;
+    captured(&node, memory).await;
+    (node, sink)
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_is_applied_ahead_of_the_disk_gets_there_soon_or_at_the_end() {
+    let source = MemorySource::new(tables());
+    let (node, sink) = synchronizing(Arc::new(source.clone()), &source).await;
+    assert!(!applied_is_durable(&node, &source, &sink, 1).await);
+    let begun = tokio::time::Instant::now();
+    captured(&node, &source).await;
+    assert!(begun.elapsed() <= Duration::from_millis(50));
+
+    assert!(!applied_is_durable(&node, &source, &sink, 2).await);
+    let log = node.shelf.wait_for(&project()).await.log;
+    stop(&node).await;
+    assert!(log.resume_position().unwrap() >= source.end());
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_a_source_may_not_give_again_is_durable_first() {
+    let memory = MemorySource::new(tables());
+    let source = OneReader {
+        source: memory.clone(),
+        readers: watch::Sender::new(0),
+    };
+    let (node, sink) = synchronizing(Arc::new(source), &memory).await;
+    assert!(applied_is_durable(&node, &memory, &sink, 1).await);
 }

@@ -4,7 +4,7 @@ use std::ops::BitOr;
 use bytes::Bytes;
 use oms_core::Position;
 
-use crate::{EncodedPosition, LogSeq};
+use crate::{EncodedPosition, LogSeq, Result};
 
 /// The largest payload of one record. The largest packet a MySQL-family server sends is 1 GiB.
 pub const MAX_PAYLOAD: usize = 1 << 30;
@@ -142,6 +142,17 @@ impl NewRecord {
             payload: Bytes::new(),
         }
     }
+
+    /// The record as a reader gets it if it is given this number. Fails as [`EncodedPosition::encode`].
+    pub fn as_read(&self, seq: LogSeq) -> Result<LogRecord> {
+        Ok(LogRecord {
+            seq,
+            flags: self.flags,
+            source_time_us: self.source_time_us,
+            position: self.position.as_ref().map(EncodedPosition::encode).transpose()?,
+            payload: self.payload.clone(),
+        })
+    }
 }
 
 /// The payload holds row values: it is never shown.
@@ -156,7 +167,7 @@ impl fmt::Debug for NewRecord {
     }
 }
 
-/// A durable record as a reader gets it.
+/// A record as a reader gets it.
 ///
 /// The payload shares the buffer it was read into (up to the read-ahead size). Who keeps single records
 /// for long copies the payload, or keeps the whole buffer alive.

@@ -137,6 +137,12 @@ pub trait Capture: Send {
     /// Tells the source that everything up to here is durable on our side, if the source wants to
     /// know (semi-synchronous replication, slots).
     async fn acknowledge(&mut self, position: &Position) -> Result<(), Failure>;
+
+    /// Whether a later capture from an earlier position gives the same transactions with the same positions. Only then may they
+    /// be applied before they are durable on our side.
+    fn is_repeatable(&self) -> bool {
+        false
+    }
 }
 
 /// Turns records into events. Pure: no I/O, no clock; equal records give equal events.

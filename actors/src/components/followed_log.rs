@@ -78,7 +78,7 @@ fn owner(site: StoreSite) -> String {
 /// A project's change log, from a position on, over restarts and moves of its Store.
 ///
 /// Records come in the order of the source without a gap. In one log reading goes on at the next
-/// record, also within a transaction. When a log was begun anew, numbers say nothing: a transaction of
+/// record, also within a transaction. When a log was begun anew, or was read ahead of the disk, numbers say nothing: a transaction of
 /// which a part was handed out is voided by a `TXN_ABORT` record, as a Store that reconnects voids it,
 /// and comes again as a whole.
 pub(crate) struct FollowedLog {
@@ -171,9 +171,13 @@ impl FollowedLog {
         }
     }
 
-    /// The identity of the log from which the last batch came.
-    pub(crate) fn log_id(&self) -> Option<LogId> {
-        self.next.map(|(log_id, _)| log_id)
+    /// For a number that the last batch gave: its log, and a number at or before it that will keep its meaning there.
+    pub(crate) fn lasting(&self, seq: LogSeq) -> Option<(LogId, LogSeq)> {
+        let (_, stream) = self.stream.as_ref()?;
+        Some((
+            stream.log_id(),
+            stream.unconfirmed().map_or(seq, |first| first.min(seq)),
+        ))
     }
 
     /// The next records: at least one. Not cancel safe: reading then begins anew.
@@ -241,7 +245,11 @@ impl FollowedLog {
     }
 
     fn disconnect(&mut self) {
-        self.stream = None;
+        let stream = self.stream.take();
+        if stream.is_some_and(|(_, stream)| stream.unconfirmed().is_some()) {
+            self.next = None;
+            self.void |= self.within;
+        }
         self.link.set(None);
     }
 

@@ -105,7 +105,7 @@ impl LogEventFeed {
         if self.since_mark >= MARK_EVERY || record.flags.has(RecordFlags::HEARTBEAT) {
             self.since_mark = 0;
             // Records of one log only wait at a time: they were read together.
-            if let Some(log_id) = self.reader.log_id() {
+            if let Some((log_id, next)) = self.reader.lasting(next) {
                 self.marks.push(log_id, next, position.clone());
             }
         }

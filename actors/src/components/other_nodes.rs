@@ -57,8 +57,14 @@ pub trait LogStream: Send {
     /// more than `max_bytes` unless the first alone is larger.
     ///
     /// After an error, and after a dropped call, the stream must not be used again: the caller opens
-    /// another one at the record behind the last one it got.
+    /// another one at the record behind the last one it got, or by position if records are [unconfirmed](LogStream::unconfirmed).
     async fn next_batch(&mut self, max_bytes: usize) -> Result<Vec<LogRecord>, Failure>;
+
+    /// The first record that was given and is not known to be durable. It and those behind it are true records of the source, but
+    /// the log may give their numbers to others when it is opened again. Also answers after an error.
+    fn unconfirmed(&self) -> Option<LogSeq> {
+        None
+    }
 
     /// Tells this log what is still needed of it, also while records are waited for.
     fn consumer(&self) -> Arc<dyn LogConsumer>;

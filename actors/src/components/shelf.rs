@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::{
     other_nodes::{Alone, LogConsumer, LogStart, LogStream, OtherNodes},
+    preview::{Preview, PreviewReader},
     store::failure_of,
 };
 
@@ -20,12 +21,17 @@ pub struct ShelvedLog {
     pub log: Arc<dyn ChangeLog>,
     /// Its identity: another one each time a log is begun anew.
     pub log_id: LogId,
+    pub(crate) preview: Preview,
 }
 
 impl ShelvedLog {
     /// A log as a Store puts it up.
     pub fn new(log: Arc<dyn ChangeLog>, log_id: LogId) -> Self {
-        Self { log, log_id }
+        Self {
+            log,
+            log_id,
+            preview: Preview::default(),
+        }
     }
 
     /// A reader for incremental synchronization: at `from.next` if that is of this log, otherwise
@@ -124,7 +130,7 @@ impl Drop for ShelfGuard {
 /// A log of this node as incremental synchronization reads it.
 pub(crate) struct LocalStream {
     shelved: ShelvedLog,
-    reader: Box<dyn LogReader>,
+    reader: PreviewReader,
     consumer: String,
 }
 
@@ -132,8 +138,8 @@ impl LocalStream {
     pub(crate) async fn open(shelved: ShelvedLog, from: &LogStart) -> Result<Box<dyn LogStream>, Failure> {
         let reader = shelved.open_reader(from).await.map_err(failure_of)?;
         Ok(Box::new(Self {
+            reader: shelved.preview.ahead_of(reader),
             shelved,
-            reader,
             consumer: from.consumer.clone(),
         }))
     }
@@ -147,6 +153,10 @@ impl LogStream for LocalStream {
 
     async fn next_batch(&mut self, max_bytes: usize) -> Result<Vec<LogRecord>, Failure> {
         self.reader.next_batch(max_bytes).await.map_err(failure_of)
+    }
+
+    fn unconfirmed(&self) -> Option<LogSeq> {
+        self.reader.unconfirmed()
     }
 
     fn consumer(&self) -> Arc<dyn LogConsumer> {

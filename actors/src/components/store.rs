@@ -4,19 +4,21 @@ use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
+    pin::pin,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use async_trait::async_trait;
-use oms_changelog::{ChangeLog, ChangeLogError, LogWriter, NewRecord, RetentionPolicy};
-use oms_core::{CapturedRecord, Failure, Position, RecordFlags, Source, codes};
+use oms_changelog::{ChangeLog, ChangeLogError, NewRecord, RetentionPolicy};
+use oms_core::{Failure, Position, RecordFlags, Source, codes};
 use tokio::{
     sync::{Semaphore, mpsc},
-    time::{Instant, interval, timeout},
+    time::{Instant, interval, sleep, timeout},
 };
 
 use super::{
+    recorder::{Captured, Recorder},
     shelf::{Shelf, ShelvedLog},
     store_log,
 };
@@ -32,8 +34,8 @@ const BATCH: usize = 4_096;
 const LOOK: Duration = Duration::from_secs(1);
 /// How long the source may take to tell how long it keeps what follows.
 const TELL: Duration = Duration::from_secs(5);
-/// An idle source's position is noted this often.
-const HEARTBEAT: Duration = Duration::from_secs(1);
+/// How long a record that is previewed waits for others to share its commit.
+const PREVIEW: Duration = Duration::from_millis(20);
 
 /// How a Store works.
 #[derive(Clone, Debug)]
@@ -94,8 +96,8 @@ impl LogReaders {
 
 /// Captures a source's log.
 ///
-/// Order: as the source. Durability: a record is readable, and acknowledged to the source, only when
-/// it is durable. Restart: continues behind the last whole transaction in the log; the part of a
+/// Order: as the source. Durability: a record is acknowledged to the source, and readable on other nodes, only when
+/// it is durable; on this node it may be read a moment sooner if the source can give it again. Restart: continues behind the last whole transaction in the log; the part of a
 /// transaction that was durable already is voided in the log. The start position is durable in the
 /// log before it is reported, and reported before the component counts as running.
 ///
@@ -161,8 +163,11 @@ impl Store {
         context.log.info(format!("capturing from {from}"));
         let mut capture = self.source.open_capture(&from).await?;
 
-        let (sender, mut receiver) =
-            mpsc::channel::<(CapturedRecord, tokio::sync::OwnedSemaphorePermit)>(BATCH);
+        // A reader ahead of a shared log would have it begun anew for all others, too.
+        let previewed = capture.is_repeatable() && self.settings.readers.is_none();
+        let preview = previewed.then_some(&shelved.preview);
+
+        let (sender, mut receiver) = mpsc::channel::<Captured>(BATCH);
         let (acknowledge, mut acknowledged) = mpsc::channel::<Position>(1);
         let budget = Arc::new(Semaphore::new(IN_FLIGHT >> 10));
         let reading = async move {
@@ -184,91 +189,53 @@ impl Store {
                 }
             }
         };
-        let writing = self.write(context, shelved, &mut *writer, &mut receiver, acknowledge);
+        let mut recorder = Recorder::new(context, writer, preview, acknowledge);
         // The writer goes first when both are ready: what was read is made durable before the end.
-        tokio::select! {
+        let ended = tokio::select! {
             biased;
-            written = writing => written,
+            written = self.write(context, shelved, &mut recorder, &mut receiver) => written,
             read = reading => read,
-        }
+        };
+        ended.and(recorder.finish().await)
     }
 
     async fn write(
         &self,
         context: &Context,
         shelved: &ShelvedLog,
-        writer: &mut dyn LogWriter,
-        receiver: &mut mpsc::Receiver<(CapturedRecord, tokio::sync::OwnedSemaphorePermit)>,
-        acknowledge: mpsc::Sender<Position>,
+        recorder: &mut Recorder<'_>,
+        receiver: &mut mpsc::Receiver<Captured>,
     ) -> Result<(), Failure> {
         // Grows with the load: a node may have a hundred Stores at rest.
         let mut batch = Vec::new();
-        let mut last_heartbeat: Option<Instant> = None;
-        let mut last_noted = String::new();
         let mut sweep = interval(Duration::from_secs(30));
         let mut look = interval(LOOK);
+        let mut due = pin!(sleep(PREVIEW));
         let mut served = BTreeSet::new();
         loop {
-            batch.clear();
-            let got = tokio::select! {
+            let waiting = recorder.is_open();
+            tokio::select! {
                 () = context.cancel.cancelled() => return Ok(()),
                 _ = look.tick(), if self.settings.readers.is_some() => {
                     self.serve(context, shelved, &mut served).await?;
-                    continue;
                 }
                 _ = sweep.tick() => {
+                    // The source may take seconds to answer.
+                    recorder.commit().await?;
                     self.sweep(context, shelved).await?;
                     self.tell_kept(context, shelved).await?;
-                    continue;
                 }
-                got = receiver.recv_many(&mut batch, BATCH) => got,
-            };
-            if got == 0 {
-                return Ok(());
-            }
-            let (mut records, mut permits) = (Vec::with_capacity(got), Vec::with_capacity(got));
-            let mut newest: Option<Position> = None;
-            let mut idle = false;
-            let (mut bytes, mut events, mut transactions) = (0u64, 0u64, 0u64);
-            let mut source_time_us = 0;
-            for (record, permit) in batch.drain(..) {
-                idle = record.flags.has(RecordFlags::HEARTBEAT);
-                if idle {
-                    let due = last_heartbeat.is_none_or(|t| t.elapsed() >= HEARTBEAT);
-                    if !due {
-                        continue;
+                () = &mut due, if waiting => recorder.commit().await?,
+                got = receiver.recv_many(&mut batch, BATCH) => {
+                    if got == 0 {
+                        return Ok(());
                     }
-                    last_heartbeat = Some(Instant::now());
-                } else {
-                    bytes += record.payload.len() as u64;
-                    events += 1;
-                    source_time_us = record.source_time_us;
+                    recorder.take(batch.drain(..)).await?;
+                    if !waiting && recorder.is_open() {
+                        due.as_mut().reset(Instant::now() + PREVIEW);
+                    }
                 }
-                transactions += u64::from(record.flags.has(RecordFlags::TXN_LAST));
-                if let Some(position) = &record.position {
-                    newest = Some(position.clone());
-                }
-                records.push(new_record(record, context.clock.now_ms())?);
-                permits.push(permit);
             }
-            if !records.is_empty() {
-                writer.append(records).await.map_err(failure_of)?;
-                writer.commit().await.map_err(failure_of)?;
-            }
-            drop(permits);
-            let now_ms = context.clock.now_ms();
-            if let Some(position) = newest {
-                last_noted = position.to_string();
-                // One waiting acknowledgement is enough: the next covers it.
-                let _ = acknowledge.try_send(position);
-            }
-            context.progress.update(|p| {
-                p.rows += events;
-                p.bytes += bytes;
-                p.objects += transactions;
-                p.position.clone_from(&last_noted);
-                p.lag_ms = Some(if idle { 0 } else { lag(now_ms, source_time_us) });
-            });
         }
     }
 
@@ -353,48 +320,6 @@ impl Store {
         }
         Ok(())
     }
-}
-
-fn lag(now_ms: i64, source_time_us: i64) -> u64 {
-    u64::try_from(now_ms.saturating_sub(source_time_us / 1_000)).unwrap_or_default()
-}
-
-fn new_record(record: CapturedRecord, now_ms: i64) -> Result<NewRecord, Failure> {
-    let CapturedRecord {
-        flags,
-        source_time_us,
-        position,
-        payload,
-    } = record;
-    let (first, last) = (
-        flags.has(RecordFlags::TXN_FIRST),
-        flags.has(RecordFlags::TXN_LAST),
-    );
-    let position = || {
-        position.ok_or_else(|| {
-            Failure::new(
-                codes::store::INTERNAL,
-                "the capture gave a border without a position",
-            )
-        })
-    };
-    Ok(if flags.has(RecordFlags::TXN_ABORT) {
-        NewRecord::abort(source_time_us)
-    } else if flags.has(RecordFlags::HEARTBEAT) {
-        let time = if source_time_us > 0 {
-            source_time_us
-        } else {
-            now_ms.saturating_mul(1_000)
-        };
-        NewRecord::heartbeat(time, position()?)
-    } else {
-        match (first, last) {
-            (true, true) => NewRecord::single(source_time_us, position()?, payload),
-            (true, false) => NewRecord::first(source_time_us, payload),
-            (false, true) => NewRecord::last(source_time_us, position()?, payload),
-            (false, false) => NewRecord::middle(source_time_us, payload),
-        }
-    })
 }
 
 /// The public failure of a change-log error.

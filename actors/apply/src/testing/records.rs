@@ -119,6 +119,10 @@ impl Capture for MemoryCapture {
     async fn acknowledge(&mut self, _position: &Position) -> Result<(), Failure> {
         Ok(())
     }
+
+    fn is_repeatable(&self) -> bool {
+        true
+    }
 }
 
 /// Turns the records back into events.

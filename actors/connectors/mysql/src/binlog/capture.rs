@@ -200,6 +200,10 @@ impl Capture for BinlogCapture {
     async fn acknowledge(&mut self, _: &Position) -> Result<(), Failure> {
         Ok(())
     }
+
+    fn is_repeatable(&self) -> bool {
+        true
+    }
 }
 
 fn now_us() -> i64 {

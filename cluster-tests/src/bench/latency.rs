@@ -1,7 +1,5 @@
 //! From commit at the source to visible at the destination.
 
-mod relay;
-
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,7 +8,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use self::relay::{Care, Relay};
 use super::{BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures, Meter, Spread};
 use crate::client::Client;
 use crate::node::Scenario;
@@ -19,8 +16,6 @@ use crate::server::{Role, Server, ServerKind};
 const OURS: &str = "omsnode";
 const SERIAL: &str = "MariaDB replication";
 const PARALLEL: &str = "MariaDB replication, 4 threads";
-const BARE: &str = "a bare relay";
-const FENCED: &str = "a relay that fences";
 const TABLES: [&str; 2] = ["accounts", "marks"];
 /// Transactions a second, over all writers.
 const RATE: u64 = 1_000;
@@ -39,9 +34,6 @@ const GOALS: [(&str, usize, f64); 2] = [("p50", 50, 20.0), ("p99", 99, 150.0)];
 ///
 /// The peer is MariaDB's own replication, with one applier and with four (optimistic); the better one counts. Each has a
 /// database of its own at one source and is stopped while it is not its turn.
-///
-/// The limit of a program between the servers is a [`Relay`] to our destination: a bare one, and one that fences, keeps a checkpoint
-/// and has its counts checked. Both have each transaction on disk before they apply it, as we do and a replica does not.
 pub async fn latency(
     options: &BenchOptions,
     progress: &mut dyn FnMut(String),
@@ -58,8 +50,6 @@ pub async fn latency(
     prepare(&scenario.source, "ours").await?;
     prepare(&scenario.source, "native").await?;
     prepare(&native, "native").await?;
-    prepare(&scenario.source, relay::DATABASE).await?;
-    prepare(&scenario.destination, relay::DATABASE).await?;
     replicate(&scenario.source, &native).await?;
     scenario.launch(scenario.spec(&["ours"])).await?;
     scenario.project.wait_caught_up(&scenario.node).await?;
@@ -67,12 +57,11 @@ pub async fn latency(
     let mut percentiles: Vec<Figures> = GOALS.iter().map(|_| Figures::new()).collect();
     let mut used = Vec::new();
     let mut next = 0;
-    for turn in Contest::new(&[OURS, SERIAL, FENCED, PARALLEL, BARE], options.rounds).turns() {
+    for turn in Contest::new(&[OURS, SERIAL, PARALLEL], options.rounds).turns() {
         let source_pid = scenario.source.pid().context("the source runs")?;
         if turn.name != OURS && scenario.node.pid().is_some() {
             scenario.node.stop()?;
         }
-        let mut relay = None;
         let (database, at, meter) = if turn.name == OURS {
             if scenario.node.pid().is_none() {
                 scenario.node.restart().await?;
@@ -86,11 +75,6 @@ pub async fn latency(
                 ("source with omsnode", source_pid),
             ])?;
             ("ours", &scenario.destination, meter)
-        } else if let Some(care) = care_of(turn.name) {
-            relay = Some(Relay::start(&scenario.source, &scenario.destination, care).await?);
-            let pid = scenario.destination.pid().context("the destination runs")?;
-            let meter = Meter::start(&[("destination of a relay", pid)])?;
-            (relay::DATABASE, &scenario.destination, meter)
         } else {
             let threads = if turn.name == PARALLEL { 4 } else { 0 };
             start_slave(&native, threads).await?;
@@ -98,15 +82,10 @@ pub async fn latency(
             let meter = Meter::start(&[(turn.name, pid), ("source with replication", source_pid)])?;
             ("native", &native, meter)
         };
-        let measured = measure(&scenario.source, at, database, next, transactions).await;
-        // Also behind a failure, whose reason it may know.
-        if let Some(relay) = relay {
-            relay.stop().await?;
-        }
-        let (times, rate) = measured?;
+        let (times, rate) = measure(&scenario.source, at, database, next, transactions).await?;
         used.extend(meter.stop()?);
         next += transactions;
-        if [SERIAL, PARALLEL].contains(&turn.name) {
+        if turn.name != OURS {
             native.client().await?.query_drop("STOP SLAVE").await?;
         }
         let mut shown = Vec::new();
@@ -124,31 +103,17 @@ pub async fn latency(
         scenario.node.restart().await?;
     }
     scenario.project.wait_caught_up(&scenario.node).await?;
-    let copies = [
-        ("ours", &scenario.destination),
-        (relay::DATABASE, &scenario.destination),
-        ("native", &native),
-    ];
-    for (database, copy) in copies {
+    for (database, copy) in [("ours", &scenario.destination), ("native", &native)] {
         let content = Content::of(&scenario.source, database, &TABLES).await?;
         content.ensure_at(copy).await?;
     }
-    results(options, &percentiles, &used, progress)
-}
-
-fn care_of(contestant: &str) -> Option<Care> {
-    match contestant {
-        BARE => Some(Care::None),
-        FENCED => Some(Care::Fenced),
-        _ => None,
-    }
+    results(options, &percentiles, &used)
 }
 
 fn results(
     options: &BenchOptions,
     percentiles: &[Figures],
     used: &[super::ProcessUse],
-    progress: &mut dyn FnMut(String),
 ) -> anyhow::Result<Vec<BenchResult>> {
     let mut results = Vec::new();
     for ((name, _, goal), figures) in GOALS.iter().zip(percentiles) {
@@ -165,22 +130,6 @@ fn results(
                 .bounded(*goal)
                 .with_processes(used.iter().cloned(), &[OURS]),
         );
-        let case = format!("{case}, beside relays");
-        results.push(
-            BenchResult::new("latency", &case, "ms", Better::Lower, spread, options.rounds)
-                .against(figures, OURS, BARE, None)
-                .within(figures, OURS, FENCED, None),
-        );
-        for relay in [BARE, FENCED] {
-            let ratio = figures.ratio(relay, best).context("no turn")?;
-            let bounds = figures.ratio_bounds(relay, best);
-            let bounds =
-                bounds.map(|(least, most)| format!(" ({least:.2} to {most:.2} with 95 % certainty)"));
-            progress(format!(
-                "{name}: {relay} is {ratio:.2} x {best}{}",
-                bounds.unwrap_or_default()
-            ));
-        }
     }
     Ok(results)
 }

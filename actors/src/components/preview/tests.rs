@@ -132,7 +132,8 @@ async fn a_preview_that_was_lost_is_continued_by_position() {
         let void = followed.next_batch(1 << 20).await.unwrap();
         (void, followed.next_batch(1 << 20).await.unwrap())
     };
-    let ((), (void, rest)) = tokio::join!(captured, read);
+    let ((), read) = tokio::join!(captured, tokio::time::timeout(Duration::from_secs(60), read));
+    let (void, rest) = read.unwrap();
     let flags: Vec<_> = void.iter().map(|record| record.flags).collect();
     assert_eq!(flags, [RecordFlags::TXN_ABORT]);
     let payloads: Vec<_> = rest.into_iter().map(|record| record.payload).collect();

@@ -94,6 +94,34 @@ impl BenchServer {
         }
     }
 
+    /// Makes the client's server a replica of the source from a place in its log on. Replication is not started.
+    pub async fn follow_from(
+        replica: &mut Client,
+        source: &Server,
+        file: &str,
+        offset: u64,
+    ) -> anyhow::Result<()> {
+        // The password goes to a server of the bench's own.
+        let change = format!(
+            "CHANGE MASTER TO MASTER_HOST='{}', MASTER_PORT={}, MASTER_USER='{}', MASTER_PASSWORD='{}', \
+             MASTER_LOG_FILE='{file}', MASTER_LOG_POS={offset}, MASTER_USE_GTID=no",
+            source.host(),
+            source.port(),
+            source.oms_user(),
+            source.password()
+        );
+        Ok(replica.query_drop(&change).await?)
+    }
+
+    /// The same behind what the source has now.
+    pub async fn follow(replica: &mut Client, source: &Server) -> anyhow::Result<()> {
+        let status = source.client().await?.query_strings("SHOW MASTER STATUS").await?;
+        let Some([file, offset, ..]) = status.first().map(Vec::as_slice) else {
+            anyhow::bail!("the source shows no log");
+        };
+        Self::follow_from(replica, source, file, offset.parse()?).await
+    }
+
     /// Version and settings as the server gives them.
     pub async fn describe(client: &mut Client) -> anyhow::Result<String> {
         let version = client.query_one("SELECT VERSION()").await?.unwrap_or_default();

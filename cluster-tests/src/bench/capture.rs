@@ -160,18 +160,7 @@ async fn ours(server: &Server, log: &LoggedFile) -> anyhow::Result<f64> {
 /// The I/O thread from its start until it has read everything.
 async fn native(source: &Server, replica: &Server, log: &LoggedFile) -> anyhow::Result<f64> {
     let mut client = replica.client().await?;
-    // The password goes to a server of the bench's own.
-    client
-        .query_drop(&format!(
-            "CHANGE MASTER TO MASTER_HOST='{}', MASTER_PORT={}, MASTER_USER='{}', MASTER_PASSWORD='{}', \
-             MASTER_LOG_FILE='{}', MASTER_LOG_POS=4, MASTER_USE_GTID=no",
-            source.host(),
-            source.port(),
-            source.oms_user(),
-            source.password(),
-            log.name
-        ))
-        .await?;
+    BenchServer::follow_from(&mut client, source, &log.name, 4).await?;
     let begun = Instant::now();
     client.query_drop("START SLAVE IO_THREAD").await?;
     let reached = async {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::{BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures, Meter, Spread};
@@ -50,7 +50,7 @@ pub async fn latency(
     prepare(&scenario.source, "ours").await?;
     prepare(&scenario.source, "native").await?;
     prepare(&native, "native").await?;
-    replicate(&scenario.source, &native).await?;
+    BenchServer::follow(&mut native.client().await?, &scenario.source).await?;
     scenario.launch(scenario.spec(&["ours"])).await?;
     scenario.project.wait_caught_up(&scenario.node).await?;
     let transactions = options.rows.max(1);
@@ -145,25 +145,6 @@ async fn prepare(server: &Server, database: &str) -> anyhow::Result<()> {
         ])
         .await?;
     Ok(client.close().await?)
-}
-
-/// Sets the replica up behind what the source has now.
-async fn replicate(source: &Server, replica: &Server) -> anyhow::Result<()> {
-    let mut there = source.client().await?;
-    let status = there.query_strings("SHOW MASTER STATUS").await?;
-    let Some([file, offset, ..]) = status.first().map(Vec::as_slice) else {
-        bail!("the source shows no log");
-    };
-    // The password goes to a server of the bench's own.
-    let change = format!(
-        "CHANGE MASTER TO MASTER_HOST='{}', MASTER_PORT={}, MASTER_USER='{}', MASTER_PASSWORD='{}', \
-         MASTER_LOG_FILE='{file}', MASTER_LOG_POS={offset}, MASTER_USE_GTID=no",
-        source.host(),
-        source.port(),
-        source.oms_user(),
-        source.password()
-    );
-    Ok(replica.client().await?.query_drop(&change).await?)
 }
 
 /// Starts replication and waits until it has applied what the source has now.

@@ -312,21 +312,9 @@ impl Bed {
     async fn replicate(&self) -> anyhow::Result<()> {
         let source = &self.scenario.source;
         let mut there = connect(source).await?;
-        let status = there.query_strings("SHOW MASTER STATUS").await?;
-        let [file, offset, ..] = status.first().map(Vec::as_slice).context("no log")? else {
-            anyhow::bail!("the source shows no log");
-        };
         let mut client = connect(&self.scenario.destination).await?;
-        // The password goes to a server of the bench's own.
-        let change = format!(
-            "CHANGE MASTER TO MASTER_HOST='{}', MASTER_PORT={}, MASTER_USER='{}', MASTER_PASSWORD='{}', \
-             MASTER_LOG_FILE='{file}', MASTER_LOG_POS={offset}, MASTER_USE_GTID=no",
-            source.host(),
-            source.port(),
-            source.oms_user(),
-            source.password()
-        );
-        client.run_all(&[change.as_str(), "START SLAVE"]).await?;
+        BenchServer::follow(&mut client, source).await?;
+        client.query_drop("START SLAVE").await?;
         // Where the tool finds replicas: other ways need the same port on all servers.
         let destination = &self.scenario.destination;
         let place = format!(

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 
 use super::{BenchServer, Content, Kept, Meter, ProcessUse};
 use crate::server::{Role, Server, ServerKind};
@@ -48,21 +48,9 @@ impl Replica {
 
     /// Sets it up behind what the source has now.
     pub(super) async fn follow(&mut self, source: &Server) -> anyhow::Result<()> {
-        let mut there = source.client().await?;
-        let status = there.query_strings("SHOW MASTER STATUS").await?;
-        let Some([file, offset, ..]) = status.first().map(Vec::as_slice) else {
-            bail!("the source shows no log");
-        };
-        let change = format!(
-            "CHANGE MASTER TO MASTER_HOST='{}', MASTER_PORT={}, MASTER_USER='{}', MASTER_PASSWORD='{}', \
-             MASTER_LOG_FILE='{file}', MASTER_LOG_POS={offset}, MASTER_USE_GTID=no",
-            source.host(),
-            source.port(),
-            source.oms_user(),
-            source.password()
-        );
         let mut client = self.server.client().await?;
-        client.run_all(&[change.as_str(), "START SLAVE"]).await?;
+        BenchServer::follow(&mut client, source).await?;
+        client.query_drop("START SLAVE").await?;
         Ok(client.close().await?)
     }
 

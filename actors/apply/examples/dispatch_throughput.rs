@@ -57,6 +57,7 @@ fn table() -> Arc<TableSchema> {
         keys: vec![key("PRIMARY", 0), key("u", 3)],
         estimated_rows: 0,
         estimated_bytes: 0,
+        cascades: Vec::new(),
     })
 }
 
@@ -177,6 +178,7 @@ fn main() {
                 table: 0,
                 before: Some(row(id, n as i64)),
                 after: Some(row(id, n as i64 + 1)),
+                cascades: false,
             }
         })
         .collect();
@@ -195,6 +197,7 @@ fn main() {
                 before: c.before.clone(),
                 after: c.after.clone(),
                 origin: None,
+                cascades: false,
             })
             .collect();
         let keys = extractor.extract(&ops).unwrap();

@@ -87,6 +87,7 @@ impl World {
                 table,
                 before: None,
                 after: Some(after),
+                cascades: false,
             })
         };
         self.source

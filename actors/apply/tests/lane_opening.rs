@@ -86,6 +86,7 @@ async fn end_of(meanwhile: Meanwhile) -> Result<SyncEnd, Failure> {
             table: 0,
             before: None,
             after: Some(row(&tables[0], a, 0, 0)),
+            cascades: false,
         }]);
     }
     source.close();

@@ -114,6 +114,7 @@ impl EventFeed for Feed {
                 table: 0,
                 before: None,
                 after: Some(row),
+                cascades: false,
             }));
         }
         if events.is_empty() {
@@ -232,6 +233,7 @@ fn table() -> Arc<TableSchema> {
         }],
         estimated_rows: 0,
         estimated_bytes: 0,
+        cascades: Vec::new(),
     })
 }
 

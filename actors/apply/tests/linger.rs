@@ -48,6 +48,7 @@ async fn commits_with(pauses: &[u64], lanes: u32, linger: Duration, row_time: Du
                 table: 0,
                 before: None,
                 after: Some(row(&tables[0], key, 0, 0)),
+                cascades: false,
             }]);
         }
         source.close();

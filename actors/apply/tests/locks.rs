@@ -56,6 +56,7 @@ fn op(table: u32, before: Option<&[Value<'_>]>, after: Option<&[Value<'_>]>) -> 
         before: before.map(values),
         after: after.map(values),
         origin: None,
+        cascades: false,
     }
 }
 

@@ -225,11 +225,13 @@ fn commit(world: &World, steps: &[Step]) {
                 table: s.table,
                 before: None,
                 after,
+                cascades: false,
             }),
             (Some((table, before)), 0) => changes.push(RowChange {
                 table,
                 before: Some(before),
                 after: None,
+                cascades: false,
             }),
             // It moves to another table, or is replaced in its own.
             (Some((table, before)), 1 | 2) => {
@@ -237,17 +239,20 @@ fn commit(world: &World, steps: &[Step]) {
                     table,
                     before: Some(before),
                     after: None,
+                    cascades: false,
                 });
                 changes.push(RowChange {
                     table: s.table,
                     before: None,
                     after,
+                    cascades: false,
                 });
             }
             (Some((table, before)), _) => changes.push(RowChange {
                 table,
                 before: Some(before),
                 after,
+                cascades: false,
             }),
         }
     }
@@ -303,6 +308,7 @@ fn insert(table: u32, row: Row) -> RowChange {
         table,
         before: None,
         after: Some(row),
+        cascades: false,
     }
 }
 
@@ -327,6 +333,7 @@ async fn an_import_stops_at_a_key_that_two_tables_have() {
             table,
             before: Some(row),
             after: None,
+            cascades: false,
         }]);
     }
     let report = world.import(2).await;

@@ -31,6 +31,7 @@ impl Backlog {
                 table: 0,
                 before: None,
                 after,
+                cascades: false,
             }]);
         }
         let sink = MemorySink::new(tables, 1, 0);

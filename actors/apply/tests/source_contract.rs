@@ -29,6 +29,7 @@ impl Bed {
                 table: number(c) as u32,
                 before: c.before.clone(),
                 after: c.after.clone(),
+                cascades: false,
             })
             .collect()
     }

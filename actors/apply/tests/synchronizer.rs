@@ -381,6 +381,7 @@ fn insert(tables: &[Arc<TableSchema>], table: u32, a: i64) -> RowChange {
         table,
         before: None,
         after: Some(row(&tables[table as usize], a, 0, 0)),
+        cascades: false,
     }
 }
 

@@ -86,6 +86,8 @@ pub struct RowChange {
     pub before: Option<Row>,
     /// The row after the change: of inserts and updates.
     pub after: Option<Row>,
+    /// The source ran the actions of foreign keys for this change and did not log what they did.
+    pub cascades: bool,
 }
 
 impl RowChange {
@@ -94,6 +96,7 @@ impl RowChange {
         table: 0,
         before: None,
         after: None,
+        cascades: false,
     };
 }
 

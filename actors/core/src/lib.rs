@@ -10,6 +10,7 @@
 //! * a [`Source`] reads (schema, snapshot chunks, log), a [`Sink`] writes. The only way to write
 //!   rows is a [`Claim`], which fences every earlier owner first.
 
+mod cascade;
 mod change;
 mod checkpoint;
 mod chunk_ends;
@@ -37,6 +38,7 @@ mod temporal;
 pub mod testing;
 mod value;
 
+pub use cascade::{Cascade, CascadeAction};
 pub use change::{DdlContext, LogEvent, LoggedDdl, RowChange, TableMap};
 pub use checkpoint::{AppliedSet, ApplyCheckpoint, LaneState, Watermark};
 pub use chunk_ends::ChunkEnds;

@@ -268,6 +268,8 @@ pub struct RowOp {
     pub after: Option<Row>,
     /// The transaction it is of, for destinations that tell it. `None` where nobody asked.
     pub origin: Option<Arc<Origin>>,
+    /// The actions of foreign keys that refer to the row are to be reproduced ([`crate::RowChange::cascades`]).
+    pub cascades: bool,
 }
 
 /// The source's transaction that a change is of.

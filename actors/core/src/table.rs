@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::TableName;
+use crate::{Cascade, TableName};
 
 /// The definition of a table at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +19,9 @@ pub struct TableSchema {
     pub estimated_rows: u64,
     /// The server's estimate of the bytes of data, for progress only.
     pub estimated_bytes: u64,
+    /// Its foreign keys that change its rows when a parent row changes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cascades: Vec<Cascade>,
 }
 
 /// A column.

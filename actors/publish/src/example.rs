@@ -79,6 +79,7 @@ fn insert(table: &TableSchema, sequence: u64) -> Result<RowOp, Failure> {
         before: None,
         after: Some(invented(table)?),
         origin: Some(Arc::new(origin)),
+        cascades: false,
     })
 }
 
@@ -249,6 +250,7 @@ mod tests {
             }],
             estimated_rows: 0,
             estimated_bytes: 0,
+            cascades: Vec::new(),
         })
     }
 

@@ -544,6 +544,7 @@ mod tests {
                 .collect(),
             estimated_rows: 0,
             estimated_bytes: 0,
+            cascades: Vec::new(),
         }
     }
 

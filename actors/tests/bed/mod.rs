@@ -74,6 +74,7 @@ fn table(name: &str, key: bool) -> Arc<TableSchema> {
         keys: if key { vec![primary] } else { Vec::new() },
         estimated_rows: 0,
         estimated_bytes: 0,
+        cascades: Vec::new(),
     })
 }
 
@@ -91,6 +92,7 @@ pub fn insert(table: u32, a: i64, b: i64) -> RowChange {
         table,
         before: None,
         after: Some(row(a, b)),
+        cascades: false,
     }
 }
 

@@ -150,6 +150,7 @@ impl Table<'_> {
             table: self.number,
             before,
             after,
+            cascades: false,
         };
         let given = self.changes.send(Reconciled::Change(change)).await;
         given.map_err(|_| VerifyError::Cancelled)

@@ -63,6 +63,7 @@ fn table() -> TableSchema {
         keys: Vec::new(),
         estimated_rows: 0,
         estimated_bytes: 0,
+        cascades: Vec::new(),
     }
 }
 

@@ -211,6 +211,7 @@ mod tests {
             keys: if keyed { vec![key] } else { Vec::new() },
             estimated_rows: 1,
             estimated_bytes: 1,
+            cascades: Vec::new(),
         }
     }
 

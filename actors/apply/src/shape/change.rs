@@ -14,7 +14,12 @@ impl Shape {
         counts: &mut LeftOutCounts,
     ) -> Result<Option<RowChange>, Failure> {
         let program = self.log();
-        let RowChange { table, before, after } = change;
+        let RowChange {
+            table,
+            before,
+            after,
+            cascades,
+        } = change;
         let is_update = before.is_some() && after.is_some();
         // The images that are seen.
         let mut images = [before, after];
@@ -51,6 +56,7 @@ impl Shape {
             table,
             before: convert(before)?,
             after: convert(after)?,
+            cascades,
         }))
     }
 }

@@ -136,6 +136,7 @@ mod tests {
             keys: Vec::new(),
             estimated_rows: 0,
             estimated_bytes: 0,
+            cascades: Vec::new(),
         };
         let no_inserts = TableShape {
             changes: ChangeKinds {
@@ -159,6 +160,7 @@ mod tests {
                 table: u32::from(n % 1_000 == 0),
                 before: None,
                 after: builder.finish().ok(),
+                cascades: false,
             })
         };
         let mut events = (0..100_000).map(insert).collect();

@@ -242,6 +242,7 @@ impl<'a> Intake<'a> {
                 before: change.before.take(),
                 after: change.after.take(),
                 origin: None,
+                cascades: false,
             });
             self.events.pop_front();
         }
@@ -261,6 +262,7 @@ impl<'a> Intake<'a> {
             before: change.before,
             after: change.after,
             origin: open.origin.clone(),
+            cascades: false,
         };
         match &mut open.stage {
             Stage::Skip | Stage::Measure => running.gauge.remove(bytes),

@@ -166,6 +166,7 @@ impl LogDecoder for MemoryDecoder {
                         table,
                         before: row(&mut payload)?,
                         after: row(&mut payload)?,
+                        cascades: false,
                     }));
                 }
             }

@@ -60,6 +60,7 @@ pub(crate) fn schema(name: &str, columns: Vec<Column>, keys: Vec<Key>) -> Arc<Ta
         keys,
         estimated_rows: 0,
         estimated_bytes: 0,
+        cascades: Vec::new(),
     })
 }
 
@@ -216,6 +217,7 @@ pub(crate) fn changes(
             table: number,
             before,
             after,
+            cascades: false,
         });
     }
     result

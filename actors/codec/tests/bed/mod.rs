@@ -39,6 +39,7 @@ pub(crate) fn table(name: &str, columns: &[(&str, ColumnType)], key: &[&str]) ->
             .collect(),
         estimated_rows: 0,
         estimated_bytes: 0,
+        cascades: Vec::new(),
     })
 }
 

@@ -37,6 +37,7 @@ fn insert(table: u32, id: i64) -> RowOp {
         before: None,
         after: Some(TableShape::row(id, None, Some("x"))),
         origin: None,
+        cascades: false,
     }
 }
 

@@ -56,6 +56,7 @@ fn insert(id: i64) -> RowOp {
         before: None,
         after: Some(TableShape::row(id, None, Some("x"))),
         origin: None,
+        cascades: false,
     }
 }
 

@@ -228,6 +228,7 @@ mod tests {
                 }],
                 estimated_rows,
                 estimated_bytes: 0,
+                cascades: Vec::new(),
             }
         }
 

@@ -192,6 +192,7 @@ fn table(types: &[ColumnType]) -> TableSchema {
         }],
         estimated_rows: 0,
         estimated_bytes: 0,
+        cascades: Vec::new(),
     }
 }
 

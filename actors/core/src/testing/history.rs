@@ -78,5 +78,6 @@ fn op(before: Option<&Row>, after: Option<&Row>) -> RowOp {
         before: before.cloned(),
         after: after.cloned(),
         origin: None,
+        cascades: false,
     }
 }

@@ -172,6 +172,7 @@ fn op(mode: ApplyMode, before: Option<&Row>, after: Option<&Row>) -> RowOp {
         before: before.cloned(),
         after: after.cloned(),
         origin: None,
+        cascades: false,
     }
 }
 

@@ -73,6 +73,7 @@ impl TableShape {
             keys,
             estimated_rows: 0,
             estimated_bytes: 0,
+            cascades: Vec::new(),
         })
     }
 

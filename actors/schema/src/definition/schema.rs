@@ -89,6 +89,7 @@ impl TableDefinition {
             keys,
             estimated_rows: 0,
             estimated_bytes: 0,
+            cascades: Vec::new(),
         })
     }
 }

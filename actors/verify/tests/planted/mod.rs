@@ -89,6 +89,7 @@ pub(crate) fn schema(
         keys: keys.into_iter().collect(),
         estimated_rows: 0,
         estimated_bytes: 0,
+        cascades: Vec::new(),
     })
 }
 

@@ -229,6 +229,7 @@ impl Changes {
                     before: change.before,
                     after: change.after,
                     origin: self.origin.clone(),
+                    cascades: false,
                 });
                 if self.portion.len() >= PORTION {
                     self.hand_on();

@@ -120,5 +120,6 @@ fn fence_table() -> TableSchema {
         keys: Vec::new(),
         estimated_rows: 0,
         estimated_bytes: 0,
+        cascades: Vec::new(),
     }
 }

@@ -64,6 +64,8 @@ pub(crate) struct RowsEvent<'a> {
     pub(crate) present_after: ColumnBits<'a>,
     /// Whether rows after the change may hold changes of JSON values instead of values.
     pub(crate) partial_json: bool,
+    /// Whether foreign keys acted on other rows without that being logged.
+    pub(crate) cascades: bool,
     pub(crate) rows: Cow<'a, [u8]>,
 }
 
@@ -129,6 +131,7 @@ impl<'a> RowsEvent<'a> {
             present,
             present_after,
             partial_json: kind == PARTIAL_UPDATE_ROWS,
+            cascades: flags & (NO_FOREIGN_KEY_CHECKS | CASCADES_LOGGED) == 0,
             rows,
         })
     }
@@ -137,7 +140,9 @@ impl<'a> RowsEvent<'a> {
 /// End of statement, foreign keys unchecked, unique keys relaxed, rows complete; of MySQL from 9.6
 /// 0x10, that cascades of foreign keys are logged as rows of their own; of MariaDB 0x80, that check
 /// constraints were skipped.
-const KNOWN_FLAGS: u16 = 0x1 | 0x2 | 0x4 | 0x8 | 0x10 | 0x80;
+const KNOWN_FLAGS: u16 = 0x1 | NO_FOREIGN_KEY_CHECKS | 0x4 | 0x8 | CASCADES_LOGGED | 0x80;
+const NO_FOREIGN_KEY_CHECKS: u16 = 0x2;
+const CASCADES_LOGGED: u16 = 0x10;
 
 #[cfg(test)]
 mod tests {

@@ -388,6 +388,7 @@ mod tests {
                 keys: Vec::new(),
                 estimated_rows: 0,
                 estimated_bytes: 0,
+                cascades: Vec::new(),
             })
         };
         let map = TableMap::new(vec![table("d", "t"), table("d", "we.ird `x"), table("e", "u")]);

@@ -115,6 +115,7 @@ impl TablePlan {
         scratch: &mut RowScratch,
         change: &mut RowChange,
     ) -> Result<(), EventError> {
+        change.cascades = event.cascades;
         let RowChange { before, after, .. } = change;
         match event.kind {
             RowsKind::Write => self.read_row(r, event.present, scratch, None, after),

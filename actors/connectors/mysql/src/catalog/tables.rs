@@ -251,6 +251,7 @@ impl Catalog<'_> {
             keys,
             estimated_rows,
             estimated_bytes,
+            cascades: Vec::new(),
         }))
     }
 

@@ -1,5 +1,6 @@
 //! Checks before anything is changed.
 
+mod foreign_keys;
 mod grants;
 mod keys;
 mod ledger;

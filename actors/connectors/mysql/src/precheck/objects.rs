@@ -8,11 +8,12 @@ use std::{
 use oms_core::{ColumnType, Failure, PrecheckSide, TableName, TablePair, TableSchema, codes};
 
 use super::{
+    foreign_keys,
     ledger::{Ledger, listed},
     plan::PrecheckPlan,
 };
 use crate::{
-    catalog::{Catalog, Database, ForeignKeyRule, Object, ObjectType},
+    catalog::{Catalog, Database, Object, ObjectType},
     connection::{Flavor, ServerInfo},
 };
 
@@ -107,7 +108,7 @@ pub(super) async fn source(
     let tables = catalog.load_tables(&readable).await?;
     keys(&tables, info, plan, ledger);
 
-    foreign_keys(catalog, plan, fold, cascades_are_logged, ledger).await?;
+    foreign_keys::check(catalog, plan, fold, cascades_are_logged, ledger).await?;
     views(catalog, plan, &existing, fold, ledger).await?;
     Ok(SourceObjects { tables })
 }
@@ -243,72 +244,6 @@ fn lost_member(ty: &ColumnType) -> bool {
         }
         _ => false,
     }
-}
-
-async fn foreign_keys(
-    catalog: &mut Catalog<'_>,
-    plan: &PrecheckPlan,
-    fold: bool,
-    cascades_are_logged: bool,
-    ledger: &mut Ledger,
-) -> Result<(), Failure> {
-    let side = PrecheckSide::Source;
-    let selected: BTreeSet<TableName> = plan.tables.iter().map(|(s, _)| folded(s, fold)).collect();
-    let mut open = Vec::new();
-    let mut cascading = Vec::new();
-    for database in plan.source_databases() {
-        for key in catalog.foreign_keys(database).await? {
-            if !selected.contains(&folded(&key.table, fold)) {
-                continue;
-            }
-            if !selected.contains(&folded(&key.referenced, fold)) {
-                open.push(format!(
-                    "{} of {} refers to {}",
-                    key.name, key.table, key.referenced
-                ));
-            }
-            if key.on_delete == ForeignKeyRule::Changes || key.on_update == ForeignKeyRule::Changes {
-                cascading.push(format!("{} of {}", key.name, key.table));
-            }
-        }
-    }
-    if open.is_empty() {
-        ledger.passed(
-            "DB_FOREIGN_REFERENCE",
-            side,
-            "foreign keys refer to selected tables only",
-        );
-    } else {
-        ledger.failed_skippable(
-            "DB_FOREIGN_REFERENCE",
-            side,
-            None,
-            format!("foreign keys that leave the selection: {}", listed(&open)),
-            "Select the tables referred to as well. Skip this if they exist at the destination already.",
-        );
-    }
-    if cascading.is_empty() || !plan.steps.incr {
-        ledger.passed("DB_NO_FOREIGN_KEY", side, "no foreign key changes rows by itself");
-    } else if cascades_are_logged {
-        ledger.passed(
-            "DB_NO_FOREIGN_KEY",
-            side,
-            "changes made by foreign keys are logged by this source",
-        );
-    } else {
-        ledger.failed_skippable(
-            "DB_NO_FOREIGN_KEY",
-            side,
-            None,
-            format!(
-                "foreign keys with CASCADE or SET NULL, whose effects this source does not log: {}",
-                listed(&cascading)
-            ),
-            "Avoid deletes and key updates of referred rows during the migration, or drop the rules. Skip this only if \
-             no such change happens; full verification would show it.",
-        );
-    }
-    Ok(())
 }
 
 async fn views(
@@ -479,7 +414,7 @@ fn collisions(plan: &PrecheckPlan, fold: bool, ledger: &mut Ledger) {
     );
 }
 
-fn folded(name: &TableName, fold: bool) -> TableName {
+pub(super) fn folded(name: &TableName, fold: bool) -> TableName {
     if fold {
         TableName::new(name.database.to_lowercase(), name.table.to_lowercase())
     } else {

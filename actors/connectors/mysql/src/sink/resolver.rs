@@ -377,6 +377,7 @@ fn one(op: &RowOp, before: Option<&Row>, after: Option<&Row>) -> RowOp {
         before: before.cloned(),
         after: after.cloned(),
         origin: None,
+        cascades: false,
     }
 }
 

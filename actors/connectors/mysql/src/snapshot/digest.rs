@@ -308,6 +308,7 @@ mod tests {
             }],
             estimated_rows: 0,
             estimated_bytes: 0,
+            cascades: Vec::new(),
         };
         let forms = [
             DigestForm::Number,

@@ -216,6 +216,7 @@ mod tests {
                     table: 0,
                     before: None,
                     after: None,
+                    cascades: false,
                 }));
             }
             events.push(LogEvent::Commit {
@@ -285,6 +286,7 @@ mod tests {
                 table: 0,
                 before: None,
                 after: None,
+                cascades: false,
             };
             assert!(cut.accept(named(id)));
             assert!(cut.accept(LogEvent::Row(row)));

@@ -307,6 +307,7 @@ pub(crate) fn change(before: Option<&Row>, after: Option<&Row>) -> RowOp {
         before: before.cloned(),
         after: after.cloned(),
         origin: None,
+        cascades: false,
     }
 }
 

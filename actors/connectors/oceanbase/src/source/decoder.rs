@@ -100,7 +100,12 @@ impl RoundDecoder {
                 Change::Update { before, after } => (Some(before), Some(after)),
                 Change::Delete(before) => (Some(before), None),
             };
-            out.push(LogEvent::Row(RowChange { table, before, after }));
+            out.push(LogEvent::Row(RowChange {
+                table,
+                before,
+                after,
+                cascades: false,
+            }));
         }
         Ok(())
     }

@@ -37,7 +37,10 @@ impl Replica {
     /// Gives how many changes there were.
     pub(crate) fn apply(&mut self, tables: &TableMap, round: Vec<RowChange>) -> u64 {
         let all = round.len() as u64;
-        for RowChange { table, before, after } in round {
+        for RowChange {
+            table, before, after, ..
+        } in round
+        {
             let kind = Table::ALL[table as usize];
             if let Some(before) = before {
                 self.remove(kind, &read(tables, table, &before));

@@ -43,6 +43,7 @@ fn plans_with(unique: bool, own: bool) -> Plans {
         keys,
         estimated_rows: 0,
         estimated_bytes: 0,
+        cascades: Vec::new(),
     });
     let mut destination = (*table).clone();
     if own {
@@ -78,6 +79,7 @@ fn op(mode: ApplyMode, before: Option<Row>, after: Option<Row>) -> RowOp {
         before,
         after,
         origin: None,
+        cascades: false,
     }
 }
 

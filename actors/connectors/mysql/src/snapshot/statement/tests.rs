@@ -50,6 +50,7 @@ fn table() -> TableSchema {
         }],
         estimated_rows: 0,
         estimated_bytes: 0,
+        cascades: Vec::new(),
     }
 }
 

@@ -33,6 +33,7 @@ fn table(keys: &[(&str, &[Option<usize>])]) -> Arc<TableSchema> {
             .collect(),
         estimated_rows: 0,
         estimated_bytes: 0,
+        cascades: Vec::new(),
     })
 }
 

@@ -1,0 +1,32 @@
+//! Foreign keys that change rows by themselves.
+
+use serde::{Deserialize, Serialize};
+
+use crate::TableName;
+
+/// A foreign key with CASCADE or SET NULL, as its child table defines it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cascade {
+    /// The constraint's name.
+    pub name: String,
+    /// The child's columns.
+    pub columns: Vec<String>,
+    /// The table referred to.
+    pub parent: TableName,
+    /// The parent's columns, in the order of `columns`.
+    pub parent_columns: Vec<String>,
+    /// What a deleted parent does to its children; `None`: nothing.
+    pub on_delete: Option<CascadeAction>,
+    /// What a changed key of a parent does to its children; `None`: nothing.
+    pub on_update: Option<CascadeAction>,
+}
+
+/// What a foreign key does to the children of a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CascadeAction {
+    /// They are deleted with it, or get its new key.
+    Cascade,
+    /// Their columns of the key become NULL.
+    SetNull,
+}

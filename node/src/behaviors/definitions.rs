@@ -137,6 +137,12 @@ fn comment_version(text: &str) -> u32 {
     next() * 10_000 + next() * 100 + next().min(99)
 }
 
+/// Whether this version of MariaDB marks the DDL of sessions with `explicit_defaults_for_timestamp`, so that DDL
+/// without the mark ran without it.
+fn logs_explicit_timestamps(version: u32) -> bool {
+    matches!(version, 100_517..100_600 | 100_609..100_700 | 100_705..100_800 | 100_804..100_900 | 100_902..)
+}
+
 impl Definitions {
     async fn at_source(&self) -> Result<(Conn, ServerInfo), Failure> {
         let mut conn = connect(&self.source.endpoint, Side::Source).await?;
@@ -203,7 +209,9 @@ impl DefinitionPorts for Definitions {
             version: comment_version(&info.version),
             traits,
             collations,
-            explicit_timestamps: explicit == Some(1),
+            explicit_timestamps: explicit == Some(1)
+                && !(info.flavor == Flavor::MariaDb
+                    && logs_explicit_timestamps(comment_version(&info.version))),
             system_zone: system_zone.unwrap_or_default(),
             system_offset_s: offsets
                 .filter(|(least, most)| least == most)

@@ -28,7 +28,7 @@ pub(crate) struct SessionState<'a> {
     pub(crate) client_collation: Option<u16>,
     /// Number of `collation_server`, if logged.
     pub(crate) server_collation: Option<u16>,
-    /// `explicit_defaults_for_timestamp`, where the server logs it (MySQL 8.0 and later).
+    /// `explicit_defaults_for_timestamp`, where the server logs it: MySQL 8.0 and later, MariaDB if it is on.
     pub(crate) explicit_timestamps: Option<bool>,
     /// Name of the time zone, logged if the statement depended on it.
     pub(crate) time_zone: Option<&'a [u8]>,
@@ -125,7 +125,10 @@ impl<'a> SessionState<'a> {
         while !r.is_empty() {
             // `Q_*_CODE` of the servers.
             match r.u8()? {
-                0 | 3 => drop(r.take(4)?),
+                // Bit 24 of the options is MariaDB's `explicit_defaults_for_timestamp`. Whether an unset
+                // bit means "off" depends on the server's version.
+                0 => self.explicit_timestamps = (r.uint(4)? & (1 << 24) != 0).then_some(true),
+                3 => drop(r.take(4)?),
                 1 => self.sql_mode = r.uint(8)?,
                 2 => {
                     let n = r.u8()?;

@@ -60,18 +60,17 @@ async fn mysql57_to_mariadb() {
     arrives(ServerKind::Mysql57, ServerKind::MariaDb).await;
 }
 
-/// What the tests above leave out is refused by name where it cannot be right.
+/// What the tests above leave out is refused by name.
 #[tokio::test(flavor = "multi_thread")]
-async fn children_of_cascades_that_are_not_logged_are_refused() {
-    for source in [ServerKind::MariaDb, ServerKind::Mysql57] {
-        let scenario = Scenario::start(source, ServerKind::MariaDb).await.unwrap();
-        let failures = Corpus::precheck_failures(&scenario).await.unwrap();
-        let refused = |f: &String| f.starts_with("DB_NO_FOREIGN_KEY") && f.contains("`copied`.`fk_child`");
-        assert!(failures.iter().any(refused), "{source}: {failures:?}");
-        assert!(
-            failures.iter().all(|f| f.starts_with("DB_NO_FOREIGN_KEY")),
-            "{source}: {failures:?}"
-        );
-        assert!(Corpus::excluded(source, ServerKind::MariaDb).contains(&"fk_child"));
-    }
+async fn shapes_that_the_destination_cannot_take_are_refused() {
+    let scenario = Scenario::start(ServerKind::Mysql97, ServerKind::SeekDb)
+        .await
+        .unwrap();
+    let failures = Corpus::precheck_failures(&scenario).await.unwrap();
+    assert!(!failures.is_empty());
+    assert!(
+        failures.iter().all(|f| f.contains("`types_srid`")),
+        "{failures:?}"
+    );
+    assert_eq!(Corpus::excluded(ServerKind::SeekDb), ["types_srid"]);
 }

@@ -10,6 +10,7 @@
 //! * [`Climber`] finds out how many workers are worth having;
 //! * `node/docs/incremental-apply.md` is the argument why the destination is right at any moment.
 
+mod cascade;
 mod climb;
 mod condition;
 mod conflict;
@@ -21,6 +22,7 @@ mod sync;
 #[cfg(feature = "testing")]
 pub mod testing;
 
+pub use cascade::CascadeScope;
 pub use climb::{ClimbConfig, Climber, Sample, Strain};
 pub use condition::{Computed, Condition, Mistake, TextDecoder, Utf8Only, check_syntax};
 pub use conflict::{ConflictGraph, ForeignKeyEdge, KeyExtractor, KeyLock, Placement, TransactionKeys};

@@ -38,7 +38,7 @@ mod temporal;
 pub mod testing;
 mod value;
 
-pub use cascade::{Cascade, CascadeAction};
+pub use cascade::{Cascade, CascadeAction, CascadeEdge, CascadeGraph, ParentChange};
 pub use change::{DdlContext, LogEvent, LoggedDdl, RowChange, TableMap};
 pub use checkpoint::{AppliedSet, ApplyCheckpoint, LaneState, Watermark};
 pub use chunk_ends::ChunkEnds;

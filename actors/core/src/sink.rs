@@ -239,7 +239,8 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
 
     /// Removes all rows of a destination table and its receipts, in fenced transactions of bounded
     /// size (never TRUNCATE, which a former owner could execute too late). The receipts go last: who ends in
-    /// between leaves what tells the next owner that the rows are its own. Not for a table whose import is complete.
+    /// between leaves what tells the next owner that the rows are its own. A table whose import is complete
+    /// would still look so in between: the caller must be able to tell otherwise that it is not.
     async fn clear_table(&self, table: u32) -> Result<(), Failure>;
 }
 
@@ -268,7 +269,9 @@ pub struct RowOp {
     pub after: Option<Row>,
     /// The transaction it is of, for destinations that tell it. `None` where nobody asked.
     pub origin: Option<Arc<Origin>>,
-    /// The actions of foreign keys that refer to the row are to be reproduced ([`crate::RowChange::cascades`]).
+    /// It is the action of a foreign key ([`crate::TableSchema::cascades`]) and no change of one row: every row whose columns equal
+    /// those that `before` carries is deleted, or gets the values that `after` carries and no others, and the keys that refer to
+    /// these rows act in turn. It is no error if there is none. Never given with a [`ConflictRule`].
     pub cascades: bool,
 }
 

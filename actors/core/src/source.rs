@@ -34,6 +34,12 @@ pub trait Source: Send + Sync + std::fmt::Debug {
         Ok(table)
     }
 
+    /// Whether its changes include the rows that foreign keys change. Where not, [`Source::load_tables`] gives
+    /// [`TableSchema::cascades`], and changes tell whether these acted.
+    async fn logs_cascades(&self) -> Result<bool, Failure> {
+        Ok(true)
+    }
+
     /// The end of the log now. Everything committed before the call is before it.
     async fn current_position(&self) -> Result<Position, Failure>;
 
@@ -329,7 +335,7 @@ pub trait SnapshotReader: Send {
     /// Ends the snapshot.
     async fn end_consistent(&mut self) -> Result<(), Failure>;
 
-    /// Starts reading all rows of a table (one without a key) in any order.
+    /// Starts reading all rows of a table in any order.
     async fn read_all(&mut self, table: Arc<TableSchema>) -> Result<TableRead, Failure>;
 
     /// The next rows of what was started, at most about `max_bytes` (at least one row); `None` at

@@ -4,14 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_apply::{
-    ExistingPolicy, ImportConfig, ImportEnd, ImportReport, ImportTuning, Importer, LeftOut, TableState,
-    Workers,
+    CascadeScope, ExistingPolicy, ImportConfig, ImportEnd, ImportReport, ImportTuning, Importer, LeftOut,
+    TableState, Workers,
 };
 use oms_core::{ClaimToken, Failure, Sink, Source};
 
 use super::{
     incr_sync::left_out_words,
-    pairs::{Mapping, load_pairs},
+    pairs::{Mapping, load_pairs, with_reproduced_keys},
 };
 use crate::{Behavior, Completion, Context, Facts, Live};
 
@@ -46,6 +46,7 @@ pub struct FullImport {
     sink: Arc<dyn Sink>,
     settings: FullImportSettings,
     left_out: Option<Arc<LeftOut>>,
+    cascades: Option<CascadeScope>,
 }
 
 impl FullImport {
@@ -56,12 +57,20 @@ impl FullImport {
             sink,
             settings,
             left_out: None,
+            cascades: None,
         }
     }
 
     /// Tells in its progress what the source leaves out.
     pub fn leaving_out(self, left_out: Option<Arc<LeftOut>>) -> Self {
         Self { left_out, ..self }
+    }
+
+    /// Reads tables that foreign keys change so that incremental synchronization can reproduce these changes.
+    #[must_use]
+    pub fn cascading(mut self, scope: CascadeScope) -> Self {
+        self.cascades = Some(scope);
+        self
     }
 
     fn config(&self) -> ImportConfig {
@@ -75,6 +84,7 @@ impl FullImport {
                 ExistingPolicy::Stop
             },
             check_empty: !s.existing_accepted,
+            optional_snapshots: self.cascades.as_ref().is_some_and(|scope| scope.accepted),
             max_conflicts: s.max_conflicts,
             ..ImportConfig::default()
         }
@@ -188,6 +198,8 @@ fn verdict(report: &ImportReport) -> Result<String, Failure> {
 impl Behavior for FullImport {
     async fn run(&self, context: &Context) -> Result<Completion, Failure> {
         let pairs = load_pairs(&*self.source, &*self.sink, &self.settings.tables).await?;
+        let scope = self.cascades.as_ref().filter(|_| self.settings.log_position);
+        let pairs = with_reproduced_keys(pairs, &*self.source, scope).await?;
         let token = ClaimToken {
             component: context.id.clone(),
             epoch: context.epoch,
@@ -196,7 +208,7 @@ impl Behavior for FullImport {
             self.source.clone(),
             self.sink.clone(),
             token,
-            pairs,
+            pairs.clone(),
             self.config(),
         );
         let end = tokio::select! {
@@ -215,6 +227,15 @@ impl Behavior for FullImport {
             ));
         }
         let summary = verdict(&report)? + &left_out_words(self.left_out.as_deref());
+        for (pair, table) in pairs.iter().zip(&report.tables) {
+            if !pair.source.cascades.is_empty() && table.snapshot.is_none() {
+                context.log.warn(format!(
+                    "{} was copied by chunks, not in one snapshot: if its foreign keys acted meanwhile, only verification \
+                     tells whether its rows are right",
+                    table.table
+                ));
+            }
+        }
         if self.settings.log_position {
             // Nothing of the import can commit any more: what was read is older than this.
             let safe_until = self.source.current_position().await?;

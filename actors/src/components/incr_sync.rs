@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_apply::{
-    ApplyProgress, ClimbConfig, CommitOrder, LeftOut, Setback, SyncConfig, SyncEnd, SyncPlan, Synchronizer,
-    resume_or_initialize,
+    ApplyProgress, CascadeScope, ClimbConfig, CommitOrder, LeftOut, Setback, SyncConfig, SyncEnd, SyncPlan,
+    Synchronizer, resume_or_initialize,
 };
 use oms_core::{
     ApplyCheckpoint, Claim, ClaimToken, ConflictRule, Counters, Failure, Position, Sink, SinkOptions, Source,
@@ -18,7 +18,7 @@ use super::{
     definitions::{DdlDecision, DefinitionPorts, FollowedSelection, Follower, Parts},
     followed_log::LogLink,
     log_feed::{LogEventSource, Marks},
-    pairs::{Mapping, load_pairs},
+    pairs::{Mapping, load_pairs, with_reproduced_keys},
     reconciled_log::{ReconciledLog, Reconciling},
     shelf::Shelf,
 };
@@ -102,6 +102,7 @@ pub struct IncrSync {
     left_out: Option<Arc<LeftOut>>,
     echoes: Option<EchoCount>,
     reconciling: Option<Reconciling>,
+    cascades: Option<CascadeScope>,
     setback: Setback,
 }
 
@@ -125,6 +126,7 @@ impl IncrSync {
             left_out: None,
             echoes: None,
             reconciling: None,
+            cascades: None,
             setback: Setback::default(),
         }
     }
@@ -140,6 +142,13 @@ impl IncrSync {
     #[must_use]
     pub fn following(mut self, follow: FollowSettings) -> Self {
         self.follow = Some(follow);
+        self
+    }
+
+    /// The same, which reproduces the actions of foreign keys that the source does not log, and stops at keys of which it cannot.
+    #[must_use]
+    pub fn cascading(mut self, scope: CascadeScope) -> Self {
+        self.cascades = Some(scope);
         self
     }
 
@@ -504,6 +513,7 @@ impl Behavior for IncrSync {
                 Some((follower, _)) => follower.pairs().await?,
                 None => load_pairs(&*self.source, &*self.sink, &settings.tables).await?,
             };
+            let pairs = with_reproduced_keys(pairs, &*self.source, self.cascades.as_ref()).await?;
             let round = self.claim(context, pairs.clone()).await?;
             if let Some((follower, _)) = &follower {
                 follower.renew(round.claim.clone());

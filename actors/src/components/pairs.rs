@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use oms_apply::CascadeScope;
 use oms_core::{Failure, Sink, Source, TableName, TablePair, codes};
 
 /// A source table and its destination table.
@@ -40,6 +41,30 @@ pub(crate) async fn load_pairs(
         .zip(at_destination.into_iter().flatten())
         .map(|(s, d)| TablePair::by_name(Arc::new(s), Arc::new(d)))
         .collect::<Result<Vec<_>, _>>()?;
+    Ok(Arc::new(pairs))
+}
+
+/// The pairs with just the foreign keys whose actions are reproduced: none without a scope, or where the source logs them.
+///
+/// # Errors
+/// Those of [`CascadeScope::reproduced`].
+pub(crate) async fn with_reproduced_keys(
+    pairs: Arc<Vec<TablePair>>,
+    source: &dyn Source,
+    scope: Option<&CascadeScope>,
+) -> Result<Arc<Vec<TablePair>>, Failure> {
+    if pairs.iter().all(|pair| pair.source.cascades.is_empty()) {
+        return Ok(pairs);
+    }
+    if let Some(scope) = scope
+        && !source.logs_cascades().await?
+    {
+        return scope.reproduced(&pairs).map(Arc::new);
+    }
+    let mut pairs = Arc::unwrap_or_clone(pairs);
+    for pair in pairs.iter_mut().filter(|pair| !pair.source.cascades.is_empty()) {
+        Arc::make_mut(&mut pair.source).cascades.clear();
+    }
     Ok(Arc::new(pairs))
 }
 

@@ -34,22 +34,14 @@ impl Corpus {
         "large_values"
     }
 
-    /// Names that a project between two kinds of servers has to leave out.
-    ///
-    /// MariaDB and MySQL before 9.6 run the rules of foreign keys in the engine and log nothing of their effects, so
-    /// that a child whose rows change by CASCADE or SET NULL cannot be followed: the precheck refuses it. A view over
-    /// it goes with it.
+    /// Names that a project to a kind of server has to leave out.
     ///
     /// seekdb knows no spatial reference system but 0 and refuses shapes that lie in another (error 1416).
-    pub fn excluded(source: ServerKind, destination: ServerKind) -> Vec<&'static str> {
-        let mut names = match source {
-            ServerKind::MariaDb | ServerKind::Mysql57 => vec!["fk_child", "view_joined"],
-            ServerKind::Mysql97 | ServerKind::SeekDb | ServerKind::SeekDb12 => Vec::new(),
-        };
-        if destination.is_oceanbase() {
-            names.push("types_srid");
+    pub fn excluded(destination: ServerKind) -> Vec<&'static str> {
+        match destination.is_oceanbase() {
+            true => vec!["types_srid"],
+            false => Vec::new(),
         }
-        names
     }
 
     /// The corpus in a database named `database`, in the dialect of a source kind.

@@ -35,7 +35,7 @@ impl CorpusRun {
             destination,
             partial_rows: false,
             session: Vec::new(),
-            excluded: Corpus::excluded(source, destination),
+            excluded: Corpus::excluded(destination),
         }
     }
 

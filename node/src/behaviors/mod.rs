@@ -1,5 +1,6 @@
 //! From a record in the metadata to the work of a component.
 
+mod cascades;
 mod charsets;
 mod definitions;
 mod loops;
@@ -294,7 +295,8 @@ impl Behaviors {
         let source = source.following(number, partial_rows(spec), followed(project), began.as_ref())?;
         let (source, left_out) = chosen(source, project);
         let sink = self.sink(id, destination, (&source, &connection), project, spec)?;
-        let import = FullImport::new(source, sink, settings);
+        let import =
+            FullImport::new(source, sink, settings).cascading(cascades::scope(spec, &project.selection));
         Ok(Arc::new(import.leaving_out(left_out)))
     }
 
@@ -382,6 +384,7 @@ impl Behaviors {
         let sink = self.sink(id, destination, (&log, &source.connection()), project, spec)?;
         let sync = IncrSync::new(log.clone(), sink, self.shelf.clone(), settings)
             .leaving_out(left_out)
+            .cascading(cascades::scope(spec, &project.selection))
             .reconciling(reconciling::how(
                 self.metadata.clone(),
                 id.project(),

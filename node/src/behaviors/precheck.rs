@@ -16,7 +16,7 @@ use oms_proto::{
 };
 
 use super::{
-    loops, merged_keys, publishing, rocketmq,
+    cascades, loops, merged_keys, publishing, rocketmq,
     schema::{self, SchemaPlanning},
 };
 use crate::{connectors::Connector, metadata::Metadata, selection::choices};
@@ -80,6 +80,10 @@ pub(crate) async fn precheck_items(
     let connected = !items
         .iter()
         .any(|i| i.key == "RDB_CONNECT" && i.status == PrecheckStatus::Failed);
+    if plan.steps.incr && connected {
+        let tables: Vec<TableName> = plan.tables.iter().map(|(table, _)| table.clone()).collect();
+        items.push(cascades::item(&cascades::scope(spec, selection), source, &tables).await);
+    }
     if spec.merge_tables && connected {
         items.extend(merged_tables(spec, source, selection, &plan.tables).await);
     }

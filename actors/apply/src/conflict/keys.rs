@@ -1,6 +1,6 @@
 //! The locks of a transaction.
 
-use oms_core::{Row, RowOp, TableName, TablePair, Value};
+use oms_core::{CascadeGraph, Row, RowOp, TableName, TablePair, Value};
 use smallvec::SmallVec;
 
 use super::{
@@ -50,6 +50,8 @@ pub struct KeyExtractor {
 struct TableLocks {
     name: TableName,
     specs: Vec<LockSpec>,
+    /// The lock of the tables that an action of a foreign key on this one may change, if there are such actions.
+    group: Option<u64>,
 }
 
 impl KeyExtractor {
@@ -57,14 +59,25 @@ impl KeyExtractor {
     /// them that the destination checks.
     pub fn new(tables: &[TablePair], edges: &[ForeignKeyEdge]) -> Self {
         let specs = specs::build(tables, edges);
-        let tables = tables
+        let groups = CascadeGraph::of(tables).groups();
+        let mut tables: Vec<TableLocks> = tables
             .iter()
             .zip(specs)
             .map(|(pair, specs)| TableLocks {
                 name: pair.source.name.clone(),
                 specs,
+                group: None,
             })
             .collect();
+        for (number, group) in (0u64..).zip(groups) {
+            let mut hash = KeyHash::new(3);
+            hash.number(number);
+            for table in group {
+                if let Some(table) = tables.get_mut(table as usize) {
+                    table.group = Some(hash.finish());
+                }
+            }
+        }
         Self { tables }
     }
 
@@ -80,6 +93,12 @@ impl KeyExtractor {
                 .tables
                 .get(op.table as usize)
                 .ok_or_else(|| ApplyError::Protocol(format!("a change of table number {}", op.table)))?;
+            // Which rows an action changes is not known here, so it excludes every change of the tables that it can reach.
+            let shared = !op.cascades;
+            locks.extend(table.group.map(|hash| KeyLock { hash, shared }));
+            if op.cascades {
+                continue;
+            }
             for spec in &table.specs {
                 table.locks_of(spec, op, &mut locks)?;
             }

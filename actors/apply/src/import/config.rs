@@ -41,6 +41,9 @@ pub struct ImportConfig {
     /// Whether a table that holds rows is refused when its import begins. Set to false when the user
     /// resumes in spite of `OMS-IMPORT-0001`: keys are then replaced, tables without a key emptied.
     pub check_empty: bool,
+    /// Tables that foreign keys change are copied by chunks where the source cannot tell the position of a snapshot, instead of
+    /// failing.
+    pub optional_snapshots: bool,
     /// Conflicting rows of a table above which it fails with `OMS-IMPORT-0004`.
     pub max_conflicts: u64,
     /// Chunks with conflicts that are listed per table.
@@ -58,6 +61,7 @@ impl Default for ImportConfig {
             batch_bytes: 1 << 20,
             existing: ExistingPolicy::Stop,
             check_empty: true,
+            optional_snapshots: false,
             max_conflicts: 10_000,
             listed_conflicts: 100,
             retry: RetryPolicy {

@@ -11,6 +11,7 @@ use super::{
     backoff::Backoff,
     brake::Brake,
     crew::Crew,
+    groups::snapshot_groups,
     load::Load,
     pass::{Pass, ROOM},
     throttle::Throttle,
@@ -155,7 +156,16 @@ impl Importer {
             () = cancel.cancelled() => return Ok(()),
             claim = self.sink.claim(self.token.clone(), options) => claim?,
         };
+        let groups = tokio::select! {
+            biased;
+            () = cancel.cancelled() => return Ok(()),
+            groups = snapshot_groups(&self.tables, &self.config, (&*self.source, &*self.sink, &*claim)) => groups?,
+        };
+        for group in &groups {
+            work.group(&group.tables);
+        }
         let pass = Arc::new(Pass {
+            groups,
             source: self.source.clone(),
             sink: self.sink.clone(),
             claim,

@@ -6,8 +6,8 @@ use oms_core::{ChunkWriter, Claim, Counters, Failure, Sink, SnapshotReader, Sour
 use tokio::sync::{Semaphore, watch};
 
 use super::{
-    ImportConfig, ImportProgress, ImportTuning, TableState, brake::Brake, load::Load, throttle::Throttle,
-    work::Work,
+    ImportConfig, ImportProgress, ImportTuning, TableState, brake::Brake, groups::SnapshotGroup, load::Load,
+    throttle::Throttle, work::Work,
 };
 
 /// What the workers of a pass share.
@@ -16,6 +16,7 @@ pub(super) struct Pass {
     pub(super) sink: Arc<dyn Sink>,
     pub(super) claim: Arc<dyn Claim>,
     pub(super) tables: Arc<Vec<TablePair>>,
+    pub(super) groups: Vec<SnapshotGroup>,
     pub(super) config: ImportConfig,
     pub(super) work: Arc<Work>,
     pub(super) throttle: Arc<Throttle>,
@@ -112,10 +113,17 @@ impl Pass {
                 continue;
             };
             self.progress.enter(table, TableState::Running);
-            let done = if pair.key.is_some() {
-                self.copy_chunk(table, pair, &mut connections).await
-            } else {
-                self.copy_whole(table, pair, &mut connections).await
+            let done = match self
+                .groups
+                .iter()
+                .find(|group| group.tables.first() == Some(&table))
+            {
+                Some(group) => self.copy_group(table, group, &mut connections).await,
+                None if pair.key.is_some() => self.copy_chunk(table, pair, &mut connections).await,
+                None => {
+                    self.copy_group(table, &SnapshotGroup::single(table, pair), &mut connections)
+                        .await
+                }
             };
             match done {
                 Ok(()) => {}

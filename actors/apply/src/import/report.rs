@@ -22,7 +22,7 @@ pub struct TableReport {
     pub rows: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// Of a table without a key: the position of the snapshot it was read in.
+    /// Of a table that was read in one snapshot (it has no key, or foreign keys change it): the position of that.
     pub snapshot: Option<Position>,
     /// Rows that were not written because their keys were taken (counted in this run only).
     pub conflicts: u64,
@@ -45,7 +45,7 @@ impl ImportReport {
         self.tables.iter().all(|t| t.failure.is_none())
     }
 
-    /// Snapshot positions of the tables without a key, for [`crate::SyncPlan::skip_until`].
+    /// Snapshot positions of tables, for [`crate::SyncPlan::skip_until`].
     pub fn snapshots(&self) -> BTreeMap<u32, Position> {
         (0u32..)
             .zip(&self.tables)

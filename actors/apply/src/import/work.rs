@@ -66,6 +66,20 @@ impl Work {
         }
     }
 
+    /// These tables are copied together, by the one worker that picks the first.
+    pub(super) fn group(&self, members: &[usize]) {
+        let mut tables = self.tables();
+        let rows = members.iter().filter_map(|n| tables.get(*n)).map(|t| t.remaining);
+        let rows = rows.fold(0, u64::max);
+        for (at, number) in members.iter().enumerate() {
+            if let Some(table) = tables.get_mut(*number) {
+                table.keyed = false;
+                table.taken |= at > 0;
+                table.remaining = rows;
+            }
+        }
+    }
+
     /// A table to work on: of those with work left the one with the fewest workers, then the one
     /// with the most rows to come.
     pub(super) fn pick(&self) -> Option<usize> {

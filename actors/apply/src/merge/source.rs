@@ -162,6 +162,10 @@ impl Source for MergedSource {
         self.inner.seen(table)
     }
 
+    async fn logs_cascades(&self) -> Result<bool, Failure> {
+        self.inner.logs_cascades().await
+    }
+
     async fn current_position(&self) -> Result<Position, Failure> {
         self.inner.current_position().await
     }

@@ -243,7 +243,7 @@ fn subset(plain: &TableSchema, chosen: &[usize]) -> TableSchema {
         keys: keys.collect(),
         estimated_rows: plain.estimated_rows,
         estimated_bytes: plain.estimated_bytes,
-        cascades: Vec::new(),
+        cascades: plain.cascades.clone(),
     }
 }
 

@@ -214,6 +214,10 @@ impl Source for ShapedSource {
         self.seen.make(self.inner.seen(table)?)
     }
 
+    async fn logs_cascades(&self) -> Result<bool, Failure> {
+        self.inner.logs_cascades().await
+    }
+
     async fn current_position(&self) -> Result<Position, Failure> {
         self.inner.current_position().await
     }
@@ -242,7 +246,11 @@ impl Source for ShapedSource {
             );
             shapes.push(shape);
         }
-        let inner = self.inner.decoder(Arc::new(TableMap::new(plain)), from)?;
+        let mut map = TableMap::new(plain);
+        if tables.follows_definitions() {
+            map = map.following_definitions();
+        }
+        let inner = self.inner.decoder(Arc::new(map), from)?;
         Ok(Box::new(ShapedDecoder::new(
             inner,
             shapes,

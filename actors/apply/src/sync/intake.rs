@@ -15,7 +15,7 @@ use super::{
     stream::Streaming,
     window::{Stop, Window},
 };
-use crate::ApplyError;
+use crate::{ApplyError, cascade::CascadeActions};
 
 /// Bytes that a change occupies besides its rows' buffers.
 const CHANGE_OVERHEAD: usize = size_of::<RowOp>();
@@ -83,6 +83,7 @@ pub(super) struct Intake<'a> {
     /// The feed, while a statement that defines is dealt with: what follows it is not read ahead.
     held: Option<Box<dyn EventFeed>>,
     pub(super) definitions: Option<&'a dyn DefinitionHandler>,
+    pub(super) cascades: Option<CascadeActions>,
 }
 
 impl<'a> Intake<'a> {
@@ -106,6 +107,7 @@ impl<'a> Intake<'a> {
             measured: None,
             held: None,
             definitions: None,
+            cascades: None,
         }
     }
 
@@ -177,6 +179,10 @@ impl<'a> Intake<'a> {
                     let (feed, Some(events)) = fetched? else {
                         return Ok(());
                     };
+                    let events = match &self.cascades {
+                        Some(cascades) => cascades.add(events)?,
+                        None => events,
+                    };
                     running.gauge.add(rows_bytes(&events));
                     self.events = events.into();
                     if matches!(self.events.back(), Some(LogEvent::Ddl(_))) {
@@ -242,7 +248,7 @@ impl<'a> Intake<'a> {
                 before: change.before.take(),
                 after: change.after.take(),
                 origin: None,
-                cascades: false,
+                cascades: change.cascades && self.cascades.is_some(),
             });
             self.events.pop_front();
         }
@@ -262,7 +268,7 @@ impl<'a> Intake<'a> {
             before: change.before,
             after: change.after,
             origin: open.origin.clone(),
-            cascades: false,
+            cascades: change.cascades && self.cascades.is_some(),
         };
         match &mut open.stage {
             Stage::Skip | Stage::Measure => running.gauge.remove(bytes),

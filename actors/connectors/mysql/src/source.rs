@@ -116,9 +116,20 @@ impl Source for MysqlSource {
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
         let (mut conn, info) = self.open().await?;
         let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
-        let tables = self.asked(catalog.load_tables(names)).await?;
+        let mut tables = self.asked(catalog.load_tables(names)).await?;
+        if !self.asked(catalog.logs_cascades()).await? {
+            self.asked(catalog.load_cascades(&mut tables)).await?;
+        }
         close(conn).await;
         Ok(tables)
+    }
+
+    async fn logs_cascades(&self) -> Result<bool, Failure> {
+        let (mut conn, info) = self.open().await?;
+        let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
+        let logs = self.asked(catalog.logs_cascades()).await?;
+        close(conn).await;
+        Ok(logs)
     }
 
     async fn current_position(&self) -> Result<Position, Failure> {

@@ -109,12 +109,6 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
     ] {
         assert!(keys.contains(&key), "{key} is not in {keys:?}");
     }
-    // Only where the server logs what foreign keys do, cascades are harmless.
-    assert_eq!(
-        keys.contains(&"DB_NO_FOREIGN_KEY"),
-        from != ServerKind::Mysql97,
-        "{keys:?}"
-    );
     assert!(message(&bad, "RDB_TABLE_EXIST").contains("`zz`"));
 
     let mut poor = endpoint(&source, "poor");

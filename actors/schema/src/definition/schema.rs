@@ -1,8 +1,8 @@
 //! From a written definition to what moving rows needs.
 
-use oms_core::{Column, Failure, Key, KeyPart, TableName, TableSchema, codes};
+use oms_core::{Cascade, CascadeAction, Column, Failure, Key, KeyPart, TableName, TableSchema, codes};
 
-use super::{ColumnDefinition, IndexKind, IndexPartKey, TableDefinition};
+use super::{ColumnDefinition, IndexKind, IndexPartKey, ReferenceAction, TableDefinition};
 
 impl TableDefinition {
     /// Character set and collation that character columns of this table have when they say nothing.
@@ -83,14 +83,34 @@ impl TableDefinition {
             .collect();
         keys.sort_by_key(|key| !key.primary);
         Ok(TableSchema {
+            cascades: self.cascades(&name.database),
             name,
             engine: self.options.engine.clone().unwrap_or_default(),
             columns,
             keys,
             estimated_rows: 0,
             estimated_bytes: 0,
-            cascades: Vec::new(),
         })
+    }
+
+    /// The foreign keys that change rows of this table, which lies in that database.
+    fn cascades(&self, database: &str) -> Vec<Cascade> {
+        let action = |written: Option<ReferenceAction>| match written? {
+            ReferenceAction::Cascade => Some(CascadeAction::Cascade),
+            ReferenceAction::SetNull => Some(CascadeAction::SetNull),
+            // InnoDB takes SET DEFAULT for RESTRICT.
+            ReferenceAction::Restrict | ReferenceAction::NoAction | ReferenceAction::SetDefault => None,
+        };
+        let keys = self.foreign_keys.iter().map(|key| Cascade {
+            name: key.name.clone(),
+            columns: key.columns.clone(),
+            parent: TableName::new(key.database.as_deref().unwrap_or(database), &key.table),
+            parent_columns: key.referenced.clone(),
+            on_delete: action(key.on_delete),
+            on_update: action(key.on_update),
+        });
+        keys.filter(|key| key.on_delete.or(key.on_update).is_some())
+            .collect()
     }
 }
 

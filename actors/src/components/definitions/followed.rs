@@ -244,10 +244,17 @@ impl Followed {
         name: &TableName,
         default_collation: &dyn Fn(&str) -> String,
     ) -> Result<Option<Arc<TableSchema>>, Failure> {
-        let definition = self.snapshot.tracker.table(name);
-        definition
-            .map(|d| d.to_schema(name.clone(), default_collation).map(Arc::new))
-            .transpose()
+        let tracker = &self.snapshot.tracker;
+        let Some(definition) = tracker.table(name) else {
+            return Ok(None);
+        };
+        let mut shape = definition.to_schema(name.clone(), default_collation)?;
+        // With foreign_key_checks off a child is created before its parent, or outlives it.
+        let may_exist = |parent: &TableName| {
+            !tracker.follows_database(&parent.database) || tracker.table(parent).is_some()
+        };
+        shape.cascades.retain(|key| may_exist(&key.parent));
+        Ok(Some(Arc::new(shape)))
     }
 
     /// Columns of a table that the destination may lack.

@@ -1,6 +1,7 @@
 //! Reading definitions: tables as row movers need them, and the texts that schema migration
 //! converts.
 
+mod cascades;
 mod column_type;
 mod definitions;
 mod objects;

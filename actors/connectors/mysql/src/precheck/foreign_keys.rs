@@ -2,26 +2,27 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::{Failure, PrecheckSide, TableName};
+use mysql_async::{Conn, Error};
+use oms_core::{Failure, PrecheckSide, TableName, TableSchema, codes};
 
 use super::{
+    grants::Grants,
     ledger::{Ledger, listed},
     objects::folded,
     plan::PrecheckPlan,
 };
-use crate::catalog::{Catalog, ForeignKeyRule};
+use crate::{catalog::Catalog, connection::variables};
 
+/// Adds the item about keys that refer to tables outside the project.
 pub(super) async fn check(
     catalog: &mut Catalog<'_>,
     plan: &PrecheckPlan,
     fold: bool,
-    cascades_are_logged: bool,
     ledger: &mut Ledger,
 ) -> Result<(), Failure> {
     let side = PrecheckSide::Source;
     let selected: BTreeSet<TableName> = plan.tables.iter().map(|(s, _)| folded(s, fold)).collect();
     let mut open = Vec::new();
-    let mut cascading = Vec::new();
     for database in plan.source_databases() {
         for key in catalog.foreign_keys(database).await? {
             if !selected.contains(&folded(&key.table, fold)) {
@@ -32,9 +33,6 @@ pub(super) async fn check(
                     "{} of {} refers to {}",
                     key.name, key.table, key.referenced
                 ));
-            }
-            if key.on_delete == ForeignKeyRule::Changes || key.on_update == ForeignKeyRule::Changes {
-                cascading.push(format!("{} of {}", key.name, key.table));
             }
         }
     }
@@ -53,25 +51,35 @@ pub(super) async fn check(
             "Select the tables referred to as well. Skip this if they exist at the destination already.",
         );
     }
-    if cascading.is_empty() || !plan.steps.incr {
-        ledger.passed("DB_NO_FOREIGN_KEY", side, "no foreign key changes rows by itself");
-    } else if cascades_are_logged {
-        ledger.passed(
-            "DB_NO_FOREIGN_KEY",
-            side,
-            "changes made by foreign keys are logged by this source",
-        );
-    } else {
+    Ok(())
+}
+
+/// Fails where MySQL cannot tell the position of the snapshot in which tables are read that foreign keys change.
+pub(super) async fn snapshots(
+    conn: &mut Conn,
+    tables: &[TableSchema],
+    ledger: &mut Ledger,
+) -> Result<(), Error> {
+    let changed = tables.iter().filter(|table| !table.cascades.is_empty());
+    let changed: Vec<String> = changed.map(|table| table.name.to_string()).collect();
+    if changed.is_empty() || Grants::of(conn).await?.has_global("PROCESS") {
+        return Ok(());
+    }
+    let mode = variables(conn, &["gtid_mode"]).await?;
+    if !mode
+        .get("gtid_mode")
+        .is_some_and(|m| m.eq_ignore_ascii_case("ON"))
+    {
         ledger.failed_skippable(
             "DB_NO_FOREIGN_KEY",
-            side,
-            None,
+            PrecheckSide::Source,
+            Some(codes::src::PRIVILEGE_MISSING),
             format!(
-                "foreign keys with CASCADE or SET NULL, whose effects this source does not log: {}",
-                listed(&cascading)
+                "missing privilege PROCESS ON *.*: without it and without GTID mode, tables that CASCADE or SET NULL change \
+                 cannot be read at a known position of the log: {}",
+                listed(&changed)
             ),
-            "Avoid deletes and key updates of referred rows during the migration, or drop the rules. Skip this only if \
-             no such change happens; full verification would show it.",
+            "GRANT PROCESS ON *.* TO the account, or enable GTID mode. Skip this only if these keys do not act during full import.",
         );
     }
     Ok(())

@@ -31,7 +31,6 @@ pub(super) async fn source(
     catalog: &mut Catalog<'_>,
     info: &ServerInfo,
     plan: &PrecheckPlan,
-    cascades_are_logged: bool,
     ledger: &mut Ledger,
 ) -> Result<SourceObjects, Failure> {
     let side = PrecheckSide::Source;
@@ -108,7 +107,7 @@ pub(super) async fn source(
     let tables = catalog.load_tables(&readable).await?;
     keys(&tables, info, plan, ledger);
 
-    foreign_keys::check(catalog, plan, fold, cascades_are_logged, ledger).await?;
+    foreign_keys::check(catalog, plan, fold, ledger).await?;
     views(catalog, plan, &existing, fold, ledger).await?;
     Ok(SourceObjects { tables })
 }

@@ -4,6 +4,7 @@ use mysql_async::Conn;
 use oms_core::{Failure, PrecheckItem, PrecheckSide};
 
 use super::{
+    foreign_keys,
     ledger::Ledger,
     log, moments, objects,
     pair::{self, End},
@@ -142,19 +143,15 @@ async fn check_source(
         }
     }
     privileges::source(conn, info, plan, ledger).await.map_err(at)?;
-    // MySQL 9.6 moved foreign keys out of the engine, where their changes are logged; the variable
-    // tells whether they still are in it.
-    let native = variables(conn, &["innodb_native_foreign_keys"])
-        .await
-        .map_err(at)?;
-    let native_off = native
-        .get("innodb_native_foreign_keys")
-        .is_some_and(|v| v.eq_ignore_ascii_case("OFF"));
-    // Rows that are compared tell every change, whatever made it.
-    let logged = native_off || info.flavor == Flavor::OceanBase;
     let mut catalog = Catalog::new(conn, info.flavor, Side::Source);
-    let found = objects::source(&mut catalog, info, plan, logged, ledger).await?;
+    let mut found = objects::source(&mut catalog, info, plan, ledger).await?;
     if plan.steps.full && plan.steps.incr && info.flavor == Flavor::Mysql {
+        if !catalog.logs_cascades().await? {
+            catalog.load_cascades(&mut found.tables).await?;
+        }
+        foreign_keys::snapshots(conn, &found.tables, ledger)
+            .await
+            .map_err(at)?;
         privileges::snapshots(conn, &found.tables, ledger)
             .await
             .map_err(at)?;

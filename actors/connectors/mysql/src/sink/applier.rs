@@ -7,7 +7,7 @@ use oms_core::{Applier, Failure, LaneState, Row, RowOp};
 
 use super::{
     batch::{self, Change, Step},
-    block,
+    block, cascade,
     fence::{Fence, Opening},
     journal::Journal,
     packet::{Expect, Origin, Outlet, Packet},
@@ -106,7 +106,11 @@ impl MysqlApplier {
     /// The statement that is the whole transaction, if there can be one.
     async fn block(&mut self, ops: &[RowOp], state: &LaneState) -> Result<Option<Vec<u8>>, Failure> {
         let rows = ops.iter().flat_map(|op| [&op.before, &op.after]).flatten();
-        if !self.blocks || self.session.one_by_one || rows.map(Row::size).sum::<usize>() > block::MOST_BYTES {
+        if !self.blocks
+            || self.session.one_by_one
+            || has_actions(ops)
+            || rows.map(Row::size).sum::<usize>() > block::MOST_BYTES
+        {
             return Ok(None);
         }
         let mut block = self.fence.block(&self.session, state)?;
@@ -151,6 +155,14 @@ impl MysqlApplier {
     }
 
     async fn write_within(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
+        if has_actions(ops) {
+            if self.resolver.is_some() || self.journal.is_some() {
+                return Err(impossible(
+                    "the action of a foreign key where both ends are written",
+                ));
+            }
+            return cascade::write(&mut self.session, &self.plans, ops).await;
+        }
         let Some(resolver) = &mut self.resolver else {
             execute(&mut self.session, &self.plans, ops, None, Matching::Key).await?;
             return self.note(ops).await;
@@ -174,6 +186,11 @@ impl MysqlApplier {
     }
 }
 
+/// Whether actions of foreign keys are among the changes.
+fn has_actions(ops: &[RowOp]) -> bool {
+    ops.iter().any(|op| op.cascades)
+}
+
 /// Writes changes in order; with an opening its transaction begins with them.
 pub(crate) async fn execute(
     session: &mut Session,
@@ -187,7 +204,7 @@ pub(crate) async fn execute(
     packet.send(session).await
 }
 
-async fn add_all(
+pub(super) async fn add_all(
     session: &mut Session,
     packet: &mut impl Outlet,
     plans: &Plans,
@@ -418,8 +435,8 @@ impl Applier for MysqlApplier {
     }
 
     async fn begin_writing(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
-        if self.resolver.is_some() {
-            // What is undone for a conflict must not be the beginning.
+        if self.resolver.is_some() || has_actions(ops) {
+            // What is undone for a conflict must not be the beginning, and actions read before they write.
             self.begin().await?;
             return self.write(ops).await;
         }

@@ -14,6 +14,7 @@ mod applier;
 mod batch;
 mod block;
 mod bulk;
+mod cascade;
 pub mod charset;
 mod chunk_writer;
 mod claim;

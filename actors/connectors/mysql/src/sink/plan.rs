@@ -5,7 +5,7 @@ use std::sync::Arc;
 use oms_core::{Column, ColumnType, Failure, Row, RowBuilder, TableName, TablePair, Value, codes};
 use smallvec::SmallVec;
 
-use super::{bulk::BulkInsert, charset::Decoder, dialect::Dialect, literal, load};
+use super::{bulk::BulkInsert, cascade::CascadePlan, charset::Decoder, dialect::Dialect, literal, load};
 use crate::connection::ServerInfo;
 
 /// The bytes that identify a row; most keys need no allocation.
@@ -245,7 +245,7 @@ impl TablePlan {
 }
 
 impl ColumnPlan {
-    fn new(
+    pub(super) fn new(
         table: &TableName,
         source: usize,
         from: &Column,
@@ -384,7 +384,10 @@ fn member_numbers(from: &ColumnType, to: &ColumnType) -> Option<Vec<Option<u32>>
 
 /// The plans of a claim, by number of the table.
 #[derive(Debug)]
-pub(crate) struct Plans(Vec<TablePlan>);
+pub(crate) struct Plans {
+    tables: Vec<TablePlan>,
+    pub(super) cascades: CascadePlan,
+}
 
 impl Plans {
     pub(crate) fn new(
@@ -392,20 +395,20 @@ impl Plans {
         server: &ServerInfo,
         dialect: &dyn Dialect,
     ) -> Result<Self, Failure> {
-        tables
-            .iter()
-            .map(|t| TablePlan::new(t, server, dialect))
-            .collect::<Result<_, _>>()
-            .map(Self)
+        let plans = tables.iter().map(|t| TablePlan::new(t, server, dialect));
+        Ok(Self {
+            tables: plans.collect::<Result<_, _>>()?,
+            cascades: CascadePlan::new(tables, server)?,
+        })
     }
 
     /// All of them.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &TablePlan> {
-        self.0.iter()
+        self.tables.iter()
     }
 
     pub(crate) fn get(&self, table: u32) -> Result<&TablePlan, Failure> {
-        self.0.get(table as usize).ok_or_else(|| {
+        self.tables.get(table as usize).ok_or_else(|| {
             Failure::new(
                 codes::apply::INTERNAL,
                 format!("table number {table} was not announced"),

@@ -5,7 +5,7 @@ use oms_core::Generated;
 use super::{Reader, Result};
 use crate::{
     CheckDefinition, ColumnKey, ColumnPosition, ColumnSpec, Flavor, GeneratedColumn, RowPeriod,
-    syntax::{table, unwrap_parentheses},
+    syntax::unwrap_parentheses,
 };
 
 impl Reader<'_> {
@@ -72,7 +72,7 @@ impl Reader<'_> {
         } else if self.c.is_word(0, "CONSTRAINT") || self.c.is_word(0, "CHECK") {
             self.column_check(spec)?;
         } else if self.c.is_word(0, "REFERENCES") {
-            let key = table::references(&mut self.c, String::new(), vec![column.name.clone()])?;
+            let key = self.references(String::new(), vec![spec.column.name.clone()])?;
             spec.references = Some(key);
         } else if self.serial_default(spec) {
         } else {

@@ -99,6 +99,20 @@ impl Reader<'_> {
         (self.c.accept("KEY") || self.c.accept("INDEX")).then_some(IndexKind::Plain)
     }
 
+    /// From REFERENCES on, with the parent's name as the server keeps it.
+    pub(super) fn references(
+        &mut self,
+        name: String,
+        columns: Vec<String>,
+    ) -> Result<crate::ForeignKeyDefinition> {
+        let mut key = table::references(&mut self.c, name, columns)?;
+        if self.context.lower_case_names {
+            key.table = key.table.to_lowercase();
+            key.database = key.database.map(|database| database.to_lowercase());
+        }
+        Ok(key)
+    }
+
     fn foreign_key(&mut self, symbol: Option<String>, mut if_not_exists: bool) -> Result<Constraint> {
         if_not_exists |= self.if_not_exists();
         let index = if self.c.is_symbol(0, "(") {
@@ -107,7 +121,7 @@ impl Reader<'_> {
             Some(self.c.name()?)
         };
         let columns = self.c.names_in_parentheses()?;
-        let key = table::references(&mut self.c, symbol.unwrap_or_default(), columns)?;
+        let key = self.references(symbol.unwrap_or_default(), columns)?;
         Ok(Constraint {
             element: TableElement::ForeignKey(ForeignKeySpec {
                 key,

@@ -41,4 +41,8 @@ area! {
         "Its client is gone, or it was killed, in the middle of a statement that defines objects, and the server still works on it. \
          Some versions of OceanBase never end it and let every other such statement wait.",
         "See `SHOW FULL PROCESSLIST` at the destination. If the session stays, restart the destination's server; the component continues by itself when it is back.";
+    CASCADE_NOT_REPRODUCIBLE = "OMS-DST-0014", StopAndAsk, "what a foreign key does cannot be reproduced at the destination",
+        "The source does not log the rows that CASCADE and SET NULL change. They are found at the destination from the changes of their parents, \
+         which needs both tables in the project with the key's columns, and the parent with all its rows.",
+        "Select the parent without a filter, or leave the child table out. If the key never acts, or the children may stay as they are, add DB_NO_FOREIGN_KEY to `precheck.skip` and resume.";
 }

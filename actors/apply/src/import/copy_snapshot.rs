@@ -1,4 +1,4 @@
-//! Copying a table without a key.
+//! Copying whole tables in one snapshot: one without a key, or those that foreign keys change.
 
 use oms_core::{
     ChunkRange, ChunkReceipt, ChunkWriter, ExistingRows, Failure, Position, RowBatch, SnapshotReader,
@@ -8,23 +8,30 @@ use oms_core::{
 use tokio::time::Instant;
 
 use super::{
+    TableState,
     backoff::Backoff,
+    groups::SnapshotGroup,
     pass::{Connections, Pass, Trouble},
 };
 
 impl Pass {
-    /// Copies the whole table in one snapshot, from the beginning unless it is complete.
-    pub(super) async fn copy_whole(
+    /// Copies the tables in one snapshot, from the beginning unless all are complete. `first` stands for them among the work.
+    pub(super) async fn copy_group(
         &self,
-        table: usize,
-        pair: &TablePair,
+        first: usize,
+        group: &SnapshotGroup,
         connections: &mut Connections,
     ) -> Result<(), Trouble> {
-        self.work.exhaust(table);
+        self.work.exhaust(first);
         let mut backoff = Backoff::new(&self.config.retry);
         loop {
-            match self.copy_once(table, pair, connections).await {
-                Ok(()) => return Ok(()),
+            match self.copy_once(group, connections).await {
+                Ok(()) => {
+                    for table in group.tables.iter().filter(|table| **table != first) {
+                        self.progress.enter(*table, TableState::Finished);
+                    }
+                    return Ok(());
+                }
                 Err(Trouble::Table(failure)) => {
                     connections.drop_all();
                     self.again(&mut backoff, failure).await?;
@@ -34,24 +41,62 @@ impl Pass {
         }
     }
 
-    async fn copy_once(
-        &self,
-        table: usize,
-        pair: &TablePair,
-        connections: &mut Connections,
-    ) -> Result<(), Trouble> {
-        let receipts = self.claim.receipts(&pair.source.name).await?;
-        let rows = receipts.iter().map(|r| r.rows).sum();
-        let bytes = receipts.iter().map(|r| r.bytes).sum();
-        let last = receipts.iter().max_by_key(|r| r.number);
+    async fn copy_once(&self, group: &SnapshotGroup, connections: &mut Connections) -> Result<(), Trouble> {
+        let mut members = Vec::new();
+        for &table in &group.tables {
+            if let Some(pair) = self.tables.get(table) {
+                members.push((table, pair, self.claim.receipts(&pair.source.name).await?));
+            }
+        }
         // Only the chunk that says "that was all" has no rows.
-        if let Some(last) = last.filter(|r| r.rows == 0) {
-            self.work.restore(table, rows, bytes, last.snapshot.clone());
-            self.progress.set(table, rows, bytes);
+        let end = |receipts: &[ChunkReceipt]| {
+            let last = receipts.iter().max_by_key(|r| r.number);
+            last.filter(|r| r.rows == 0).and_then(|r| r.snapshot.clone())
+        };
+        if let Some(snapshot) = members.first().and_then(|m| end(&m.2))
+            && members.iter().all(|m| end(&m.2).as_ref() == Some(&snapshot))
+        {
+            for (table, _, receipts) in &members {
+                let rows = receipts.iter().map(|r| r.rows).sum();
+                let bytes = receipts.iter().map(|r| r.bytes).sum();
+                self.work.restore(*table, rows, bytes, Some(snapshot.clone()));
+                self.progress.set(*table, rows, bytes);
+            }
             return Ok(());
         }
-        let mut clear = last.is_some();
+        for (table, pair, receipts) in &members {
+            self.empty(*table, pair, !receipts.is_empty()).await?;
+        }
+        let reader = connections.reader(self).await?;
+        let snapshot = reader.begin_consistent(&group.watched).await?;
+        for (at, (table, pair, _)) in members.iter().enumerate() {
+            self.progress.enter(*table, TableState::Running);
+            match self.copy_rows(*table, pair, &snapshot, connections).await {
+                Err(Trouble::Table(failure)) if at > 0 => {
+                    let with = format!("{}, which is read in the same snapshot", pair.source.name);
+                    return Err(Trouble::Table(failure.context(with)));
+                }
+                copied => copied?,
+            }
+        }
+        let done = connections.reader(self).await?;
+        if done.end_consistent().await.is_err() {
+            // All rows are written; only the connection is of no use any more.
+            connections.drop_reader();
+        }
+        for table in &group.tables {
+            self.work.set_snapshot(*table, snapshot.clone());
+        }
+        Ok(())
+    }
+
+    /// Removes what an earlier snapshot has left of a table.
+    async fn empty(&self, table: usize, pair: &TablePair, begun: bool) -> Result<(), Trouble> {
+        let mut clear = begun;
         if !clear && self.sink.has_rows(&pair.destination.name).await? {
+            if pair.key.is_some() {
+                return Err(Trouble::Table(self.not_empty(pair, "")));
+            }
             if self.config.check_empty {
                 let more = " and has no key to tell them from those of the source; resuming empties it first";
                 return Err(Trouble::Table(self.not_empty(pair, more)));
@@ -63,10 +108,18 @@ impl Pass {
         }
         self.work.restore(table, 0, 0, None);
         self.progress.set(table, 0, 0);
+        Ok(())
+    }
+
+    /// Copies all rows of a table from the snapshot that the reader is in.
+    async fn copy_rows(
+        &self,
+        table: usize,
+        pair: &TablePair,
+        snapshot: &Position,
+        connections: &mut Connections,
+    ) -> Result<(), Trouble> {
         let reader = connections.reader(self).await?;
-        let snapshot = reader
-            .begin_consistent(std::slice::from_ref(&pair.source.name))
-            .await?;
         reader.read_all(pair.source.clone()).await?;
         let mut number = 0;
         loop {
@@ -79,7 +132,7 @@ impl Pass {
                 }
             };
             let end = batch.rows.is_empty();
-            let receipt = receipt(pair, number, &batch, &snapshot);
+            let receipt = receipt(pair, number, &batch, snapshot);
             self.throttle.pass(receipt.rows, receipt.bytes).await;
             // The rows are still in memory, so a failure to write them does not cost the snapshot.
             let mut backoff = Backoff::new(&self.config.retry);
@@ -104,16 +157,9 @@ impl Pass {
             self.counters.add_transactions(1);
             number += 1;
             if end {
-                break;
+                return Ok(());
             }
         }
-        let done = connections.reader(self).await?;
-        if done.end_consistent().await.is_err() {
-            // All rows are written; only the connection is of no use any more.
-            connections.drop_reader();
-        }
-        self.work.set_snapshot(table, snapshot);
-        Ok(())
     }
 }
 

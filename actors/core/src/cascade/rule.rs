@@ -13,7 +13,7 @@ pub struct Cascade {
     pub columns: Vec<String>,
     /// The table referred to.
     pub parent: TableName,
-    /// The parent's columns, in the order of `columns`.
+    /// The parent's columns, in the order of `columns`; none: those of its primary key.
     pub parent_columns: Vec<String>,
     /// What a deleted parent does to its children; `None`: nothing.
     pub on_delete: Option<CascadeAction>,

@@ -1,0 +1,7 @@
+//! Actions of foreign keys that the source does not log: `node/docs/foreign-keys.md`.
+
+mod actions;
+mod scope;
+
+pub(crate) use actions::CascadeActions;
+pub use scope::CascadeScope;

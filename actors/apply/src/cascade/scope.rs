@@ -1,0 +1,182 @@
+//! Which cascading keys a project can reproduce.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use oms_core::{Cascade, CascadeAction, Failure, TableName, TablePair, TableSchema, codes};
+
+use crate::TableShape;
+
+/// What of a project decides whether the actions of a foreign key can be known at the destination. The precheck and the
+/// components that run both ask it, so DDL and objects that leave meet the rules of the precheck.
+#[derive(Clone, Debug, Default)]
+pub struct CascadeScope {
+    /// Filters and choices of columns and changes.
+    pub choices: BTreeMap<TableName, TableShape>,
+    /// Tables that share their destination with others.
+    pub merged: BTreeSet<TableName>,
+    /// Why no key at all can be reproduced.
+    pub obstacle: Option<&'static str>,
+    /// The user has accepted that keys which cannot be reproduced are not.
+    pub accepted: bool,
+}
+
+impl CascadeScope {
+    /// The keys of these tables, which are all of the project's, that cannot be reproduced: each with its name and the reason.
+    pub fn refused<'t>(&self, tables: impl Iterator<Item = &'t TableSchema> + Clone) -> Vec<String> {
+        let selected = tables.clone().map(|table| &table.name).collect();
+        let mut refused = Vec::new();
+        for table in tables {
+            for key in &table.cascades {
+                if let Err(why) = self.seen(&table.name, key, &selected) {
+                    refused.push(format!("`{}` of {} ({why})", key.name, table.name));
+                }
+            }
+        }
+        refused
+    }
+
+    /// The pairs with just the keys that are to be reproduced, under the names that their columns have in the pairs.
+    ///
+    /// # Errors
+    /// `OMS-DST-0014` names the keys that cannot be, unless that is accepted.
+    pub fn reproduced(&self, pairs: &[TablePair]) -> Result<Vec<TablePair>, Failure> {
+        let refused = self.refused(pairs.iter().map(|pair| &*pair.source));
+        if !refused.is_empty() && !self.accepted {
+            return Err(Failure::new(
+                codes::dst::CASCADE_NOT_REPRODUCIBLE,
+                refused.join(", "),
+            ));
+        }
+        let selected = pairs.iter().map(|pair| &pair.source.name).collect();
+        let mut pairs_seen = pairs.to_vec();
+        for pair in pairs_seen.iter_mut().filter(|p| !p.source.cascades.is_empty()) {
+            let table = Arc::make_mut(&mut pair.source);
+            let seen = |key| self.seen(&table.name, key, &selected).ok();
+            table.cascades = table.cascades.iter().filter_map(seen).collect();
+        }
+        Ok(pairs_seen)
+    }
+
+    fn seen(
+        &self,
+        child: &TableName,
+        key: &Cascade,
+        selected: &BTreeSet<&TableName>,
+    ) -> Result<Cascade, String> {
+        let parent = &key.parent;
+        if let Some(obstacle) = self.obstacle {
+            return Err(obstacle.to_owned());
+        }
+        if let Some(table) = [child, parent].into_iter().find(|t| self.merged.contains(t)) {
+            return Err(format!("{table} is merged with other tables"));
+        }
+        if !selected.contains(parent) {
+            return Err(format!("its parent {parent} is not selected"));
+        }
+        if self.choices.get(parent).is_some_and(|c| c.filter.is_some()) {
+            return Err(format!("its parent {parent} is filtered"));
+        }
+        let updates = key.on_update.is_some() || key.on_delete == Some(CascadeAction::SetNull);
+        if let Some(choice) = self.choices.get(child).filter(|_| updates)
+            && let Some(column) = choice.columns_read().iter().find(|c| names(&key.columns, c))
+        {
+            return Err(format!(
+                "a filter or an added column reads `{column}`, which the key changes"
+            ));
+        }
+        Ok(Cascade {
+            columns: self.moved(child, &key.columns)?,
+            parent_columns: self.moved(parent, &key.parent_columns)?,
+            ..key.clone()
+        })
+    }
+
+    /// The names under which columns move, with all their changes.
+    fn moved(&self, table: &TableName, columns: &[String]) -> Result<Vec<String>, String> {
+        let Some(choice) = self.choices.get(table) else {
+            return Ok(columns.to_vec());
+        };
+        if !choice.changes.is_all() {
+            return Err(format!("`dml` leaves out changes of {table}"));
+        }
+        let moved = |column: &String| {
+            if names(&choice.omitted, column)
+                || !(choice.columns.is_empty() || names(&choice.columns, column))
+            {
+                return Err(format!("column `{column}` of {table} does not move"));
+            }
+            let renamed = choice.renamed.iter().find(|(from, _)| same(from, column));
+            Ok(renamed.map_or(column, |(_, to)| to).clone())
+        };
+        columns.iter().map(moved).collect()
+    }
+}
+
+fn same(a: &str, b: &str) -> bool {
+    a.to_lowercase() == b.to_lowercase()
+}
+
+fn names(columns: &[String], column: &str) -> bool {
+    columns.iter().any(|c| same(c, column))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(table: &str) -> TableName {
+        TableName::new("d", table)
+    }
+
+    fn judged(table: &str, choice: TableShape, on_delete: CascadeAction) -> Result<Cascade, String> {
+        let scope = CascadeScope {
+            choices: [(name(table), choice)].into(),
+            ..CascadeScope::default()
+        };
+        let key = Cascade {
+            name: "k".into(),
+            columns: vec!["p".into()],
+            parent: name("parent"),
+            parent_columns: vec!["id".into()],
+            on_delete: Some(on_delete),
+            on_update: None,
+        };
+        scope.seen(&name("child"), &key, &[&name("child"), &name("parent")].into())
+    }
+
+    #[test]
+    fn only_choices_that_hide_an_action_refuse_a_key() {
+        let filter = |text: &str| TableShape {
+            filter: Some(text.into()),
+            ..TableShape::default()
+        };
+        assert!(judged("child", filter("p > 1"), CascadeAction::Cascade).is_ok());
+        assert!(judged("child", filter("v > 1"), CascadeAction::SetNull).is_ok());
+        let why = judged("child", filter("P > 1"), CascadeAction::SetNull).unwrap_err();
+        assert!(why.contains("which the key changes"), "{why}");
+        let why = judged("parent", filter("id > 1"), CascadeAction::Cascade).unwrap_err();
+        assert!(why.contains("is filtered"), "{why}");
+        let omitted = TableShape {
+            omitted: vec!["p".into()],
+            ..TableShape::default()
+        };
+        let why = judged("child", omitted, CascadeAction::Cascade).unwrap_err();
+        assert!(why.contains("does not move"), "{why}");
+    }
+
+    #[test]
+    fn keys_follow_renamed_columns() {
+        let renamed = TableShape {
+            renamed: vec![("ID".into(), "number".into())],
+            ..TableShape::default()
+        };
+        let key = judged("parent", renamed, CascadeAction::Cascade).unwrap();
+        assert_eq!(
+            (key.columns, key.parent_columns),
+            (vec!["p".into()], vec!["number".into()])
+        );
+    }
+}

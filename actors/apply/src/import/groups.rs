@@ -1,0 +1,72 @@
+//! Which tables are read together in one snapshot, because foreign keys change their rows unlogged.
+
+use std::collections::BTreeSet;
+
+use oms_core::{CascadeGraph, Claim, Failure, Sink, Source, TableName, TablePair};
+
+use super::{ExistingPolicy, ImportConfig};
+
+/// Tables that are copied in one snapshot, all or none.
+#[derive(Clone, Debug)]
+pub(super) struct SnapshotGroup {
+    /// Their numbers, ascending.
+    pub(super) tables: Vec<usize>,
+    /// The tables whose logged changes may change them: themselves and their parents.
+    pub(super) watched: Vec<TableName>,
+}
+
+impl SnapshotGroup {
+    /// A table by itself.
+    pub(super) fn single(table: usize, pair: &TablePair) -> Self {
+        Self {
+            tables: vec![table],
+            watched: vec![pair.source.name.clone()],
+        }
+    }
+}
+
+/// The groups of cascading keys that can be copied in a snapshot. The answer is the same in every pass, because each way of
+/// copying leaves receipts that tell it.
+pub(super) async fn snapshot_groups(
+    tables: &[TablePair],
+    config: &ImportConfig,
+    (source, sink, claim): (&dyn Source, &dyn Sink, &dyn Claim),
+) -> Result<Vec<SnapshotGroup>, Failure> {
+    let keeps_rows = config.existing == ExistingPolicy::Ignore || !config.check_empty;
+    let mut groups = Vec::new();
+    for numbers in CascadeGraph::of(tables).groups() {
+        let numbers: Vec<usize> = numbers.into_iter().map(|n| n as usize).collect();
+        let (mut begun, mut by_chunks) = (false, false);
+        let mut watched = BTreeSet::new();
+        for pair in numbers.iter().filter_map(|n| tables.get(*n)) {
+            watched.insert(pair.source.name.clone());
+            watched.extend(pair.source.cascades.iter().map(|key| key.parent.clone()));
+            if pair.key.is_none() {
+                continue;
+            }
+            match claim.receipts(&pair.source.name).await?.first() {
+                Some(receipt) if receipt.snapshot.is_some() => begun = true,
+                Some(_) => by_chunks = true,
+                // An interrupted snapshot is removed whole, which rows that are not ours would not survive.
+                None => by_chunks |= keeps_rows && sink.has_rows(&pair.destination.name).await?,
+            }
+        }
+        let watched = Vec::from_iter(watched);
+        if !by_chunks && (begun || !config.optional_snapshots || has_snapshots(source, &watched).await?) {
+            groups.push(SnapshotGroup {
+                tables: numbers,
+                watched,
+            });
+        }
+    }
+    Ok(groups)
+}
+
+async fn has_snapshots(source: &dyn Source, tables: &[TableName]) -> Result<bool, Failure> {
+    let mut reader = source.open_snapshot().await?;
+    match reader.begin_consistent(tables).await {
+        Ok(_) => reader.end_consistent().await.map(|()| true),
+        Err(failure) if failure.is_transient() => Err(failure),
+        Err(_) => Ok(false),
+    }
+}

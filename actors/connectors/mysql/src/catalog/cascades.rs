@@ -1,0 +1,146 @@
+//! The foreign keys of tables that have CASCADE or SET NULL.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mysql_async::{Row, prelude::Queryable};
+use oms_core::{Cascade, CascadeAction, Failure, TableName, TableSchema, codes};
+
+use super::{Catalog, quoted, text};
+use crate::connection::{Flavor, failure, variables};
+
+/// Up to this many tables of a database are asked for one by one.
+const FEW_TABLES: usize = 12;
+
+const COLUMNS: &str = "SELECT table_name AS a, constraint_name AS b, column_name AS c, referenced_table_schema AS d, \
+    referenced_table_name AS e, referenced_column_name AS f FROM information_schema.key_column_usage \
+    WHERE table_schema = ? AND referenced_table_name IS NOT NULL";
+const ORDER: &str = "ORDER BY table_name, constraint_name, ordinal_position";
+
+impl Catalog<'_> {
+    /// Whether the server's changes include the rows that foreign keys change. MySQL 9.6 moved foreign keys out of the engine,
+    /// where they are logged; OceanBase's changes come from comparing rows.
+    pub async fn logs_cascades(&mut self) -> Result<bool, Failure> {
+        const NATIVE: &str = "innodb_native_foreign_keys";
+        if self.flavor == Flavor::OceanBase {
+            return Ok(true);
+        }
+        let found = variables(self.conn, &[NATIVE]).await;
+        let found = found.map_err(|e| failure(e, self.side))?;
+        Ok(found.get(NATIVE).is_some_and(|v| v.eq_ignore_ascii_case("OFF")))
+    }
+
+    /// Fills in [`TableSchema::cascades`].
+    ///
+    /// The actions are read from SHOW CREATE TABLE: MariaDB hides `referential_constraints` from accounts that may only SELECT.
+    ///
+    /// # Errors
+    /// `OMS-SCHEMA-0004` for a key that the definition does not show.
+    pub async fn load_cascades(&mut self, tables: &mut [TableSchema]) -> Result<(), Failure> {
+        let mut keys = self.referring_columns(tables).await?;
+        for table in tables {
+            let Some(keys) = keys.remove(&table.name) else {
+                continue;
+            };
+            let shown: Option<Row> = self
+                .conn
+                .query_first(format!("SHOW CREATE TABLE {}", table.name))
+                .await
+                .map_err(|e| failure(e, self.side).context(&table.name))?;
+            let definition = shown.map(|row| text(&row, 1)).unwrap_or_default();
+            for mut key in keys {
+                let Some(words) = keywords(&definition, &key.name) else {
+                    let detail = format!("{}: its definition lacks foreign key `{}`", table.name, key.name);
+                    return Err(Failure::new(codes::schema::STATEMENT_NOT_UNDERSTOOD, detail));
+                };
+                (key.on_delete, key.on_update) = (action(&words, "DELETE"), action(&words, "UPDATE"));
+                if key.on_delete.or(key.on_update).is_some() {
+                    table.cascades.push(key);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// All foreign keys of the tables, without their actions.
+    async fn referring_columns(
+        &mut self,
+        tables: &[TableSchema],
+    ) -> Result<BTreeMap<TableName, Vec<Cascade>>, Failure> {
+        let mut by_database: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        for TableSchema { name, .. } in tables {
+            by_database.entry(&name.database).or_default().insert(&name.table);
+        }
+        let mut found: BTreeMap<TableName, Vec<Cascade>> = BTreeMap::new();
+        for (database, names) in by_database {
+            let mut rows = Vec::new();
+            if names.len() > FEW_TABLES {
+                rows = self.rows(&format!("{COLUMNS} {ORDER}"), (database,)).await?;
+            } else {
+                for name in names {
+                    let query = format!("{COLUMNS} AND table_name = ? {ORDER}");
+                    let of_name = self.rows(&query, (database, name)).await?;
+                    rows.extend(of_name.into_iter().filter(|row| text(row, 0) == name));
+                }
+            }
+            for row in rows {
+                let keys = found.entry(TableName::new(database, text(&row, 0))).or_default();
+                let name = text(&row, 1);
+                if keys.iter().all(|key| key.name != name) {
+                    keys.push(Cascade {
+                        name: name.clone(),
+                        columns: Vec::new(),
+                        parent: TableName::new(text(&row, 3), text(&row, 4)),
+                        parent_columns: Vec::new(),
+                        on_delete: None,
+                        on_update: None,
+                    });
+                }
+                if let Some(key) = keys.iter_mut().find(|key| key.name == name) {
+                    key.columns.push(text(&row, 2));
+                    key.parent_columns.push(text(&row, 5));
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// The line of a foreign key in a table's definition, without its quoted names.
+fn keywords(definition: &str, key: &str) -> Option<String> {
+    let (_, rest) = definition.split_once(&format!("\n  CONSTRAINT {} FOREIGN KEY (", quoted(key)))?;
+    let mut words = String::new();
+    for part in rest.split('`').step_by(2) {
+        match part.split_once('\n') {
+            Some((last, _)) => return Some(words + last),
+            None => words.push_str(part),
+        }
+    }
+    None
+}
+
+fn action(words: &str, event: &str) -> Option<CascadeAction> {
+    let actions = [
+        ("CASCADE", CascadeAction::Cascade),
+        ("SET NULL", CascadeAction::SetNull),
+    ];
+    let found = actions
+        .into_iter()
+        .find(|(action, _)| words.contains(&format!(" ON {event} {action}")));
+    found.map(|(_, action)| action)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_not_taken_for_actions() {
+        let definition = "CREATE TABLE `t` (\n  `a` int,\n  \
+            CONSTRAINT `k``1` FOREIGN KEY (`a`) REFERENCES ` ON DELETE CASCADE\n` (`x`) ON UPDATE SET NULL,\n  \
+            CONSTRAINT `k2` FOREIGN KEY (`a`) REFERENCES `p` (`x`) ON DELETE CASCADE ON UPDATE NO ACTION\n) ENGINE=InnoDB";
+        let actions = |key| keywords(definition, key).map(|w| (action(&w, "DELETE"), action(&w, "UPDATE")));
+        assert_eq!(actions("k`1"), Some((None, Some(CascadeAction::SetNull))));
+        assert_eq!(actions("k2"), Some((Some(CascadeAction::Cascade), None)));
+        assert_eq!(actions("k3"), None);
+    }
+}

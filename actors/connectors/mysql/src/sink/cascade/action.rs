@@ -1,0 +1,252 @@
+//! What a foreign key does to rows of one table, as statements. Pure.
+
+use oms_core::{CascadeAction, CascadeEdge, ColumnType, Failure, ParentChange, Row, RowOp};
+
+use super::CascadePlan;
+use crate::sink::{
+    literal,
+    plan::{ColumnPlan, Plans},
+    session::impossible,
+    statement::unfit,
+    value,
+};
+
+/// A value as SQL.
+pub(super) type Literal = Vec<u8>;
+
+/// Values of some columns of one row; `None` is NULL.
+pub(super) type Values = Vec<Option<Literal>>;
+
+/// The change of all rows of a table that refer to some parent rows.
+#[derive(Debug)]
+pub(super) struct Action {
+    pub(super) table: u32,
+    /// The source columns by which rows are found.
+    pub(super) columns: Vec<usize>,
+    /// What they hold in those rows.
+    pub(super) keys: Vec<Values>,
+    /// The columns that get a new value; `None`: the rows are deleted.
+    pub(super) set: Option<Vec<(usize, Literal)>>,
+}
+
+impl Action {
+    /// Of an op that [`RowOp::cascades`].
+    pub(super) fn of(op: &RowOp, plans: &Plans) -> Result<Self, Failure> {
+        let table = plans.get(op.table)?;
+        let literals = |row: &Row, to_store: bool| -> Result<Vec<(usize, Literal)>, Failure> {
+            let mut all = Vec::new();
+            for (index, held) in row.iter().enumerate().filter(|(_, held)| !held.is_absent()) {
+                let column = plans.cascades.column(op.table, index)?;
+                let mut text = Vec::new();
+                let written = match to_store {
+                    true => value::write(&mut text, column, held).map(drop),
+                    false => value::key_literal(&mut text, column, held),
+                };
+                written.map_err(|reason| unfit(table, column, reason))?;
+                all.push((index, text));
+            }
+            Ok(all)
+        };
+        let before = op.before.as_ref();
+        let before = before.ok_or_else(|| impossible("a foreign key's action without values"))?;
+        let (columns, key): (Vec<usize>, Vec<Literal>) = literals(before, false)?.into_iter().unzip();
+        Ok(Self {
+            table: op.table,
+            columns,
+            keys: vec![key.into_iter().map(Some).collect()],
+            set: op.after.as_ref().map(|after| literals(after, true)).transpose()?,
+        })
+    }
+
+    /// Whether the two differ in their keys only.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        (self.table, &self.columns, &self.set) == (other.table, &other.columns, &other.set)
+    }
+
+    /// The keys that this makes act in turn.
+    pub(super) fn triggered<'p>(&self, plan: &'p CascadePlan) -> Vec<(&'p CascadeEdge, CascadeAction)> {
+        let changed: Option<Vec<usize>> = self.set.as_ref().map(|set| set.iter().map(|s| s.0).collect());
+        let change = changed
+            .as_deref()
+            .map_or(ParentChange::Delete, ParentChange::Update);
+        let edges = plan.graph.to(self.table).iter();
+        edges
+            .filter_map(|edge| Some((edge, edge.action(change)?)))
+            .collect()
+    }
+
+    /// What a triggered key does for rows that this changes, of which `read` columns are known. `None`: nothing refers to them.
+    pub(super) fn next(
+        &self,
+        (edge, action): (&CascadeEdge, CascadeAction),
+        read: &[usize],
+        rows: &[Values],
+    ) -> Option<Self> {
+        let key = |row: &Values| -> Option<Values> {
+            let held = |column| row.get(read.iter().position(|c| c == column)?)?.clone().map(Some);
+            edge.parent_columns.iter().map(held).collect()
+        };
+        let keys: Vec<Values> = rows.iter().filter_map(key).collect();
+        let set = match action {
+            CascadeAction::SetNull => Some(edge.columns.iter().map(|c| (*c, b"NULL".to_vec())).collect()),
+            CascadeAction::Cascade => self.set.as_ref().map(|set| {
+                let pairs = edge.columns.iter().zip(&edge.parent_columns);
+                let new = |(own, referred): (&usize, &usize)| {
+                    Some((*own, set.iter().find(|s| s.0 == *referred)?.1.clone()))
+                };
+                pairs.filter_map(new).collect()
+            }),
+        };
+        (!keys.is_empty()).then(|| Self {
+            table: edge.child,
+            columns: edge.columns.clone(),
+            keys,
+            set,
+        })
+    }
+
+    /// The DELETE or UPDATE.
+    pub(super) fn statement(&self, plans: &Plans) -> Result<Vec<u8>, Failure> {
+        let target = plans.get(self.table)?.target.as_slice();
+        let mut sql = match &self.set {
+            None => [b"DELETE FROM ", target].concat(),
+            Some(set) => {
+                let mut assigned: Vec<(&[u8], &[u8])> = Vec::new();
+                for (column, new) in set {
+                    assigned.push((&plans.cascades.column(self.table, *column)?.name, new));
+                }
+                // The action of a key does not fire ON UPDATE CURRENT_TIMESTAMP; a column that is assigned does not either.
+                for time in plans.cascades.times(self.table) {
+                    if assigned.iter().all(|(name, _)| name != time) {
+                        assigned.push((time, time));
+                    }
+                }
+                let assigned: Vec<Vec<u8>> = assigned
+                    .iter()
+                    .map(|(name, new)| [*name, *new].join(&b'='))
+                    .collect();
+                [b"UPDATE ", target, b" SET ", &assigned.join(&b',')].concat()
+            }
+        };
+        sql.extend_from_slice(b" WHERE ");
+        sql.extend(condition(plans, self.table, &self.columns, &self.keys)?);
+        Ok(sql)
+    }
+
+    /// The query for the `read` columns of the rows that this changes, for [`values`].
+    pub(super) fn query(&self, plans: &Plans, read: &[usize]) -> Result<Vec<u8>, Failure> {
+        let mut listed = Vec::new();
+        for column in read {
+            let column = plans.cascades.column(self.table, *column)?;
+            listed.push([column.name.as_slice(), Shown::of(column).suffix()].concat());
+        }
+        let found = condition(plans, self.table, &self.columns, &self.keys)?;
+        let target = plans.get(self.table)?.target.as_slice();
+        Ok([
+            b"SELECT ".as_slice(),
+            &listed.join(&b','),
+            b" FROM ",
+            target,
+            b" WHERE ",
+            &found,
+        ]
+        .concat())
+    }
+}
+
+/// The condition that the columns hold one of these lists of values.
+pub(super) fn condition(
+    plans: &Plans,
+    table: u32,
+    columns: &[usize],
+    keys: &[Values],
+) -> Result<Vec<u8>, Failure> {
+    let name = |column: &usize| Ok(plans.cascades.column(table, *column)?.name.as_slice());
+    let names: Vec<&[u8]> = columns.iter().map(name).collect::<Result<_, Failure>>()?;
+    let listed: Option<Vec<&[u8]>> = keys.iter().map(|key| key.first()?.as_deref()).collect();
+    if let ([name], Some(listed)) = (names.as_slice(), listed) {
+        return Ok([*name, b" IN(", &listed.join(&b','), b")"].concat());
+    }
+    let one = |key: &Values| {
+        let parts = names.iter().zip(key).map(|(name, held)| match held {
+            Some(held) => [*name, b"=", held].concat(),
+            None => [*name, b" IS NULL"].concat(),
+        });
+        parts.collect::<Vec<_>>().join(b" AND ".as_slice())
+    };
+    let any = keys.iter().map(one).collect::<Vec<_>>().join(b" OR ".as_slice());
+    Ok([b"(", any.as_slice(), b")"].concat())
+}
+
+/// A row of [`Action::query`] as literals that compare equal to its values.
+pub(super) fn values(
+    plans: &Plans,
+    table: u32,
+    read: &[usize],
+    row: mysql_async::Row,
+) -> Result<Values, Failure> {
+    let mut all = Vec::with_capacity(read.len());
+    for (at, column) in read.iter().enumerate() {
+        let shown = Shown::of(plans.cascades.column(table, *column)?);
+        all.push(match row.as_ref(at) {
+            Some(mysql_async::Value::NULL) => None,
+            Some(mysql_async::Value::Bytes(text)) => Some(shown.literal(text)?),
+            _ => return Err(impossible("a row of an unexpected form")),
+        });
+    }
+    Ok(all)
+}
+
+/// How a value of a key is read from the destination.
+#[derive(Clone, Copy)]
+enum Shown {
+    Number,
+    /// As it is printed a FLOAT has fewer digits than it holds.
+    Double,
+    Bytes,
+    Text,
+}
+
+impl Shown {
+    fn of(column: &ColumnPlan) -> Self {
+        use ColumnType as T;
+        match column.to {
+            T::Integer { .. }
+            | T::Decimal { .. }
+            | T::Year
+            | T::Bit { .. }
+            | T::Enum { .. }
+            | T::Set { .. } => Self::Number,
+            T::Float | T::Double => Self::Double,
+            T::Binary { .. } | T::VarBinary { .. } | T::Blob { .. } => Self::Bytes,
+            _ => Self::Text,
+        }
+    }
+
+    fn suffix(self) -> &'static [u8] {
+        match self {
+            Self::Number => b"+0",
+            Self::Double => b"*1e0",
+            Self::Bytes | Self::Text => b"",
+        }
+    }
+
+    fn literal(self, text: &[u8]) -> Result<Literal, Failure> {
+        let number = || {
+            let number = std::str::from_utf8(text).ok().and_then(|t| t.parse::<f64>().ok());
+            let number = number.filter(|n| n.is_finite());
+            number.ok_or_else(|| impossible("the destination shows a number as something else"))
+        };
+        let mut out = Vec::new();
+        match self {
+            Self::Number => {
+                number()?;
+                out.extend_from_slice(text);
+            }
+            Self::Double => literal::double(&mut out, number()?),
+            Self::Bytes => literal::hexadecimal(&mut out, text),
+            Self::Text => literal::text(&mut out, text),
+        }
+        Ok(out)
+    }
+}

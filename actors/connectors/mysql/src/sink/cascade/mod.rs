@@ -1,0 +1,11 @@
+//! Reproducing the actions of foreign keys with statements of our own: `node/docs/foreign-keys.md`.
+//!
+//! The destination's own keys are of no use for it: they may be missing until the switchover, and to let them act is to let
+//! them check, too.
+
+mod action;
+mod execute;
+mod plan;
+
+pub(super) use execute::write;
+pub(super) use plan::CascadePlan;

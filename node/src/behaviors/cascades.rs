@@ -1,0 +1,87 @@
+//! What a project does about foreign keys with CASCADE and SET NULL.
+
+use oms_apply::{CascadeScope, MergedTables};
+use oms_core::{Failure, PrecheckItem, PrecheckSide, PrecheckStatus, TableName, codes};
+use oms_proto::{
+    meta::SelectedObject,
+    v1::{PartialRows, ProjectSpec},
+};
+
+use super::{both_ways, table_name};
+use crate::{connectors::Connector, selection::choices};
+
+const KEY: &str = "DB_NO_FOREIGN_KEY";
+
+/// Which keys the project can reproduce.
+pub(super) fn scope(spec: &ProjectSpec, selection: &[SelectedObject]) -> CascadeScope {
+    let names: Vec<(TableName, TableName)> = selection
+        .iter()
+        .filter(|o| !o.view && !o.gone)
+        .filter_map(|o| {
+            Some((
+                table_name(o.source.as_ref()?),
+                table_name(o.destination.as_ref()?),
+            ))
+        })
+        .collect();
+    let merged = MergedTables::of(names.iter().map(|(source, destination)| (source, destination)));
+    let obstacle = if spec.publishes() {
+        Some("a queue holds no rows from which the children could be told")
+    } else if spec.conflicts.is_some() || both_ways(spec) {
+        Some("the destination is written, too, so its children need not be the source's")
+    } else {
+        None
+    };
+    CascadeScope {
+        choices: choices(spec, selection),
+        merged: merged.iter().flat_map(|(_, all)| all.iter().cloned()).collect(),
+        obstacle,
+        accepted: spec.precheck.iter().flat_map(|p| &p.skip).any(|key| key == KEY),
+    }
+}
+
+/// The precheck's item about keys whose actions the source does not log.
+pub(super) async fn item(scope: &CascadeScope, source: &Connector, tables: &[TableName]) -> PrecheckItem {
+    let judged = async {
+        let source = source.source(0, PartialRows::Refuse)?;
+        if source.logs_cascades().await? {
+            return Ok(None);
+        }
+        let tables = source.load_tables(tables).await?;
+        let keys: usize = tables.iter().map(|table| table.cascades.len()).sum();
+        Ok::<_, Failure>(Some((keys, scope.refused(tables.iter()))))
+    };
+    let mut item = PrecheckItem {
+        key: KEY,
+        side: PrecheckSide::Source,
+        status: PrecheckStatus::Passed,
+        skippable: false,
+        code: None,
+        message: String::new(),
+        action: String::new(),
+    };
+    item.message = match judged.await {
+        Ok(None) => "changes made by foreign keys are logged by this source".to_owned(),
+        Ok(Some((0, _))) => "no foreign key changes rows by itself".to_owned(),
+        Ok(Some((keys, refused))) if refused.is_empty() => {
+            format!(
+                "foreign keys with CASCADE or SET NULL, whose actions are reproduced at the destination: {keys}"
+            )
+        }
+        Ok(Some((_, refused))) => {
+            let code = codes::dst::CASCADE_NOT_REPRODUCIBLE;
+            (item.status, item.skippable, item.code) = (PrecheckStatus::Failed, true, Some(code));
+            code.action().clone_into(&mut item.action);
+            format!(
+                "foreign keys with CASCADE or SET NULL, whose effects this source does not log: {}",
+                super::precheck::listed(&refused)
+            )
+        }
+        // Other items say what is wrong with the tables; incremental synchronization judges the keys again.
+        Err(failure) => {
+            item.status = PrecheckStatus::NotChecked;
+            format!("the tables could not be read: {}", failure.detail())
+        }
+    };
+    item
+}

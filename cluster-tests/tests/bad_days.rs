@@ -234,7 +234,8 @@ async fn objects_are_found_again_after_an_interruption() {
     root.query_drop("CREATE DATABASE shop").await.unwrap();
     root.query_drop("USE shop").await.unwrap();
     // It fails, is edited, and is the first to be created by then.
-    let table = "CREATE TABLE a_edited (id INT PRIMARY KEY, v INT) ENGINE=MyISAM";
+    root.query_drop("INSTALL SONAME 'ha_archive'").await.unwrap();
+    let table = "CREATE TABLE a_edited (id INT AUTO_INCREMENT PRIMARY KEY, v INT) ENGINE=ARCHIVE";
     root.query_drop(table).await.unwrap();
     root.query_drop("INSERT INTO a_edited VALUES (1, 1)")
         .await

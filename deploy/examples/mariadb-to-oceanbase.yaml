@@ -93,6 +93,8 @@ full:
   max_replica_lag_seconds: 0
   # Conflicting rows that are recorded before a table stops.
   max_conflicts: 10000
+  # Copy MyISAM, Aria and MEMORY tables without a key under a read lock; their writers wait meanwhile.
+  lock_keyless_tables: false
 
 incremental:
   # Transactions that touch different rows are applied in parallel, on 2, 4 or 8 lanes (stable, normal, fast), on as many as

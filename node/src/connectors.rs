@@ -221,6 +221,14 @@ impl Connector {
         }
     }
 
+    /// As [`Connector::source`], for a full import that may lock tables without transactions. `None` where there are none.
+    pub(crate) fn locking(&self, server_id: u32, partial_rows: PartialRows) -> Option<Arc<dyn Source>> {
+        matches!(self.kind(), DataSourceKind::Mysql | DataSourceKind::Mariadb).then(|| {
+            let source = MysqlSource::new(self.endpoint.clone(), capture_options(server_id, partial_rows));
+            Arc::new(source.locking_tables()) as Arc<dyn Source>
+        })
+    }
+
     /// The same, with a log that has the rows of these tables at least; where statements that define are followed, those too. `began`: where that log began, if rows are read
     /// that it is to continue.
     pub(crate) fn following(

@@ -19,7 +19,7 @@ async fn objects_that_cannot_move() {
         "CREATE DATABASE shop",
         "CREATE TABLE shop.fine (id INT PRIMARY KEY, v INT)",
         "INSERT INTO shop.fine VALUES (1, 1)",
-        "CREATE TABLE shop.old (id INT PRIMARY KEY, v INT) ENGINE=MyISAM",
+        "CREATE TABLE shop.old (id INT AUTO_INCREMENT PRIMARY KEY, v INT) ENGINE=ARCHIVE",
         "INSERT INTO shop.old VALUES (1, 1)",
         "CREATE TABLE shop.vectors (id INT PRIMARY KEY, v VECTOR(3))",
         "CREATE TABLE shop.floating (f FLOAT PRIMARY KEY)",
@@ -81,7 +81,7 @@ async fn objects_that_cannot_move() {
     };
     let found = client.validate_project(request).await.unwrap().into_inner();
     let engine = item(&found.items, "DB_ENGINE");
-    mentions(&engine.message, &["OMS-SCHEMA-0003", "`shop`.`old`", "MyISAM"]);
+    mentions(&engine.message, &["OMS-SCHEMA-0003", "`shop`.`old`", "ARCHIVE"]);
     assert!(engine.skippable);
     mentions(&engine.action, &["InnoDB"]);
     let types = item(&found.items, "DB_DATA_TYPE");
@@ -114,7 +114,7 @@ async fn objects_that_cannot_move() {
     // What was skipped by name is asked once more where it matters: how is the table to be created?
     let (code, message) = project.wait_failed(node).await.unwrap();
     assert_eq!(code, "OMS-SCHEMA-0001", "{message}");
-    mentions(&message, &["`shop`.`old`", "MyISAM"]);
+    mentions(&message, &["`shop`.`old`", "ARCHIVE"]);
     let edit = ["CREATE TABLE shop.old (id INT PRIMARY KEY, v INT)"];
     project
         .decide_table(node, ("shop", "old"), ObjectDecision::Edit, &edit)

@@ -1,5 +1,8 @@
 //! Prechecks: both ends are looked at before anything is changed.
 
+mod generated_columns;
+mod reference_systems;
+
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -57,6 +60,7 @@ pub(crate) async fn precheck_items(
         meta_database: META_DATABASE.to_owned(),
         now_us,
         merges: spec.merge_tables,
+        locks_keyless_tables: spec.full.is_some_and(|full| full.lock_keyless_tables),
         seen: seen(spec, selection),
     };
     for object in selection {
@@ -86,6 +90,13 @@ pub(crate) async fn precheck_items(
     }
     if spec.merge_tables && connected {
         items.extend(merged_tables(spec, source, selection, &plan.tables).await);
+    }
+    if connected && !spec.publishes() {
+        items.extend(Box::pin(reference_systems::item(source, destination, &plan)).await);
+        if plan.steps.full || plan.steps.incr {
+            let reverse = !spec.reverse_of.is_empty();
+            items.extend(Box::pin(generated_columns::item(destination, &plan, reverse)).await);
+        }
     }
     if plan.steps.schema && connected && !spec.publishes() {
         let planning = SchemaPlanning {

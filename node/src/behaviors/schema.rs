@@ -1,5 +1,6 @@
 //! Schema migration: databases, tables, foreign keys, views, and indexes after the rows.
 
+mod existing_view;
 mod hindrance;
 mod planning;
 mod shown;
@@ -39,7 +40,7 @@ const RECORDS_CONVERSIONS: u32 = 4;
 pub(crate) struct SchemaMigration {
     pub(crate) metadata: Metadata,
     pub(crate) planning: SchemaPlanning,
-    /// What is recorded of earlier runs.
+    /// What was recorded when the component was assigned.
     pub(crate) recorded: Vec<SchemaObject>,
     /// What it creates: each object has its moment.
     pub(crate) moment: Moment,
@@ -58,6 +59,9 @@ pub(crate) enum Moment {
 
 /// What servers say of an object that is there: `ER_DB_CREATE_EXISTS`, `ER_TABLE_EXISTS_ERROR`, `ER_DUP_KEYNAME`, `ER_FK_DUP_NAME`.
 const EXISTS: [u16; 4] = [1007, 1050, 1061, 1826];
+
+/// `ER_SP_ALREADY_EXISTS`.
+const ROUTINE_EXISTS: u16 = 1304;
 
 /// A key by which planned and recorded objects find each other: names at the source.
 type Key = (i32, String, String, String);
@@ -222,8 +226,11 @@ fn is_due(object: &SchemaObject, moment: Moment) -> bool {
     match moment {
         Moment::First => !object.at_switchover && !object.postponed,
         Moment::AfterRows => !object.at_switchover && object.postponed,
-        // Triggers are the user's.
-        Moment::Switchover => object.at_switchover && object.kind() != v1::ObjectKind::Trigger,
+        // The source's triggers are only listed, without statements.
+        Moment::Switchover => {
+            object.at_switchover
+                && (object.kind() != v1::ObjectKind::Trigger || !object.statements.is_empty())
+        }
     }
 }
 
@@ -301,7 +308,7 @@ fn overlay(fresh: &mut SchemaObject, recorded: &BTreeMap<Key, &SchemaObject>, ta
         ObjectState::Ready | ObjectState::Completed | ObjectState::Converted
             if fresh.kind() == v1::ObjectKind::View && is(fresh, differs) && !is(old, differs) =>
         {
-            // Views cannot be compared. An earlier run of this project saw that there was none and created it, even if
+            // An earlier run of this project saw that there was none and created it, even if
             // it ended before it could say so.
             fresh.set_state(match old.state() {
                 ObjectState::Ready if fresh.notes.is_empty() => ObjectState::Completed,
@@ -341,7 +348,15 @@ impl Behavior for SchemaMigration {
             return Ok(Completion::Stopped);
         }
         let (plan, tables) = self.planning.plan().await?;
-        let recorded: BTreeMap<Key, &SchemaObject> = self.recorded.iter().map(|o| (key_of(o), o)).collect();
+        // A run that follows a transient failure must know what the one before it created.
+        let project = context.id.project();
+        let latest = self
+            .metadata
+            .state()?
+            .project(project.as_str())
+            .map(|p| p.objects.clone());
+        let earlier = latest.as_ref().unwrap_or(&self.recorded);
+        let recorded: BTreeMap<Key, &SchemaObject> = earlier.iter().map(|o| (key_of(o), o)).collect();
         let mut objects: Vec<SchemaObject> = plan.objects.iter().map(shown).collect();
         objects.extend(self.planning.triggers().await?);
         for object in &mut objects {
@@ -363,6 +378,14 @@ impl Behavior for SchemaMigration {
                 return Ok(Completion::Stopped);
             }
             context.progress.update(|p| p.detail = label(object));
+            if object.kind() == v1::ObjectKind::View
+                && is(object, codes::schema::DESTINATION_DIFFERS.as_str())
+                && Box::pin(existing_view::is_wanted(&mut conn, object)).await?
+            {
+                object.set_state(ObjectState::Completed);
+                object.error = None;
+                changed.push(object.clone());
+            }
             if object.state() == ObjectState::Ready {
                 // Of several statements it would not be known how many ran: those are all tried again.
                 if object.edited && object.statements.len() == 1 && !is_there(object, &tables) {
@@ -392,6 +415,10 @@ impl Behavior for SchemaMigration {
                     };
                 }
                 object.ended_at_ms = context.clock.now_ms();
+                if executed.is_err() && object.statements.len() > 1 && !object.edited {
+                    // The statements that restore the session's settings did not run.
+                    conn = self.session().await?;
+                }
                 match executed {
                     Ok(()) => {
                         let converted = object.edited || !object.notes.is_empty();
@@ -444,6 +471,8 @@ async fn execute(conn: &mut Conn, object: &SchemaObject) -> Result<(), Refusal> 
     for statement in &object.statements {
         match conn.query_drop(statement.as_str()).await {
             Ok(()) => {}
+            // Another view that calls the function came first.
+            Err(Error::Server(e)) if e.code == ROUTINE_EXISTS && !object.edited => {}
             Err(e) => {
                 let exists = matches!(&e, Error::Server(e) if EXISTS.contains(&e.code));
                 let failure = failure(e, Side::Destination).context(label(object));

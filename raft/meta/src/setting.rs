@@ -39,6 +39,7 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
     ("full.workers", SettingEffect::AtOnce),
     ("full.chunk_rows", SettingEffect::AtRest),
     ("full.max_conflicts", SettingEffect::AtRest),
+    ("full.lock_keyless_tables", SettingEffect::AtRest),
     ("full.on_existing_rows", SettingEffect::BeforeStart),
     (
         "incremental.lanes",

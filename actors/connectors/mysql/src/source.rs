@@ -27,6 +27,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct MysqlSource {
     inner: Arc<Inner>,
+    may_lock: bool,
 }
 
 #[derive(Debug)]
@@ -48,6 +49,16 @@ impl MysqlSource {
                 capture,
                 readers: AtomicU32::new(0),
             }),
+            may_lock: false,
+        }
+    }
+
+    /// The same source, whose readers lock tables without transactions for a consistent read instead of refusing it.
+    #[must_use]
+    pub fn locking_tables(self) -> Self {
+        Self {
+            may_lock: true,
+            ..self
         }
     }
 
@@ -175,7 +186,8 @@ impl Source for MysqlSource {
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         let source: Arc<dyn Source> = Arc::new(self.for_reader());
         let endpoint = self.inner.endpoint.clone();
-        let reader = MysqlSnapshotReader::open(endpoint, Side::Source, Some(source)).await?;
+        let mut reader = MysqlSnapshotReader::open(endpoint, Side::Source, Some(source)).await?;
+        reader.allow_locks(self.may_lock);
         Ok(Box::new(reader))
     }
 }

@@ -37,6 +37,7 @@ fn plan(tables: &[(&str, &str)], views: &[(&str, &str)]) -> PrecheckPlan {
         meta_database: "omsnode_meta".into(),
         now_us: now.as_micros() as i64,
         merges: false,
+        locks_keyless_tables: false,
         seen: std::sync::Arc::new(Ok),
     }
 }
@@ -68,7 +69,7 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
         "CREATE TABLE shop.c (id INT PRIMARY KEY, a INT, CONSTRAINT rc FOREIGN KEY (a) REFERENCES shop.a (id) \
          ON DELETE CASCADE) ENGINE=InnoDB",
         "CREATE TABLE shop.f (x FLOAT NOT NULL PRIMARY KEY) ENGINE=InnoDB",
-        "CREATE TABLE shop.m (id INT PRIMARY KEY) ENGINE=MyISAM",
+        "CREATE TABLE shop.m (id INT) ENGINE=MyISAM",
         "CREATE TABLE shop.n (v INT) ENGINE=InnoDB",
         "CREATE VIEW shop.v AS SELECT id FROM shop.a",
         "CREATE USER poor IDENTIFIED BY 'poor'",
@@ -86,7 +87,8 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
     .await;
     assert_eq!(failed(&good), [] as [&str; 0], "{from} to {to}: {good:#?}");
     assert!(message(&good, "DB_UK_INDEX").contains("`n`"));
-    assert!(message(&good, "DB_DATA_TYPE").contains("`e`"));
+    // The member is found to be a question mark, and nothing else.
+    assert!(!message(&good, "DB_DATA_TYPE").contains("`e`"));
 
     let tables = [
         ("b", "x"),

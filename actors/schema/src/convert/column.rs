@@ -77,7 +77,10 @@ fn charset(
     }
     let mapped = if old.ty.is_character() {
         let (charset, collation) = work.table.column_charset(old, &work.source_default());
-        let mapped = work.options.charsets.map(&charset, &collation, work.destination);
+        let mut mapped = work.options.charsets.map(&charset, &collation, work.destination);
+        if mapped.collation != collation && members_collide(&old.ty, &mapped.collation) {
+            mapped.collation = format!("{}_bin", mapped.charset);
+        }
         note_charset(work, old, (&charset, &collation), &mapped, label, report);
         if let DataType::Text(tier @ 1..=3) = old.ty
             && grows(&charset, &mapped.charset)
@@ -103,6 +106,17 @@ fn charset(
     } else {
         (Some(mapped.charset), Some(mapped.collation))
     };
+}
+
+/// Whether a collation takes two members of an ENUM or SET for one, because it weighs all characters beyond U+FFFF alike.
+fn members_collide(ty: &DataType, collation: &str) -> bool {
+    let (DataType::Enum(members) | DataType::Set(members)) = ty else {
+        return false;
+    };
+    let mut seen = std::collections::BTreeSet::new();
+    let weighed = |member: &String| member.to_lowercase().replace(|c| c > '\u{ffff}', "\u{fffd}");
+    (collation.ends_with("_general_ci") || collation.ends_with("_unicode_ci"))
+        && !members.iter().all(|member| seen.insert(weighed(member)))
 }
 
 fn note_charset(
@@ -220,7 +234,7 @@ fn inline(work: &Work<'_>, expression: &str, seen: &mut Vec<String>) -> Result<S
 }
 
 /// The type of a CAST that changes a value as storing it in such a column does.
-fn cast_target(ty: &DataType) -> Option<String> {
+pub(super) fn cast_target(ty: &DataType) -> Option<String> {
     Some(match ty {
         DataType::Integer { unsigned: true, .. } => "unsigned".to_owned(),
         DataType::Integer { .. } => "signed".to_owned(),

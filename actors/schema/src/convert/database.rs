@@ -53,6 +53,7 @@ pub fn convert_database(
         foreign_keys: Vec::new(),
         checks: Vec::new(),
         deferred: Vec::new(),
+        zone_dependent: Vec::new(),
         notes,
         outcome,
         definition: None,

@@ -4,12 +4,14 @@ mod charset;
 mod column;
 mod constraint;
 mod database;
+mod engine;
 mod expression;
 mod index;
 mod key_length;
 mod partition;
 mod report;
 mod table;
+mod time_zone;
 mod view;
 
 use oms_core::{ErrorCode, ObjectName};
@@ -124,6 +126,8 @@ pub struct Converted {
     pub checks: Vec<Statement>,
     /// Indexes that wait until the rows are there ([`IndexPolicy::AfterData`]).
     pub deferred: Vec<Statement>,
+    /// Indexes, checks and triggers that depend on the session's time zone, and therefore wait for the switchover.
+    pub zone_dependent: Vec<Statement>,
     /// What was changed.
     pub notes: Vec<ConversionNote>,
     /// How it ended.

@@ -1,10 +1,10 @@
 //! Tables.
 
-use oms_core::{ObjectKind, ObjectName, codes};
+use oms_core::{ObjectKind, ObjectName};
 
 use super::{
     CheckPolicy, ConvertOptions, Converted, ForeignKeyPolicy, IndexPolicy, Outcome, Statement,
-    charset::Mapped, column, constraint, index, partition, report::Report,
+    charset::Mapped, column, constraint, engine, index, partition, report::Report, time_zone,
 };
 use crate::{
     CheckDefinition, DestinationTraits, Flavor, IndexDefinition, IndexKind, IndexPartKey, SourceTraits,
@@ -47,6 +47,8 @@ pub fn convert_table(
     options: &ConvertOptions,
 ) -> Converted {
     let mut report = Report::default();
+    let (definition, postponed) = time_zone::split(definition, destination, options.checks, &mut report);
+    let definition = &definition;
     let (charset, collation) = definition.effective_charset(&|charset| source.default_collation(charset));
     let charset = options.charsets.map(&charset, &collation, destination);
     let work = Work {
@@ -72,6 +74,7 @@ pub fn convert_table(
             new.indexes.push(index);
         }
     }
+    engine::convert(&work, &mut new, &mut report);
     let of_columns = std::mem::take(&mut new.checks);
     for old in definition.checks.iter().chain(&of_columns) {
         if let Some(check) = constraint::check(&work, old, &mut report) {
@@ -100,21 +103,17 @@ pub fn convert_table(
     if let Some(old) = &definition.partitioning {
         new.partitioning = partition::convert(&work, old, &mut report);
     }
+    let zone_dependent = postponed.statements(&work, &name, &new, &mut report);
     let (notes, outcome) = report.finish();
-    finish(&work, name, new, notes, outcome)
+    let mut converted = finish(&work, name, new, notes, outcome);
+    if !converted.statements.is_empty() {
+        converted.zone_dependent = zone_dependent;
+    }
+    converted
 }
 
 fn table_options(work: &Work<'_>, new: &mut TableDefinition, report: &mut Report) {
     let old = &work.table.options;
-    match old.engine.as_deref() {
-        Some(engine) if !engine.eq_ignore_ascii_case("InnoDB") => {
-            report.refuse(
-                codes::schema::ENGINE_NOT_SUPPORTED,
-                format!("the engine is {engine}"),
-            );
-        }
-        _ => {}
-    }
     for (name, value) in &old.storage {
         report.dropped("table", &format!("option {name}"), value);
     }
@@ -152,6 +151,7 @@ fn finish(
         foreign_keys: Vec::new(),
         checks: Vec::new(),
         deferred: Vec::new(),
+        zone_dependent: Vec::new(),
         notes,
         outcome,
         definition: None,
@@ -223,7 +223,7 @@ pub(crate) fn write_statements(
 }
 
 /// Checks that are created on their own need names by which they can be found again.
-fn named_checks(checks: &[CheckDefinition], table: &str) -> Vec<CheckDefinition> {
+pub(super) fn named_checks(checks: &[CheckDefinition], table: &str) -> Vec<CheckDefinition> {
     let mut taken: Vec<String> = checks
         .iter()
         .filter_map(|c| c.name.as_ref().map(|n| n.to_lowercase()))

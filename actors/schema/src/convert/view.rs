@@ -70,6 +70,7 @@ pub fn convert_view(
         foreign_keys: Vec::new(),
         checks: Vec::new(),
         deferred: Vec::new(),
+        zone_dependent: Vec::new(),
         notes,
         outcome,
         definition: None,

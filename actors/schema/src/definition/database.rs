@@ -27,7 +27,7 @@ impl DatabaseDefinition {
             sql.push_str(&format!(" DEFAULT CHARACTER SET {charset}"));
         }
         if let Some(collation) = &self.collation {
-            sql.push_str(&format!(" COLLATE {collation}"));
+            sql.push_str(&format!(" COLLATE {}", super::collation_name(collation)));
         }
         if !self.comment.is_empty() {
             sql.push_str(&format!(" COMMENT {}", syntax::text(&self.comment)));

@@ -21,8 +21,8 @@ pub use partition::{
     SubpartitionDefinition,
 };
 pub(crate) use print::{
-    check_clause, column_clause, column_words, default_clause, foreign_key_clause, index_clause,
-    partition_clause, partitioning_clause, references_clause,
+    check_clause, collation_name, column_clause, column_words, default_clause, foreign_key_clause,
+    index_clause, partition_clause, partitioning_clause, references_clause,
 };
 pub use table::{TableDefinition, TableOptions};
 pub use view::{Renames, ViewCheck, ViewDefinition};

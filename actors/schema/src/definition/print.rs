@@ -41,7 +41,7 @@ impl TableDefinition {
             sql.push_str(&format!(" DEFAULT CHARSET={charset}"));
         }
         if let Some(collation) = &options.collation {
-            sql.push_str(&format!(" COLLATE={collation}"));
+            sql.push_str(&format!(" COLLATE={}", collation_name(collation)));
         }
         for (option, value) in &options.storage {
             sql.push_str(&format!(" {option}={value}"));
@@ -57,6 +57,15 @@ impl TableDefinition {
             sql.push_str(&partitioning_clause(partitioning));
         }
         sql
+    }
+}
+
+/// A collation after COLLATE. OceanBase reads `binary` there as a keyword.
+pub(crate) fn collation_name(collation: &str) -> &str {
+    if collation == "binary" {
+        "`binary`"
+    } else {
+        collation
     }
 }
 
@@ -110,7 +119,7 @@ pub(crate) fn column_words(column: &ColumnDefinition, flavor: Flavor, ty: &str, 
         add(&format!("CHARACTER SET {charset}"));
     }
     if let Some(collation) = &column.collation {
-        add(&format!("COLLATE {collation}"));
+        add(&format!("COLLATE {}", collation_name(collation)));
     }
     if let Some(generated) = &column.generated {
         let kept = match generated.kept {

@@ -7,8 +7,9 @@ use oms_core::{ObjectKind, ObjectName, TableName, codes};
 use super::{MigrationPlan, ObjectError, ObjectRecord, PlanRequest, PlannedObject, SourceObject, order};
 use crate::{
     ColumnDefinition, ConversionNote, Converted, DatabaseDefinition, ForeignKeyDefinition, ForeignKeyPolicy,
-    IndexDefinition, Outcome, SchemaError, TableDefinition, ViewDefinition, choose::choose_columns,
-    convert::write_statements, convert_database, convert_table, convert_view, differences,
+    IndexDefinition, Outcome, SchemaError, Statement, TableDefinition, ViewDefinition,
+    choose::choose_columns, convert::write_statements, convert_database, convert_table, convert_view,
+    differences,
 };
 
 /// Converts all objects and puts them in order. The same request always gives the same plan.
@@ -262,7 +263,7 @@ impl Builder<'_> {
         }
         settle(&mut record, &converted);
         if !matches!(converted.outcome, Outcome::NotSupported(_)) {
-            self.judge_existing(&mut record, &name, &wanted);
+            self.judge_existing(&mut record, &name, &wanted, &converted.zone_dependent);
             if !merged {
                 let parts = wanted.foreign_keys.iter().zip(&converted.foreign_keys);
                 parts_of_it.keys.extend(parts.map(|(key, statement)| PendingKey {
@@ -292,12 +293,32 @@ impl Builder<'_> {
                         ..planned(part, after)
                     });
                 }
+                for statement in &converted.zone_dependent {
+                    parts_of_it.checks.push(self.zone_dependent(&record, statement));
+                }
                 self.tables.insert(name, wanted.clone());
             }
         }
         PlannedObject {
             definition: Some(wanted),
             ..planned(record, after)
+        }
+    }
+
+    /// What waits for the switchover because it depends on the time zone. It is evaluated in the zone that the
+    /// destination's applications get.
+    fn zone_dependent(&self, table: &ObjectRecord, statement: &Statement) -> PlannedObject {
+        let mut part = self.part(&table.source, &statement.object);
+        let statements = [
+            "SET time_zone = DEFAULT",
+            &statement.sql,
+            "SET time_zone = '+00:00'",
+        ];
+        part.ready(statements.map(str::to_owned).into(), Vec::new());
+        self.complete_if_there(&mut part);
+        PlannedObject {
+            at_switchover: true,
+            ..planned(part, vec![table.name.clone()])
         }
     }
 
@@ -352,7 +373,13 @@ impl Builder<'_> {
     }
 
     /// Compares with a table that is there, or with one of the same name that is planned.
-    fn judge_existing(&self, record: &mut ObjectRecord, name: &TableName, wanted: &TableDefinition) {
+    fn judge_existing(
+        &self,
+        record: &mut ObjectRecord,
+        name: &TableName,
+        wanted: &TableDefinition,
+        later: &[Statement],
+    ) {
         let destination = self.request.destination;
         let default = |charset: &str| {
             destination
@@ -364,7 +391,7 @@ impl Builder<'_> {
             Ok(schema) => schema,
             Err(failure) => return record.not_supported(ObjectError::from(&failure), record.notes.clone()),
         };
-        let there = match (self.request.existing_tables.get(name), self.tables.get(name)) {
+        let mut there = match (self.request.existing_tables.get(name), self.tables.get(name)) {
             (Some(existing), _) => existing.clone(),
             (None, Some(other)) => match schema(other) {
                 Ok(schema) => schema,
@@ -372,6 +399,10 @@ impl Builder<'_> {
             },
             (None, None) => return,
         };
+        // The switchover may have added them.
+        there
+            .keys
+            .retain(|key| later.iter().all(|s| s.object.part != key.name));
         let found = differences(&wanted, &there);
         if found.is_empty() {
             record.succeeded();
@@ -520,7 +551,8 @@ impl Builder<'_> {
             if self.request.existing_objects.contains(&record.name)
                 && record.state == super::ObjectState::Ready
             {
-                let text = format!("a view {name} is there already");
+                let text =
+                    format!("a view {name} is there already; it is kept only if it has the same definition");
                 record.failed(ObjectError::new(codes::schema::DESTINATION_DIFFERS, text));
             }
             edges.push(needs);

@@ -38,7 +38,7 @@ pub struct PlanRequest<'a> {
     /// Tables that are at the destination already, by their name there. Those that the plan wants
     /// are compared with what it wants.
     pub existing_tables: &'a BTreeMap<TableName, TableSchema>,
-    /// Views, indexes, foreign keys and checks that are at the destination already.
+    /// Views, indexes, foreign keys, checks and triggers that are at the destination already.
     pub existing_objects: &'a BTreeSet<ObjectName>,
 }
 

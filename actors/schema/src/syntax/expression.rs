@@ -57,12 +57,27 @@ pub(crate) fn strip_introducers(expression: &str) -> Option<String> {
                 out.push_str(expression.get(from..token.start)?);
                 from = token.end;
             }
+            // How servers print a partition's value with a character beyond U+FFFF.
+            TokenKind::Bits(digits) if charset.starts_with("utf8") => {
+                out.push_str(expression.get(from..token.start)?);
+                out.push_str(&super::text(&hex_text(digits)?));
+                from = next.end;
+            }
             TokenKind::Bits(_) => return None,
             _ => {}
         }
     }
     out.push_str(expression.get(from..)?);
     Some(out)
+}
+
+/// The text whose UTF-8 is written as `0x…`.
+fn hex_text(literal: &str) -> Option<String> {
+    let digits = literal.strip_prefix("0x")?;
+    let bytes = (0..digits.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok());
+    String::from_utf8(bytes.collect::<Option<_>>()?).ok()
 }
 
 /// Words behind which an operand begins.

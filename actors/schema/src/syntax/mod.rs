@@ -11,8 +11,10 @@ mod options;
 mod partition;
 mod quote;
 mod table;
+mod time_zone;
 mod token;
 mod view;
+mod view_functions;
 mod view_tables;
 
 pub(crate) use ddl::{parse_ddl, tier_of};
@@ -21,3 +23,4 @@ pub(crate) use expression::{
     unwrap_parentheses, words,
 };
 pub(crate) use quote::{identifier, text};
+pub(crate) use time_zone::{Operand, uses_time_zone};

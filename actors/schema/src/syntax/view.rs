@@ -3,6 +3,7 @@
 use super::{
     cursor::Cursor,
     token::{TokenKind, tokenize},
+    view_functions,
     view_tables::{self, TableReference},
 };
 use crate::{Renames, SchemaError, TableName, ViewCheck, ViewDefinition};
@@ -72,7 +73,21 @@ impl ViewDefinition {
         Ok(list)
     }
 
-    /// The query with every table named in full by its name at the destination. `database` is the
+    /// Stored functions that the query calls, each once, as (database, name).
+    ///
+    /// # Errors
+    /// When the text cannot be read.
+    pub fn functions(&self, database: &str) -> Result<Vec<TableName>, SchemaError> {
+        let mut list = Vec::new();
+        for call in view_functions::find(&self.body, database)? {
+            if !list.contains(&call.name) {
+                list.push(call.name);
+            }
+        }
+        Ok(list)
+    }
+
+    /// The query with every table and stored function named in full by its name at the destination. `database` is the
     /// database of the view at the source.
     ///
     /// # Errors
@@ -93,6 +108,10 @@ impl ViewDefinition {
         for (start, end, text) in self.qualified_columns(&found, database)? {
             edits.push((start, end, text));
         }
+        for call in view_functions::find(&self.body, database)? {
+            let name = TableName::new(renames.database(&call.name.database), call.name.table);
+            edits.push((call.start, call.end, name.to_string()));
+        }
         edits.sort();
         let mut out = String::with_capacity(self.body.len() + 64);
         let mut from = 0;
@@ -105,7 +124,8 @@ impl ViewDefinition {
         Ok(out)
     }
 
-    /// `db`.`table`.`column` becomes `table`.`column`.
+    /// `db`.`table`.`column` becomes `table`.`column`. In place of `table` there may be an alias: MySQL 8 prints the
+    /// database before the alias of a view, too.
     fn qualified_columns(
         &self,
         found: &[TableReference],
@@ -122,9 +142,13 @@ impl ViewDefinition {
                 continue;
             }
             let name = TableName::new(db.clone(), table.clone());
-            if found.iter().all(|f| f.resolve(database) != name) {
-                let reason = format!("{name} qualifies a column and is not a table of the query");
-                return Err(SchemaError::NotRenamable { reason });
+            // Only the database tells such tables apart, and `check_ambiguity` has seen to it that they keep their names.
+            let scopes = || found.iter().filter(|f| !f.has_alias && f.table == *table);
+            let has_twin = |f: &TableReference| {
+                scopes().any(|other| other.scope == f.scope && other.resolve(database) != name)
+            };
+            if scopes().any(|f| f.resolve(database) == name && has_twin(f)) {
+                continue;
             }
             edits.push((a.start, b.end, super::identifier(table)));
         }

@@ -72,7 +72,7 @@ fn is_symbol(token: Option<&Token>, symbol: &str) -> bool {
 }
 
 /// Names that stand in front of `AS (SELECT` or `(columns) AS (SELECT` in a WITH clause.
-fn common_tables(tokens: &[Token]) -> Vec<String> {
+pub(super) fn common_tables(tokens: &[Token]) -> Vec<String> {
     let mut names = Vec::new();
     if !tokens.iter().any(|t| word(Some(t)).as_deref() == Some("WITH")) {
         return names;

@@ -5,8 +5,10 @@
 mod case;
 mod columns;
 mod corpus;
+mod engines;
 mod keys;
 mod plans;
 mod refusals;
 mod support;
 mod tables;
+mod time_zones;

@@ -12,13 +12,13 @@ fn what_cannot_be_is_refused_with_a_code() {
         (
             MY,
             "seekdb",
-            "`a` int) ENGINE=MyISAM DEFAULT CHARSET=utf8mb4".to_owned(),
+            "`a` int) ENGINE=BLACKHOLE DEFAULT CHARSET=utf8mb4".to_owned(),
             codes::schema::ENGINE_NOT_SUPPORTED,
         ),
         (
             MA,
             "mysql-9.7",
-            "`a` int) ENGINE=Aria DEFAULT CHARSET=utf8mb4 PAGE_CHECKSUM=1".to_owned(),
+            "`a` int) ENGINE=ARCHIVE DEFAULT CHARSET=utf8mb4".to_owned(),
             codes::schema::ENGINE_NOT_SUPPORTED,
         ),
         (

@@ -105,3 +105,31 @@ fn databases_and_views() {
             .starts_with("CREATE ALGORITHM=MERGE SQL SECURITY INVOKER VIEW `x`.`v`")
     );
 }
+
+#[test]
+fn views_name_functions_in_full_and_aliases_alone() {
+    let mut options = ConvertOptions::default();
+    options.renames.databases.insert("x".into(), "y".into());
+    let seekdb = support::destination_traits("seekdb");
+    for (query, wanted) in [
+        (
+            "select `f`(`x`.`l`.`a`) AS `f(a)`,`z`.`g`() AS `g` from `x`.`w` `l`",
+            "select `y`.`f`(`l`.`a`) AS `f(a)`,`z`.`g`() AS `g` from `y`.`w` `l`",
+        ),
+        (
+            "with `c` (`a`) as (select abs(1)) select `c`.`a` AS `a` from `c`",
+            "with `c` (`a`) as (select abs(1)) select `c`.`a` AS `a` from `c`",
+        ),
+        (
+            "select `p`.`t`.`a` AS `a` from (`p`.`t` join `q`.`t`)",
+            "select `p`.`t`.`a` AS `a` from (`p`.`t` join `q`.`t`)",
+        ),
+    ] {
+        let view = ViewDefinition::parse(&format!("CREATE VIEW `v` AS {query}")).unwrap();
+        let result = convert_view(&view, "x", &seekdb, &options).unwrap();
+        assert_eq!(
+            result.statements[0].sql,
+            format!("CREATE VIEW `y`.`v` AS {wanted}")
+        );
+    }
+}

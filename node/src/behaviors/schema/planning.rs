@@ -302,6 +302,9 @@ async fn existing(
         for key in catalog.foreign_keys(database).await? {
             objects.insert(named(ObjectKind::ForeignKey, &key.table.table, &key.name));
         }
+        for trigger in catalog.triggers(database).await? {
+            objects.insert(named(ObjectKind::Trigger, &trigger.table.table, &trigger.name));
+        }
         for (table, index) in catalog.indexes(database).await? {
             objects.insert(named(ObjectKind::Index, &table, &index));
         }

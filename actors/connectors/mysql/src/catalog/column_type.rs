@@ -24,6 +24,8 @@ pub(super) fn parse(t: &TypeText, flavor: Flavor) -> Option<ColumnType> {
     let unsigned = full.contains("unsigned");
     let charset = || t.charset.clone();
     let collation = || t.collation.clone();
+    // MySQL 8 shows neither for an ENUM or SET of the character set `binary`.
+    let or_binary = |name: Option<String>| name.unwrap_or_else(|| "binary".to_owned());
     let integer = |bytes| Some(ColumnType::Integer { bytes, unsigned });
     let fraction = u8::try_from(t.fraction.unwrap_or(0)).ok().filter(|f| *f <= 6);
     let length = || t.characters.and_then(|n| u32::try_from(n).ok());
@@ -74,13 +76,13 @@ pub(super) fn parse(t: &TypeText, flavor: Flavor) -> Option<ColumnType> {
         }),
         "enum" => Some(ColumnType::Enum {
             members: members(&t.column_type, flavor)?,
-            charset: charset()?,
-            collation: collation()?,
+            charset: or_binary(charset()),
+            collation: or_binary(collation()),
         }),
         "set" => Some(ColumnType::Set {
             members: members(&t.column_type, flavor)?,
-            charset: charset()?,
-            collation: collation()?,
+            charset: or_binary(charset()),
+            collation: or_binary(collation()),
         }),
         "json" => Some(ColumnType::Json),
         "geometry" | "point" | "linestring" | "polygon" | "multipoint" | "multilinestring"

@@ -1,10 +1,14 @@
 //! The server's own texts of its definitions.
 
-use mysql_async::{Row, prelude::Queryable};
+mod characters;
+mod literals;
+mod reference_systems;
+
+use mysql_async::{Row, Value, prelude::Queryable};
 use oms_core::{Failure, TableName};
 
 use super::{Catalog, quoted, text};
-use crate::connection::failure;
+use crate::connection::{Flavor, failure};
 
 /// `SHOW CREATE VIEW`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,10 +22,33 @@ pub struct ViewDefinition {
 }
 
 impl Catalog<'_> {
-    /// The text of `SHOW CREATE TABLE`.
+    /// The text of `SHOW CREATE TABLE`, with the real characters and bytes where the server shows `?` in their place.
+    ///
+    /// # Errors
+    /// `OMS-SCHEMA-0009` names the column of which they cannot be read.
     pub async fn create_table(&mut self, name: &TableName) -> Result<String, Failure> {
-        let row = self.show(&format!("SHOW CREATE TABLE {name}")).await?;
-        Ok(row.map(|r| text(&r, 1)).unwrap_or_default())
+        let statement = format!("SHOW CREATE TABLE {name}");
+        let bytes = |row: Option<Row>| match row.and_then(|mut row| row.take(1)) {
+            Some(Value::Bytes(bytes)) => bytes,
+            _ => Vec::new(),
+        };
+        let shown = bytes(self.show(&statement).await?);
+        if self.flavor == Flavor::OceanBase || !literals::find(&shown).iter().any(characters::is_doubtful) {
+            return Ok(String::from_utf8_lossy(&shown).into_owned());
+        }
+        // MySQL keeps the characters of expressions, and loses them only when it converts the result.
+        self.show("SET character_set_results = binary").await?;
+        let raw = self.show(&statement).await;
+        self.show("SET character_set_results = utf8mb4").await?;
+        let mut shown = bytes(raw?);
+        for literal in literals::find(&shown).into_iter().rev() {
+            if characters::is_doubtful(&literal)
+                && let Some(real) = Box::pin(self.restored(name, &literal)).await?
+            {
+                shown.splice(literal.span, real.into_bytes());
+            }
+        }
+        Ok(String::from_utf8_lossy(&shown).into_owned())
     }
 
     /// The text of `SHOW CREATE VIEW`. Needs the SHOW VIEW privilege.

@@ -124,6 +124,22 @@ impl Database {
 }
 
 impl Catalog<'_> {
+    /// The connection, for what is no definition.
+    pub(crate) fn connection(&mut self) -> &mut mysql_async::Conn {
+        self.conn
+    }
+
+    /// The tables of a database that have a stored generated column.
+    pub async fn tables_with_stored_columns(&mut self, database: &str) -> Result<Vec<TableName>, Failure> {
+        let query = "SELECT DISTINCT table_name AS a FROM information_schema.columns \
+                     WHERE table_schema = ? AND extra LIKE '%STORED GENERATED%' ORDER BY a";
+        let rows = self.rows(query, (database,)).await?;
+        Ok(rows
+            .iter()
+            .map(|row| TableName::new(database, text(row, 0)))
+            .collect())
+    }
+
     /// All databases that the account sees, by name.
     pub async fn databases(&mut self) -> Result<Vec<Database>, Failure> {
         let query = "SELECT schema_name AS a, default_character_set_name AS b, default_collation_name AS c \

@@ -82,7 +82,10 @@ impl Catalog<'_> {
                 name.database.clone()
             };
             match self.assemble(TableName::new(database, actual), all).await? {
-                Ok(table) => loaded.push(table),
+                Ok(mut table) => {
+                    unreadable.extend(Box::pin(self.restore_members(&mut table)).await?);
+                    loaded.push(table);
+                }
                 Err(columns) => unreadable.extend(columns),
             }
         }

@@ -1,5 +1,7 @@
 //! The objects of the project at both ends.
 
+mod engines;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -56,17 +58,11 @@ pub(super) async fn source(
     );
 
     let mut wrong_type = Vec::new();
-    let mut engines = Vec::new();
     let mut readable = Vec::new();
     for (name, _) in &plan.tables {
         let Some(object) = find(name) else { continue };
         match &object.object_type {
-            ObjectType::Table => {
-                readable.push(object.name.clone());
-                if !object.engine.eq_ignore_ascii_case("InnoDB") {
-                    engines.push(format!("{name} ({})", object.engine));
-                }
-            }
+            ObjectType::Table => readable.push(object.name.clone()),
             ObjectType::View => wrong_type.push(format!("{name} (a view)")),
             ObjectType::Other(kind) => wrong_type.push(format!("{name} ({kind})")),
         }
@@ -79,18 +75,6 @@ pub(super) async fn source(
         "objects that are not base tables",
         "Leave them out of the tables; list views as views.",
     );
-    if engines.is_empty() {
-        ledger.passed("DB_ENGINE", side, "all tables are InnoDB");
-    } else {
-        ledger.failed_skippable(
-            "DB_ENGINE",
-            side,
-            Some(codes::schema::ENGINE_NOT_SUPPORTED),
-            format!("tables without transactions: {}", listed(&engines)),
-            "Convert them to InnoDB or leave them out: their changes can reach the log in part, and they cannot be \
-             read in a snapshot.",
-        );
-    }
 
     let unreadable = catalog.unreadable_columns(&readable).await?;
     let code = codes::src::TYPE_NOT_SUPPORTED;
@@ -105,6 +89,7 @@ pub(super) async fn source(
     let is_readable = |name: &&TableName| !unreadable.iter().any(|c| c.starts_with(&format!("{name}.")));
     let readable: Vec<TableName> = readable.iter().filter(is_readable).cloned().collect();
     let tables = catalog.load_tables(&readable).await?;
+    engines::check(catalog, &tables, plan, ledger).await?;
     keys(&tables, info, plan, ledger);
 
     foreign_keys::check(catalog, plan, fold, ledger).await?;
@@ -120,11 +105,7 @@ fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: 
     let mut functional = Vec::new();
     let mut wide = Vec::new();
     let mut large = 0usize;
-    let mut doubtful = Vec::new();
     for table in tables {
-        for column in table.columns.iter().filter(|c| lost_member(&c.ty)) {
-            doubtful.push(format!("{}.`{}`", table.name, column.name));
-        }
         match table.row_key_columns() {
             None => keyless.push(table.name.to_string()),
             Some(columns) => {
@@ -158,15 +139,6 @@ fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: 
             )
         };
         large += table.columns.iter().filter(|c| lob(&c.ty)).count();
-    }
-    if !doubtful.is_empty() {
-        ledger.warning(
-            "DB_DATA_TYPE",
-            side,
-            format!("ENUM or SET columns with members that contain `?`: {}", listed(&doubtful)),
-            "MySQL and MariaDB show characters beyond U+FFFF in definitions as `?`. If these members have such \
-             characters, create the destination tables by hand; rows carry numbers and are not affected.",
-        );
     }
     let code = codes::import::KEY_NOT_USABLE;
     ledger.none_of(
@@ -230,19 +202,6 @@ fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: 
         side,
         format!("{large} columns may hold values above 48 MB; they are carried up to 1 GB"),
     );
-}
-
-/// Whether a member may have lost characters: definitions are shown in UTF-8 of up to three bytes.
-fn lost_member(ty: &ColumnType) -> bool {
-    match ty {
-        ColumnType::Enum { members, charset, .. } | ColumnType::Set { members, charset, .. } => {
-            matches!(
-                charset.as_str(),
-                "utf8mb4" | "utf16" | "utf16le" | "utf32" | "gb18030"
-            ) && members.iter().any(|m| m.contains('?'))
-        }
-        _ => false,
-    }
 }
 
 async fn views(

@@ -32,6 +32,8 @@ pub struct PrecheckPlan {
     pub now_us: i64,
     /// Several tables may go to one table of the destination.
     pub merges: bool,
+    /// Tables without transactions and without a key may be locked while they are copied.
+    pub locks_keyless_tables: bool,
     /// How tables of the source are seen: with the columns that are chosen of them.
     pub seen: Seen,
 }

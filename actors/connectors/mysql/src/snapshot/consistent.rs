@@ -1,34 +1,40 @@
-//! A consistent snapshot at a known log position, without locks.
+//! A consistent snapshot at a known log position, without locks where the engine has snapshots.
 //!
 //! The argument why the position is right is in `node/docs/snapshot-and-log.md`.
+
+mod locked;
 
 use std::sync::Arc;
 
 use mysql_async::{Conn, prelude::Queryable};
 use oms_core::{
-    BinlogPosition, Failure, GtidState, MariaDbGtidPosition, Position, Source, TableMap, TableName,
+    BinlogPosition, Engine, Failure, GtidState, MariaDbGtidPosition, Position, Source, TableMap, TableName,
     TableSchema, codes,
 };
 
 use super::{by_engine, by_gtid, gap::Gap};
 use crate::connection::{Flavor, ServerInfo, Side, failure};
 
-/// Begins the snapshot on the connection and returns its position.
+/// Begins the snapshot on the connection and returns its position. `may_lock`: tables without transactions may be locked.
 pub(super) async fn begin(
     conn: &mut Conn,
     flavor: Flavor,
     source: &dyn Source,
     tables: &[TableName],
+    may_lock: bool,
 ) -> Result<Position, Failure> {
     let schemas = source.load_tables(tables).await?;
     let foreign: Vec<String> = schemas
         .iter()
-        .filter(|t| !t.engine.eq_ignore_ascii_case("InnoDB"))
+        .filter(|t| Engine::of(&t.engine) != Engine::Transactional)
         .map(|t| format!("{} ({})", t.name, t.engine))
         .collect();
+    if !foreign.is_empty() && may_lock {
+        return locked::begin(conn, source, &schemas).await;
+    }
     if !foreign.is_empty() {
         return Err(unknown(format!(
-            "tables whose engine has no snapshots: {}",
+            "tables whose engine has no snapshots: {}; set `full.lock_keyless_tables: true` to copy each under a read lock",
             foreign.join(", ")
         )));
     }

@@ -35,6 +35,8 @@ pub struct MysqlSnapshotReader {
     conn: Option<Conn>,
     reading: Option<Reading>,
     consistent: bool,
+    /// Whether a lock may stand in for the snapshot that an engine does not have.
+    may_lock: bool,
     /// For the position of consistent snapshots; a destination has none.
     source: Option<Arc<dyn Source>>,
     builder: RowBuilder,
@@ -82,6 +84,7 @@ impl MysqlSnapshotReader {
             conn: None,
             reading: None,
             consistent: false,
+            may_lock: false,
             source,
             builder: RowBuilder::new(),
             room: None,
@@ -98,6 +101,11 @@ impl MysqlSnapshotReader {
     /// as they are when they are asked for.
     pub fn read_as_of(&mut self, scn: Option<u64>) {
         self.as_of = scn;
+    }
+
+    /// Lets a consistent read of tables without transactions lock them until it ends.
+    pub(crate) fn allow_locks(&mut self, allowed: bool) {
+        self.may_lock = allowed;
     }
 
     fn view(&self) -> View {
@@ -551,9 +559,9 @@ impl SnapshotReader for MysqlSnapshotReader {
             ));
         };
         self.conn().await?;
-        let flavor = self.flavor;
+        let (flavor, may_lock) = (self.flavor, self.may_lock);
         let conn = self.conn().await?;
-        let position = consistent::begin(conn, flavor, source.as_ref(), tables).await?;
+        let position = consistent::begin(conn, flavor, source.as_ref(), tables, may_lock).await?;
         self.consistent = true;
         Ok(position)
     }
@@ -570,6 +578,9 @@ impl SnapshotReader for MysqlSnapshotReader {
         self.reading = None;
         if let Some(mut conn) = self.conn.take() {
             conn.query_drop("ROLLBACK").await.map_err(|e| self.fail(e))?;
+            if self.may_lock {
+                conn.query_drop("UNLOCK TABLES").await.map_err(|e| self.fail(e))?;
+            }
             self.conn = Some(conn);
         }
         Ok(())

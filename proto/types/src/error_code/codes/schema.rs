@@ -8,7 +8,7 @@ area! {
         "The destination has no type that holds the values of the source's type exactly.",
         "Exclude the table, or create it by hand with a suitable type and skip the object.";
     ENGINE_NOT_SUPPORTED = "OMS-SCHEMA-0003", StopAndAsk, "a storage engine is not supported",
-        "The table is not transactional, so its changes and its rows cannot be read consistently.",
+        "The engine is not InnoDB, MyISAM, Aria or MEMORY, or the table needs transactions for reverse replication.",
         "Convert the table to InnoDB or exclude it.";
     STATEMENT_NOT_UNDERSTOOD = "OMS-SCHEMA-0004", StopAndAsk, "a table definition is not understood",
         "The source's definition holds a construct that the converter does not know.",
@@ -25,4 +25,7 @@ area! {
     CONVERSION_LOSES = "OMS-SCHEMA-0008", StopAndAsk, "the conversion of an object loses something",
         "The destination cannot have a part of the object as it is at the source, and the spec says `schema.lossy: stop`.",
         "See it with `omsnode project objects --statements`; accept it by a retry, or edit, skip or remove the object.";
+    CHARACTERS_NOT_READABLE = "OMS-SCHEMA-0009", StopAndAsk, "characters of a definition cannot be read",
+        "The server shows `?` for characters beyond U+FFFF in ENUM and SET members and in defaults, and no query gave the real ones.",
+        "Grant what the message names and retry the object, or exclude the table.";
 }

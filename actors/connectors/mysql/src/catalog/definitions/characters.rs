@@ -1,0 +1,211 @@
+//! The characters that definitions do not show.
+//!
+//! MySQL and MariaDB print definitions in UTF-8 of up to three bytes: a character beyond U+FFFF in a member of an ENUM or
+//! SET or in a default is shown as `?`, and so are bytes that are no UTF-8. Queries give the real values.
+
+use mysql_async::{Error, Row, Value, prelude::Queryable};
+use oms_core::{ColumnType, Failure, TableName, TableSchema, codes};
+
+use super::literals::{self, Literal, Role};
+use crate::{
+    catalog::{Catalog, quoted},
+    connection::{Flavor, failure},
+};
+
+/// Character sets with values that a definition cannot show.
+const WIDE: [&str; 6] = ["utf8mb4", "utf16", "utf16le", "utf32", "gb18030", "binary"];
+
+/// Rows in which a member is looked for where no query can make it.
+const SEARCHED_ROWS: u32 = 100_000;
+
+/// The value of an expression in UTF-8, or its bytes if it has no character set.
+fn exact(value: &str) -> String {
+    format!(
+        "IF(CHARSET({value}) = 'binary', CAST({value} AS BINARY), CAST(CONVERT({value} USING utf8mb4) AS BINARY))"
+    )
+}
+
+/// Joins a table as `t` so that there is one row, whatever it holds, and none is read.
+fn without_rows(table: &TableName) -> String {
+    format!("(SELECT 1) one LEFT JOIN {table} t ON FALSE")
+}
+
+/// Whether a server would show the real text so.
+fn is_shown_as(real: &str, shown: &str) -> bool {
+    let kept = |text: &str| text.replace(|c| c == '?' || c > '\u{ffff}', "");
+    !real.is_empty() && kept(real) == kept(shown)
+}
+
+/// Whether a literal of a definition may say something else than the server holds.
+pub(super) fn is_doubtful(literal: &Literal) -> bool {
+    match (&literal.role, &literal.value) {
+        (Role::Default { bytes, .. }, None) => !bytes,
+        (Role::Default { bytes: true, .. }, Some(value)) => !value.is_ascii() || value.contains(&b'?'),
+        (_, Some(value)) => value.contains(&b'?') || std::str::from_utf8(value).is_err(),
+        (_, None) => false,
+    }
+}
+
+impl Catalog<'_> {
+    /// The bytes of the first value of a query; `None` if there is none, or the server refuses the query for good.
+    async fn answer(&mut self, query: &str) -> Result<Option<Vec<u8>>, Failure> {
+        match self.conn.query_first::<Row, _>(query).await {
+            Ok(row) => Ok(match row.and_then(|mut row| row.take(0)) {
+                Some(Value::Bytes(bytes)) => Some(bytes),
+                _ => None,
+            }),
+            Err(error) => self.refused(error).map(|()| None),
+        }
+    }
+
+    fn refused(&self, error: Error) -> Result<(), Failure> {
+        let by_server = matches!(error, Error::Server(_));
+        let failed = failure(error, self.side);
+        if by_server && !failed.is_transient() {
+            Ok(())
+        } else {
+            Err(failed)
+        }
+    }
+
+    /// The member at a place of an ENUM or SET; `None` if it cannot be read, or is no text.
+    async fn member(
+        &mut self,
+        table: &TableName,
+        column: &str,
+        (set, at): (bool, usize),
+        shown: &str,
+    ) -> Result<Option<String>, Failure> {
+        let number = if set { 1u64 << at.min(63) } else { at as u64 + 1 };
+        let (column, value) = (quoted(column), exact("v"));
+        // The first part of a recursive query gives its type to the values of the second.
+        let made = format!(
+            "WITH RECURSIVE m (n, v) AS (SELECT 0, t.{column} FROM {} UNION ALL SELECT 1, {number} FROM m WHERE n = 0) \
+             SELECT {value} FROM m WHERE n = 1",
+            without_rows(table)
+        );
+        let stored = format!(
+            "SELECT {value} FROM (SELECT {column} AS v FROM {table} LIMIT {SEARCHED_ROWS}) m \
+             WHERE CAST(v AS UNSIGNED) = {number} LIMIT 1"
+        );
+        let text = |bytes: Option<Vec<u8>>| String::from_utf8(bytes?).ok().filter(|t| is_shown_as(t, shown));
+        for query in [made, stored] {
+            if let Some(member) = text(self.answer(&query).await?) {
+                return Ok(Some(member));
+            }
+        }
+        // MySQL 5.7 has no recursive queries. It logs the DROP, so this comes last.
+        let copy = TableName::new(&table.database, "omsnode_members");
+        let create = format!("CREATE TEMPORARY TABLE {copy} SELECT {column} AS v FROM {table} LIMIT 0");
+        if let Err(error) = self.conn.query_drop(create).await {
+            return self.refused(error).map(|()| None);
+        }
+        self.answer(&format!("INSERT INTO {copy} VALUES ({number})"))
+            .await?;
+        let member = self.answer(&format!("SELECT {value} FROM {copy}")).await?;
+        self.answer(&format!("DROP TEMPORARY TABLE {copy}")).await?;
+        Ok(text(member))
+    }
+
+    /// Gives the members of a table's ENUM and SET columns their real characters. Returns the columns of which that is
+    /// not possible, each with the reason.
+    pub(in crate::catalog) async fn restore_members(
+        &mut self,
+        table: &mut TableSchema,
+    ) -> Result<Vec<String>, Failure> {
+        let mut unreadable = Vec::new();
+        if self.flavor == Flavor::OceanBase {
+            return Ok(unreadable);
+        }
+        for column in &mut table.columns {
+            let set = matches!(column.ty, ColumnType::Set { .. });
+            let (ColumnType::Enum { members, charset, .. } | ColumnType::Set { members, charset, .. }) =
+                &mut column.ty
+            else {
+                continue;
+            };
+            for (at, member) in members.iter_mut().enumerate() {
+                if !member.contains('?') || !WIDE.contains(&charset.as_str()) {
+                    continue;
+                }
+                match self.member(&table.name, &column.name, (set, at), member).await? {
+                    Some(real) => *member = real,
+                    None => {
+                        unreadable.push(unknown_member(&table.name, &column.name, at, charset));
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(unreadable)
+    }
+
+    /// What a doubtful literal of a table's definition stands for, as a literal; `None`: it is right as it is.
+    pub(super) async fn restored(
+        &mut self,
+        table: &TableName,
+        literal: &Literal,
+    ) -> Result<Option<String>, Failure> {
+        let value = literal.value.as_deref().unwrap_or_default();
+        let shown = String::from_utf8_lossy(value);
+        let unknown = |what| Failure::new(codes::schema::CHARACTERS_NOT_READABLE, what);
+        match &literal.role {
+            Role::Other => Ok(std::str::from_utf8(value)
+                .is_err()
+                .then(|| literals::of_bytes(value))),
+            Role::Member { column, set, at } => {
+                let query = format!(
+                    "SELECT CHARSET(t.{}) FROM {}",
+                    quoted(column),
+                    without_rows(table)
+                );
+                let charset = self.answer(&query).await?;
+                let charset = String::from_utf8_lossy(charset.as_deref().unwrap_or(b"utf8mb4"));
+                if !WIDE.contains(&charset.as_ref()) {
+                    return Ok(None);
+                }
+                match self.member(table, column, (*set, *at), &shown).await? {
+                    Some(real) => Ok(Some(literals::of_text(&real))),
+                    None => Err(unknown(unknown_member(table, column, *at, &charset))),
+                }
+            }
+            Role::Default { column, bytes } => {
+                // Straight from the outer join, the default of a NOT NULL column would be NULL.
+                let name = quoted(column);
+                let query = format!(
+                    "SELECT {} FROM (SELECT t.{name} FROM {} LIMIT 1) d",
+                    exact(&format!("DEFAULT(d.{name})")),
+                    without_rows(table)
+                );
+                let real = match self.answer(&query).await? {
+                    Some(real) if *bytes => Some(literals::of_bytes(&real)),
+                    real => real
+                        .and_then(|real| String::from_utf8(real).ok())
+                        .filter(|real| literal.value.is_none() || is_shown_as(real, &shown))
+                        .map(|real| literals::of_text(&real)),
+                };
+                let what =
+                    || format!("{table}.{name}: its default is not shown exactly and cannot be queried");
+                real.map(Some).ok_or_else(|| unknown(what()))
+            }
+        }
+    }
+}
+
+/// Without a comma, because lists of unreadable columns are split there.
+fn unknown_member(table: &TableName, column: &str, at: usize, charset: &str) -> String {
+    let grant = format!(
+        "to read it GRANT CREATE TEMPORARY TABLES ON {}.* TO the account",
+        quoted(&table.database)
+    );
+    let bytes = if charset == "binary" {
+        "; members that are not UTF-8 are not supported"
+    } else {
+        ""
+    };
+    format!(
+        "{table}.{} (member {} is shown with `?` and may hold other characters: {grant}{bytes})",
+        quoted(column),
+        at + 1
+    )
+}

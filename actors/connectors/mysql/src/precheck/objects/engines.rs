@@ -1,0 +1,98 @@
+//! Storage engines of the source's tables.
+
+use oms_core::{Engine, Failure, PrecheckSide, TableSchema, codes};
+
+use crate::{
+    catalog::Catalog,
+    connection::{Side, failure},
+    precheck::{
+        Grants, PrecheckPlan,
+        ledger::{Ledger, listed},
+    },
+};
+
+const KEY: &str = "DB_ENGINE";
+const SIDE: PrecheckSide = PrecheckSide::Source;
+
+/// Adds the items about engines.
+pub(super) async fn check(
+    catalog: &mut Catalog<'_>,
+    tables: &[TableSchema],
+    plan: &PrecheckPlan,
+    ledger: &mut Ledger,
+) -> Result<(), Failure> {
+    let of = |engine| tables.iter().filter(move |t| Engine::of(&t.engine) == engine);
+    let named = |tables: &[&TableSchema]| {
+        let names: Vec<String> = tables
+            .iter()
+            .map(|t| format!("{} ({})", t.name, t.engine))
+            .collect();
+        listed(&names)
+    };
+    let unsupported: Vec<_> = of(Engine::Unsupported).collect();
+    let (keyless, keyed): (Vec<_>, Vec<_>) =
+        of(Engine::TableLocks).partition(|t| plan.steps.full && t.row_key_columns().is_none());
+    if unsupported.is_empty() && keyless.is_empty() && keyed.is_empty() {
+        ledger.passed(KEY, SIDE, "all tables are InnoDB");
+    }
+    if !unsupported.is_empty() {
+        ledger.failed_skippable(
+            KEY,
+            SIDE,
+            Some(codes::schema::ENGINE_NOT_SUPPORTED),
+            format!(
+                "tables of other engines than InnoDB, MyISAM, Aria and MEMORY: {}",
+                named(&unsupported)
+            ),
+            "Convert them to InnoDB or leave them out: their rows may change without being logged.",
+        );
+    }
+    if !keyless.is_empty() && !plan.locks_keyless_tables {
+        ledger.failed_skippable(
+            KEY,
+            SIDE,
+            Some(codes::import::SNAPSHOT_POSITION_UNKNOWN),
+            format!(
+                "tables without transactions and without a key can be copied exactly only under a lock, which \
+                 `full.lock_keyless_tables` allows: {}",
+                named(&keyless)
+            ),
+            "Set `full.lock_keyless_tables: true`: writers of each such table then wait while it is copied. Or give the \
+             tables a key, convert them to InnoDB, or leave them out.",
+        );
+    } else if !keyless.is_empty() {
+        let grants = Grants::of(catalog.connection()).await;
+        let grants = grants.map_err(|e| failure(e, Side::Source))?;
+        let may_lock = |t: &&TableSchema| grants.has_on_database("LOCK TABLES", &t.name.database);
+        let refused: Vec<_> = keyless.iter().copied().filter(|t| !may_lock(t)).collect();
+        if refused.is_empty() {
+            ledger.warning(
+                KEY,
+                SIDE,
+                format!(
+                    "tables that are locked for reading while they are copied: {}",
+                    named(&keyless)
+                ),
+                "Their writers wait meanwhile. Start the project at a time when they can.",
+            );
+        } else {
+            ledger.failed_skippable(
+                KEY,
+                SIDE,
+                Some(codes::src::PRIVILEGE_MISSING),
+                format!("missing privilege LOCK TABLES for {}", named(&refused)),
+                "GRANT LOCK TABLES ON `db`.* TO the account, for the databases of these tables.",
+            );
+        }
+    }
+    if !keyed.is_empty() {
+        ledger.warning(
+            KEY,
+            SIDE,
+            format!("tables without transactions: {}", named(&keyed)),
+            "Their writers wait while a chunk is read. Reverse replication to them is not possible: convert them to \
+             InnoDB at the source if it is wanted.",
+        );
+    }
+    Ok(())
+}

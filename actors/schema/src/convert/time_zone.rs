@@ -1,0 +1,228 @@
+//! Parts of a table that depend on the time zone of the session that writes a row.
+//!
+//! Rows are written to the destination in UTC, and the zone in which a row was written at the source is not known. So the
+//! destination must not evaluate such an expression before its applications write: stored columns take the source's
+//! values, and keys, checks and the triggers that compute those columns wait for the switchover.
+
+use oms_core::{Generated, ObjectKind, ObjectName};
+
+use super::{
+    CheckPolicy, Statement, constraint, expression, index,
+    report::Report,
+    table::{Work, named_checks},
+};
+use crate::{
+    CheckDefinition, ColumnDefinition, DataType, DestinationTraits, Flavor, IndexDefinition, IndexKind,
+    IndexPartKey, TableDefinition, TableName,
+    definition::{check_clause, index_clause},
+    syntax::{self, Operand},
+};
+
+const WAITS: &str = "it depends on the session's time zone";
+
+impl TableDefinition {
+    /// The stored generated columns whose value depends on the time zone of the session that writes the row.
+    pub fn zone_dependent_columns(&self) -> Vec<&ColumnDefinition> {
+        let stored =
+            |c: &&ColumnDefinition| c.generated.as_ref().is_some_and(|g| g.kept == Generated::Stored);
+        let columns = self.columns.iter().filter(stored);
+        columns.filter(|c| column_depends(self, c, 0)).collect()
+    }
+}
+
+/// How deep generated columns are followed into each other. Servers refuse circles; a text might still have one.
+const DEPTH: usize = 8;
+
+fn column_depends(table: &TableDefinition, column: &ColumnDefinition, depth: usize) -> bool {
+    column.generated.as_ref().is_some_and(|generated| {
+        matches!(column.ty, DataType::Timestamp(_)) || depends(table, &generated.expression, depth)
+    })
+}
+
+fn depends(table: &TableDefinition, expression: &str, depth: usize) -> bool {
+    let is_virtual =
+        |c: &ColumnDefinition| c.generated.as_ref().is_some_and(|g| g.kept == Generated::Virtual);
+    syntax::uses_time_zone(expression, &|name| match table.column(name) {
+        Some(c) if is_virtual(c) && (depth >= DEPTH || column_depends(table, c, depth + 1)) => Operand::Local,
+        Some(c) if matches!(c.ty, DataType::Timestamp(_)) => Operand::Instant,
+        _ => Operand::Other,
+    })
+}
+
+/// What was taken out of a table.
+#[derive(Default)]
+pub(super) struct Postponed {
+    /// Columns that became ordinary ones, each with the expression that a trigger gives it.
+    columns: Vec<(String, String)>,
+    indexes: Vec<IndexDefinition>,
+    checks: Vec<CheckDefinition>,
+}
+
+/// The table without what depends on the time zone.
+pub(super) fn split(
+    table: &TableDefinition,
+    destination: &DestinationTraits,
+    checks: CheckPolicy,
+    report: &mut Report,
+) -> (TableDefinition, Postponed) {
+    let mut rest = table.clone();
+    let mut postponed = Postponed::default();
+    for column in table.zone_dependent_columns() {
+        let label = format!("column {}", syntax::identifier(&column.name));
+        let written = column
+            .generated
+            .as_ref()
+            .map(|g| of_new_row(table, &g.expression, 0));
+        let Some(value) = written.and_then(|text| expression::adapt(&text, destination)) else {
+            report.refuse_construct(format!(
+                "{label} is generated from a text in a character set the destination lacks"
+            ));
+            continue;
+        };
+        let Some(new) = rest.columns.iter_mut().find(|c| c.name == column.name) else {
+            continue;
+        };
+        let from = new.generated.take().map(|g| g.expression).unwrap_or_default();
+        report.changed(
+            &label,
+            "generated column that depends on the session's time zone",
+            from,
+            "an ordinary column with the source's values, computed by triggers from the switchover on",
+        );
+        let in_primary_key = table
+            .primary_key()
+            .and_then(IndexDefinition::whole_columns)
+            .is_some_and(|key| key.iter().any(|c| c.eq_ignore_ascii_case(&column.name)));
+        // OceanBase asks for the value of a NOT NULL column before a trigger can give it.
+        if destination.flavor == Flavor::OceanBase && !new.nullable && !in_primary_key {
+            new.nullable = true;
+            report.lost(&label, "NOT NULL of a generated column", "NOT NULL");
+        }
+        postponed.columns.push((column.name.clone(), value));
+    }
+    let waits = |index: &IndexDefinition| {
+        index.kind != IndexKind::Primary
+            && index.parts.iter().any(|part| match &part.key {
+                IndexPartKey::Column(name) => rest.column(name).is_some_and(|c| column_depends(&rest, c, 0)),
+                IndexPartKey::Expression(text) => depends(table, text, 0),
+            })
+    };
+    (postponed.indexes, rest.indexes) = table.indexes.iter().cloned().partition(waits);
+    if checks == CheckPolicy::WithTable {
+        let waits = |check: &CheckDefinition| check.enforced && depends(table, &check.expression, 0);
+        (postponed.checks, rest.checks) = table.checks.iter().cloned().partition(waits);
+    }
+    for column in &mut rest.columns {
+        if let Some(expression) = column.check.take_if(|check| depends(table, check, 0)) {
+            let check = CheckDefinition {
+                name: None,
+                expression,
+                enforced: true,
+            };
+            match checks {
+                CheckPolicy::WithTable => postponed.checks.push(check),
+                CheckPolicy::AtSwitchover => rest.checks.push(check),
+            }
+        }
+    }
+    (rest, postponed)
+}
+
+/// An expression as a trigger says it: over those columns of the new row that hold values of their own.
+fn of_new_row(table: &TableDefinition, expression: &str, depth: usize) -> String {
+    syntax::replace_columns(expression, &|name| {
+        let column = table.column(name)?;
+        let is_ordinary = || table.zone_dependent_columns().contains(&column);
+        Some(match &column.generated {
+            // A trigger runs before the server computes generated columns.
+            Some(generated) if depth < DEPTH && !is_ordinary() => {
+                let inner = of_new_row(table, &generated.expression, depth + 1);
+                match super::column::cast_target(&column.ty) {
+                    Some(ty) => format!("cast(({inner}) as {ty})"),
+                    None => format!("({inner})"),
+                }
+            }
+            _ => format!("NEW.{}", syntax::identifier(&column.name)),
+        })
+    })
+}
+
+impl Postponed {
+    /// The statements that the switchover runs. `converted` is the destination's table.
+    pub(super) fn statements(
+        &self,
+        work: &Work<'_>,
+        name: &TableName,
+        converted: &TableDefinition,
+        report: &mut Report,
+    ) -> Vec<Statement> {
+        let mut list = Vec::new();
+        let mut add = |kind, part: &str, sql| {
+            let object = ObjectName {
+                kind,
+                database: name.database.clone(),
+                table: name.table.clone(),
+                part: part.to_owned(),
+            };
+            list.push(Statement { object, sql });
+        };
+        for old in &self.indexes {
+            if let Some(new) = index::convert(work, old, converted, report) {
+                let label = format!("key {}", syntax::identifier(&new.name));
+                report.changed(&label, WAITS, "with the table", "at the switchover");
+                let clause = index_clause(&new, work.destination.flavor);
+                add(
+                    ObjectKind::Index,
+                    &new.name,
+                    format!("ALTER TABLE {name} ADD {clause}"),
+                );
+            }
+        }
+        let checks: Vec<_> = self
+            .checks
+            .iter()
+            .filter_map(|old| constraint::check(work, old, report))
+            .collect();
+        for check in named_checks(&checks, &name.table) {
+            let part = check.name.as_deref().unwrap_or_default();
+            let label = format!("check {}", syntax::identifier(part));
+            report.changed(&label, WAITS, "with the table", "at the switchover");
+            add(
+                ObjectKind::Check,
+                part,
+                format!("ALTER TABLE {name} ADD {}", check_clause(&check)),
+            );
+        }
+        if !self.columns.is_empty() {
+            let assignments: Vec<String> = self
+                .columns
+                .iter()
+                .map(|(column, value)| format!("NEW.{} = {value}", syntax::identifier(column)))
+                .collect();
+            for event in ["INSERT", "UPDATE"] {
+                let trigger = trigger_name(&name.table, event);
+                let sql = format!(
+                    "CREATE TRIGGER {} BEFORE {event} ON {name} FOR EACH ROW SET {}",
+                    TableName::new(&name.database, &trigger),
+                    assignments.join(", ")
+                );
+                add(ObjectKind::Trigger, &trigger, sql);
+            }
+        }
+        list
+    }
+}
+
+/// A name of at most 64 characters that no other table's trigger has.
+fn trigger_name(table: &str, event: &str) -> String {
+    const STEM: usize = 47;
+    let event = event.to_ascii_lowercase();
+    if table.chars().count() <= STEM {
+        return format!("{table}_generated_{event}");
+    }
+    let sum = table
+        .bytes()
+        .fold(0u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
+    let stem: String = table.chars().take(STEM - 9).collect();
+    format!("{stem}_{sum:08x}_generated_{event}")
+}

@@ -29,7 +29,7 @@ pub use components::{
     FollowedSelection, FullImport, FullImportSettings, FullVerification, FullVerificationSettings, History,
     IncrSync, IncrSyncSettings, Lanes, LogConsumer, LogReaders, LogStart, LogStream, Mapping, NewTables,
     OtherNodes, Reconciling, Settle, SharedStore, Shelf, ShelfGuard, ShelvedLog, SourceDefinitions,
-    SourceFacts, Store, StoreSettings, StoreSite, load_pairs_each, log_consumer,
+    SourceFacts, Store, StoreSettings, StoreSite, ZoneFacts, load_pairs_each, log_consumer,
 };
 pub use context::Context;
 pub use host::{ComponentHost, HostError};

@@ -66,6 +66,8 @@ pub struct DdlContext {
     pub server_collation: Option<u16>,
     /// `explicit_defaults_for_timestamp` of the session; `None` where the log does not tell.
     pub explicit_timestamps: Option<bool>,
+    /// `auto_increment_increment` and `auto_increment_offset` of the session, unless both are 1.
+    pub auto_increment: Option<(u16, u16)>,
     /// The session's time zone, in the source's words, if the statement depended on it.
     pub time_zone: Option<String>,
     /// When the statement began by the source's clock, in microseconds since the epoch; 0 where the log does not tell.

@@ -34,6 +34,7 @@ mod sink;
 mod source;
 mod table;
 mod table_pair;
+pub mod table_rules;
 mod temporal;
 #[cfg(feature = "testing")]
 pub mod testing;

@@ -111,7 +111,7 @@ pub struct LaneId(pub u32);
 /// claim has got a definer, no statement of this one begins to run, and with the lock none runs.
 #[async_trait]
 pub trait Definer: Send {
-    /// Executes one statement. Its names are complete.
+    /// Executes one statement and commits. Its names are complete.
     ///
     /// # Errors
     /// `OMS-APPLY-0004` when the claim is no longer the latest: the statement was not executed. After a transient

@@ -31,7 +31,7 @@ pub use convert::{
     Outcome, Refusal, Severity, Statement, convert_database, convert_table, convert_view,
 };
 pub use convert_ddl::{
-    ConvertedDdl, DdlFact, DdlOutcome, DdlPart, DdlRequest, DdlSelection, DdlStep, convert_ddl,
+    ConvertedDdl, DdlFact, DdlOutcome, DdlPart, DdlRequest, DdlSelection, DdlSession, DdlStep, convert_ddl,
 };
 pub use definition::{
     CheckDefinition, ColumnDefinition, DataType, DatabaseDefinition, DefaultValue, ForeignKeyDefinition,
@@ -54,3 +54,4 @@ pub use track::{OnlineChange, OnlineTable, SchemaTracker, TrackerRules, layout_d
 pub use traits::{DestinationTraits, Flavor, SourceTraits, Supports};
 
 pub(crate) use oms_core::TableName;
+pub(crate) use statement::SqlMode;

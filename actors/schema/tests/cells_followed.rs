@@ -34,6 +34,9 @@ const UNCHECKED: &str = "ALTER TABLE t MODIFY a int CHECK (a < c)";
 /// Keys that the precheck refuses.
 const KEYS: &[&str] = &["f float NOT NULL PRIMARY KEY", "PRIMARY KEY (c))"];
 
+/// Is converted, and stops because of the table's rows: without a key their order is not known.
+const UNORDERED: &str = "ALTER TABLE k ADD n int AUTO_INCREMENT PRIMARY KEY";
+
 /// A cell with databases of its own.
 struct Case {
     cell: Cell,
@@ -94,7 +97,7 @@ impl Case {
         if matches!(last, Some(sql) if LOGGED_AS_ROWS.contains(sql)) {
             return false;
         }
-        if matches!(last, Some(sql) if KEYS.iter().any(|key| sql.contains(key))) {
+        if matches!(last, Some(sql) if *sql == UNORDERED || KEYS.iter().any(|key| sql.contains(key))) {
             return true;
         }
         let (converted, ..) = cells::convert_cell(&self.cell, &cells::destination(Flavor::OceanBase));

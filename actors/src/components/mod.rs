@@ -18,7 +18,7 @@ mod store_log;
 
 pub use definitions::{
     DdlDecision, DdlEntry, DefinitionPorts, EntryState, EntryStep, FollowedSelection, History, NewTables,
-    SourceDefinitions, SourceFacts,
+    SourceDefinitions, SourceFacts, ZoneFacts,
 };
 pub use full_import::{FullImport, FullImportSettings};
 pub use full_verification::{FullVerification, FullVerificationSettings};

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use mysql_async::{Conn, prelude::Queryable as _};
 use oms_actors::{
     DdlDecision, DefinitionPorts, FollowSettings, FollowedSelection, SourceDefinitions, SourceFacts,
+    ZoneFacts,
 };
 use oms_apply::TableChoices;
 use oms_core::{Failure, Source, TableName};
@@ -36,6 +37,8 @@ use crate::{
     connectors::Connector,
     selection::{NewTables, choices},
 };
+
+mod time_zone;
 
 /// Reads definitions of both ends of a project.
 pub(super) struct Definitions {
@@ -267,6 +270,18 @@ impl DefinitionPorts for Definitions {
         let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
         let objects = catalog.objects(&table.database).await?;
         Ok(objects.iter().any(|object| object.name == *table))
+    }
+
+    async fn time_zone(&self, zone: &str, times: &[String]) -> Result<ZoneFacts, Failure> {
+        let mut conn = connect(&self.source.endpoint, Side::Source).await?;
+        let read = time_zone::read(&mut conn, zone, times).await;
+        read.map_err(|e| failure(e, Side::Source).context(format!("the time zone {zone}")))
+    }
+
+    async fn finds_row(&self, query: &str) -> Result<bool, Failure> {
+        let mut conn = connect(&self.destination.endpoint, Side::Destination).await?;
+        let found: Result<Option<mysql_async::Row>, _> = conn.query_first(query).await;
+        Ok(found.map_err(|e| failure(e, Side::Destination))?.is_some())
     }
 
     /// Of a queue of messages, that of the source: it takes every definition as it is.

@@ -3,30 +3,16 @@
 use oms_core::TableName;
 
 use super::{
-    ConvertedDdl, DdlOutcome, DdlRequest, Part, chosen, clock,
+    ConvertedDdl, DdlOutcome, DdlRequest, DdlSession, DdlStep, Part,
+    alteration::{Alteration, Versions},
+    auto_increment, chosen, clock, dependents,
     diff::{self, Change, Origins, Rank},
-    partition, refuse, rename, table, values,
+    existing_rows, foreign_keys, non_strict, partition, refuse, rename, table, time_zone, values,
 };
 use crate::{
-    AlterClause, AlterTable, ColumnDefinition, ConversionNote, Converted, DefaultValue, Flavor,
-    TableDefinition, TableOption, syntax, track,
+    AlterClause, AlterTable, ConversionNote, Converted, Flavor, Refusal, TableDefinition, TableOption,
+    syntax, track,
 };
-
-/// Functions that give another value each time: rows that are there already would differ.
-const UNSTEADY: &[&str] = &[
-    "uuid",
-    "uuid_short",
-    "rand",
-    "random_bytes",
-    "connection_id",
-    "sys_guid",
-    "user",
-    "current_user",
-    "session_user",
-    "system_user",
-    "uuid_v4",
-    "uuid_v7",
-];
 
 pub(super) fn table(r: &DdlRequest<'_>, alter: &AlterTable) -> Part {
     let name = &alter.table;
@@ -78,79 +64,35 @@ fn changes(
     // A column keeps its character set when the default of its table changes.
     let (before, after) = (&said(r, before), &said(r, after));
     let flavor = r.destination.flavor;
-    let Some(at_source) = r.before.table(&alter.table) else {
+    let (Some(at_source), Some(then)) = (r.before.table(&alter.table), r.after.table(last)) else {
         return refuse(format!("the definition of {} is not known", alter.table));
     };
-    let (origins, renamed_columns) = origins(alter, at_source)?;
-    let (origins, renamed_columns) = chosen::seen(r, &alter.table, last, origins, renamed_columns)?;
-    refuse_unsteady(after, &origins)?;
-    let mut pairs = Vec::with_capacity(after.columns.len());
-    for column in &after.columns {
-        let from = match origins
-            .iter()
-            .find(|(to, _)| to.eq_ignore_ascii_case(&column.name))
-        {
-            Some((_, from)) => from.as_deref(),
-            None => Some(column.name.as_str()),
-        };
-        let old = from.and_then(|name| before.column(name));
-        if let Some(old) = old {
-            values::same_result(r.source.flavor, flavor, old, column)?;
-        }
-        pairs.push((old, column));
-    }
-    values::same_time(r.context.time_zone.as_deref(), pairs)?;
-    let mut old_definition = before.clone();
-    track::rename_columns(&mut old_definition, &renamed_columns);
-    if flavor != Flavor::OceanBase {
-        // What was named after the table follows it.
-        let source_name = alter.clauses.iter().find_map(|clause| match clause {
-            AlterClause::Rename { to } => Some(to.table.clone()),
-            _ => None,
-        });
-        if let Some(new_name) = source_name {
-            track::generated_names(&mut old_definition, &alter.table.table, &new_name);
-        }
-    }
-    let mut list = diff::columns(flavor, to, before, after, &origins);
-    let renamed_indexes: Vec<_> = alter
-        .clauses
-        .iter()
-        .filter_map(|clause| match clause {
-            AlterClause::RenameIndex { old, new, .. } => Some((old.clone(), new.clone())),
-            _ => None,
-        })
-        .collect();
-    list.extend(diff::indexes(
-        flavor,
-        to,
-        &old_definition,
-        after,
-        &renamed_indexes,
-    ));
-    match diff::constraint_changes(to, &old_definition, after) {
-        Ok(changes) => list.extend(changes),
-        Err(reason) => return refuse(format!("{}: {reason}", alter.table)),
-    }
-    list.extend(options(alter, before, after));
     if before.periods != after.periods {
         return refuse(format!("periods of {} change", alter.table));
     }
-    let mut result = ConvertedDdl::ignored("it changes nothing that the destination keeps");
-    if !list.is_empty() {
-        result.outcome = DdlOutcome::Converted;
-        result.steps = diff::steps(flavor, to, list);
+    let (origins, renamed) = origins(alter, at_source)?;
+    let (mut origins, renamed) = chosen::seen(r, &alter.table, last, origins, renamed)?;
+    if flavor == Flavor::OceanBase {
+        dependents::replace_generated(before, after, &mut origins);
     }
-    result.notes = new
-        .notes
-        .iter()
-        .filter(|n| !old.notes.contains(n))
-        .cloned()
-        .collect();
-    let added = new_columns(after, &origins);
-    let unlike = clock::set(r, &mut result.steps, added);
-    result.notes.extend(unlike);
+    let versions = (
+        Versions {
+            before: at_source,
+            after: then,
+        },
+        Versions { before, after },
+    );
+    let alteration = Alteration::new(r, alter, to, versions, &origins);
+    let (steps, notes) = steps(&alteration, origins, &renamed)?;
+    let mut result = ConvertedDdl::ignored("it changes nothing that the destination keeps");
+    if !steps.is_empty() {
+        result.outcome = DdlOutcome::Converted;
+        result.steps = steps;
+    }
+    let is_new = |note: &&ConversionNote| !old.notes.contains(note);
+    result.notes = new.notes.iter().filter(is_new).cloned().chain(notes).collect();
     for clause in &alter.clauses {
+        time_zone::known_bounds(r.context, clause.new_partitions())?;
         if let Some(part) = partition::convert(r, to, (before, after), clause) {
             let part = part?;
             if let DdlOutcome::Ignored(why) = &part.outcome {
@@ -165,8 +107,76 @@ fn changes(
     Ok(result)
 }
 
+/// The steps for everything but partitions, guards first, and notes about what they leave unlike the source.
+fn steps(
+    a: &Alteration<'_>,
+    mut origins: Origins,
+    renamed: &[(String, String)],
+) -> Result<(Vec<DdlStep>, Vec<ConversionNote>), Refusal> {
+    let (r, flavor) = (&a.r, a.r.destination.flavor);
+    for column in &a.columns {
+        if let Some(old) = column.old {
+            values::same_result(r.context.cuts_fractions(), flavor, old, column.new)?;
+        }
+    }
+    let mut guards = Vec::new();
+    let offset_s = time_zone::offset(a, &mut guards)?;
+    let mut session = DdlSession {
+        offset_s: offset_s.unwrap_or(0),
+        non_strict: non_strict::is_needed(a, &mut guards),
+        ..DdlSession::default()
+    };
+    let mut before = time_zone::localized(a.destination.before, offset_s);
+    let after = time_zone::localized(a.destination.after, offset_s);
+    let mut list = auto_increment::number(a, (&mut before, &mut origins), &mut session, &mut guards);
+    list.extend(existing_rows::of_nulls(a, offset_s, &mut before, &mut guards));
+    list.extend(diff::columns(flavor, a.to, &before, &after, &origins));
+    list.extend(existing_rows::of_new_columns(a, &mut guards)?);
+    list.extend(keys(a, renamed)?);
+    list.extend(options(a.alter, &before, &after));
+    let mut notes = foreign_keys::recreate(a, &mut list);
+    let mut steps = diff::steps(flavor, a.to, list);
+    for step in &mut steps {
+        step.session = DdlSession {
+            non_strict: session.non_strict || step.session.non_strict,
+            ..session
+        };
+    }
+    let added = a.columns.iter().filter(|c| c.old.is_none()).map(|c| c.new);
+    notes.extend(clock::set(r, &mut steps, offset_s, added));
+    guards.extend(steps);
+    Ok((guards, notes))
+}
+
+/// Changes of keys, foreign keys and checks. `renamed` has the old and new names of columns.
+fn keys(a: &Alteration<'_>, renamed: &[(String, String)]) -> Result<Vec<Change>, Refusal> {
+    let (alter, after, flavor) = (a.alter, a.destination.after, a.r.destination.flavor);
+    let mut before = a.destination.before.clone();
+    track::rename_columns(&mut before, renamed);
+    let mut renamed_indexes = Vec::new();
+    for clause in &alter.clauses {
+        match clause {
+            // What was named after the table follows it.
+            AlterClause::Rename { to } if flavor != Flavor::OceanBase => {
+                track::generated_names(&mut before, &alter.table.table, &to.table);
+            }
+            AlterClause::RenameIndex { old, new, .. } => renamed_indexes.push((old.clone(), new.clone())),
+            _ => {}
+        }
+    }
+    let mut list = diff::indexes(flavor, a.to, &before, after, &renamed_indexes);
+    match diff::constraint_changes(a.to, &before, after) {
+        Ok(changes) => list.extend(changes),
+        Err(reason) => return refuse(format!("{}: {reason}", alter.table)),
+    }
+    if flavor == Flavor::OceanBase {
+        list.extend(dependents::recreate(a, &before));
+    }
+    Ok(list)
+}
+
 /// The definition with the character sets of all columns written out.
-fn said(r: &DdlRequest<'_>, table: &TableDefinition) -> TableDefinition {
+pub(super) fn said(r: &DdlRequest<'_>, table: &TableDefinition) -> TableDefinition {
     let default = |charset: &str| {
         let known = r.destination.default_collation(charset);
         known.map_or_else(|| format!("{charset}_general_ci"), str::to_owned)
@@ -206,7 +216,7 @@ fn left_out(clause: &AlterClause, why: &str) -> ConversionNote {
 fn origins(
     alter: &AlterTable,
     before: &TableDefinition,
-) -> Result<(Origins, Vec<(String, String)>), crate::Refusal> {
+) -> Result<(Origins, Vec<(String, String)>), Refusal> {
     let mut renamed: Vec<(String, String)> = Vec::new();
     let mut added: Vec<String> = Vec::new();
     for clause in &alter.clauses {
@@ -260,37 +270,6 @@ fn origins(
     Ok((origins, renamed))
 }
 
-fn new_columns<'a>(
-    after: &'a TableDefinition,
-    origins: &'a Origins,
-) -> impl Iterator<Item = &'a ColumnDefinition> {
-    origins
-        .iter()
-        .filter(|(_, from)| from.is_none())
-        .filter_map(|(name, _)| after.column(name))
-}
-
-/// New columns whose values the destination would fill in otherwise than the source did.
-fn refuse_unsteady(after: &TableDefinition, origins: &Origins) -> Result<(), crate::Refusal> {
-    for column in new_columns(after, origins) {
-        if column.auto_increment {
-            return refuse(format!(
-                "column {:?} is added with AUTO_INCREMENT: the destination would number the rows in another order",
-                column.name
-            ));
-        }
-        if let Some(DefaultValue::Expression(text)) = &column.default
-            && let Some(function) = UNSTEADY.iter().find(|f| syntax::has_function(text, f))
-        {
-            return refuse(format!(
-                "column {:?} is added with a default of {function}(): rows that are there would get other values",
-                column.name
-            ));
-        }
-    }
-    Ok(())
-}
-
 fn options(alter: &AlterTable, before: &TableDefinition, after: &TableDefinition) -> Vec<Change> {
     let mut list = Vec::new();
     let mut add = |clause: String| list.push(Change::new(Rank::Option, clause, Vec::new()));
@@ -324,7 +303,7 @@ fn rename(r: &DdlRequest<'_>, old: &TableName, last: &TableName) -> Part {
     };
     table::no_obstacle(r, last)?;
     let mut result = ConvertedDdl::ignored("the table keeps its name at the destination");
-    if new != *old {
+    if !rename::is_same(r, old, &new) {
         let facts = vec![
             super::DdlFact::new(old, super::DdlPart::Table, false),
             super::DdlFact::new(&new, super::DdlPart::Table, true),

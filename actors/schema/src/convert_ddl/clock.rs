@@ -4,11 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::{CivilDateTime, format_fraction};
-
 use super::{DdlPart, DdlRequest, DdlStep};
 use crate::{
-    ColumnDefinition, ConversionNote, DataType, DefaultValue, Flavor, definition::column_clause, syntax,
+    ColumnDefinition, ConversionNote, DataType, DefaultValue, Flavor, definition::column_clause,
+    statement::time_text, syntax,
 };
 
 /// Functions of the time at which a statement began, in the session's time zone.
@@ -26,13 +25,19 @@ const LOCAL: &[&str] = &[
 /// The same in other terms, which the session's time zone does not change.
 const ABSOLUTE: &[&str] = &["unix_timestamp", "utc_timestamp", "utc_date", "utc_time"];
 
-/// Sets the clock of the steps that add such columns. Where that cannot be done a note says so.
+/// Sets the clock of the steps that add such columns; `offset_s` is that of their session, if it is the source's.
+/// Where that cannot be done a note says so.
 pub(super) fn set<'a>(
     r: &DdlRequest<'_>,
     steps: &mut Vec<DdlStep>,
+    offset_s: Option<i32>,
     added: impl Iterator<Item = &'a ColumnDefinition>,
 ) -> Vec<ConversionNote> {
     let filled: Vec<_> = added.filter_map(|column| Some((column, text(column)?))).collect();
+    let clock = |column: &ColumnDefinition, text: &str| match offset_s {
+        Some(_) if !syntax::has_function(text, "sysdate") => Some(r.context.now_us).filter(|now| *now > 0),
+        _ => clock_in_utc(r, column, text),
+    };
     let mut set = BTreeSet::new();
     for mut step in std::mem::take(steps) {
         let adds = |name: &str| {
@@ -44,7 +49,8 @@ pub(super) fn set<'a>(
                 .iter()
                 .find(|(column, _)| adds(&column.name))
                 .and_then(|(column, text)| {
-                    let then = first_with(&mut step, column, clock(r, column, text)?)?;
+                    let local = clock(column, text)? + i64::from(offset_s.unwrap_or(0)) * 1_000_000;
+                    let then = first_with(&mut step, column, local)?;
                     set.insert(column.name.clone());
                     Some(then)
                 });
@@ -53,7 +59,7 @@ pub(super) fn set<'a>(
             continue;
         }
         let here = || filled.iter().filter(|(column, _)| adds(&column.name));
-        let clocks: BTreeSet<Option<i64>> = here().map(|(column, text)| clock(r, column, text)).collect();
+        let clocks: BTreeSet<Option<i64>> = here().map(|(column, text)| clock(column, text)).collect();
         if let (Some(Some(clock)), 1) = (clocks.first(), clocks.len()) {
             set.extend(here().map(|(column, _)| column.name.clone()));
             step.now_us = Some(*clock);
@@ -83,21 +89,18 @@ fn first_with(step: &mut DdlStep, column: &ColumnDefinition, clock: i64) -> Opti
     if !step.sql.contains(&wanted) {
         return None;
     }
-    let time = CivilDateTime::from_epoch_micros(clock)?;
-    let mut text = format!(
-        "{:04}-{:02}-{:02} {:02}:{:02}:{:02}",
-        time.date.year, time.date.month, time.date.day, time.hour, time.minute, time.second
-    );
-    format_fraction(&mut text, time.micros, digits);
+    let text = time_text(clock, digits)?;
     let first = ColumnDefinition {
         default: Some(DefaultValue::Text(text)),
         ..column.clone()
     };
     let then = DdlStep {
-        sql: format!("ALTER TABLE {table} MODIFY COLUMN {wanted}"),
-        repeatable: true,
-        facts: Vec::new(),
-        now_us: None,
+        session: step.session,
+        ..DdlStep::new(
+            format!("ALTER TABLE {table} MODIFY COLUMN {wanted}"),
+            true,
+            Vec::new(),
+        )
     };
     step.sql = step
         .sql
@@ -105,22 +108,23 @@ fn first_with(step: &mut DdlStep, column: &ColumnDefinition, clock: i64) -> Opti
     Some(then)
 }
 
+/// Whether an expression reads the clock.
+pub(super) fn reads(expression: &str) -> bool {
+    let mut functions = LOCAL.iter().chain(ABSOLUTE).chain(&["sysdate"]);
+    functions.any(|function| syntax::has_function(expression, function))
+}
+
 /// The default of a column, if it is the current time or made of it.
 fn text(column: &ColumnDefinition) -> Option<String> {
-    let uses = |text: &str, list: &[&str]| list.iter().any(|f| syntax::has_function(text, f));
     match &column.default {
         Some(DefaultValue::Now(_)) => Some("CURRENT_TIMESTAMP".to_owned()),
-        Some(DefaultValue::Expression(text))
-            if uses(text, LOCAL) || uses(text, ABSOLUTE) || uses(text, &["sysdate"]) =>
-        {
-            Some(text.clone())
-        }
+        Some(DefaultValue::Expression(text)) if reads(text) => Some(text.clone()),
         _ => None,
     }
 }
 
 /// What the clock of a session in UTC must show, so that a column gets the source's value.
-fn clock(r: &DdlRequest<'_>, column: &ColumnDefinition, text: &str) -> Option<i64> {
+fn clock_in_utc(r: &DdlRequest<'_>, column: &ColumnDefinition, text: &str) -> Option<i64> {
     let now = Some(r.context.now_us).filter(|now| *now > 0)?;
     if syntax::has_function(text, "sysdate") {
         return None;

@@ -4,7 +4,7 @@ use oms_core::TableName;
 
 use super::{ConvertedDdl, DdlFact, DdlOutcome, DdlPart, DdlRequest, DdlStep};
 use crate::{
-    ColumnDefinition, Converted, Flavor, IndexDefinition, IndexKind, TableDefinition,
+    ColumnDefinition, Converted, Flavor, IndexDefinition, IndexKind, IndexPartKey, TableDefinition,
     definition::{check_clause, column_clause, foreign_key_clause, index_clause},
     syntax::identifier,
 };
@@ -15,12 +15,16 @@ pub(super) enum Rank {
     DropForeignKey,
     DropCheck,
     DropIndex,
+    /// What makes the existing rows ready for the changes of columns.
+    Prepare,
     /// A column whose name another takes.
     DropColumnFirst,
     /// Columns that come, move or change, from the first to the last.
     Column,
     PrimaryKey,
     DropColumn,
+    /// Values of the existing rows in new columns.
+    Fill,
     AddIndex,
     AddCheck,
     AddForeignKey,
@@ -30,12 +34,16 @@ pub(super) enum Rank {
 /// One change of a table.
 pub(super) struct Change {
     pub(super) rank: Rank,
-    /// Clauses of one ALTER TABLE.
+    /// Clauses of one ALTER TABLE, or a whole statement.
     pub(super) clause: String,
     /// What holds when it happened; empty if it may happen twice.
     pub(super) facts: Vec<DdlFact>,
     /// It must have happened before anything else of the statement begins.
     pub(super) alone: bool,
+    /// It is a whole statement.
+    is_statement: bool,
+    /// Strict mode refuses it.
+    pub(super) non_strict: bool,
 }
 
 impl Change {
@@ -45,7 +53,22 @@ impl Change {
             clause,
             facts,
             alone: false,
+            is_statement: false,
+            non_strict: false,
         }
+    }
+
+    /// A statement of its own, before or after the changes of columns as its rank says.
+    pub(super) fn statement(rank: Rank, sql: String, facts: Vec<DdlFact>) -> Self {
+        Self {
+            alone: rank < Rank::Column,
+            is_statement: true,
+            ..Self::new(rank, sql, facts)
+        }
+    }
+
+    pub(super) fn alone(self) -> Self {
+        Self { alone: true, ..self }
     }
 }
 
@@ -126,6 +149,16 @@ pub(super) fn columns(
             };
             if same && place.is_empty() {
                 list.push(Change::new(Rank::Column, words, facts));
+                continue;
+            }
+            // OceanBase does not rename a column and make it NOT NULL at once.
+            if flavor == Flavor::OceanBase && from.nullable && !column.nullable {
+                list.push(Change::new(Rank::Column, words, facts));
+                list.push(Change::new(
+                    Rank::Column,
+                    format!("MODIFY COLUMN {clause}{place}"),
+                    Vec::new(),
+                ));
                 continue;
             }
             let words = format!("CHANGE COLUMN {} {clause}{place}", identifier(&from.name));
@@ -262,14 +295,19 @@ fn primary(flavor: Flavor, name: &TableName, old: &TableDefinition, new: &TableD
         clauses.push("DROP PRIMARY KEY".to_owned());
     }
     let over = |key: &IndexDefinition| -> Vec<String> {
-        let columns = key.whole_columns().unwrap_or_default();
-        columns.into_iter().map(str::to_owned).collect()
+        let columns = key.parts.iter().filter_map(|part| match &part.key {
+            IndexPartKey::Column(name) => Some(name.clone()),
+            IndexPartKey::Expression(_) => None,
+        });
+        columns.collect()
     };
     let part = |key: &IndexDefinition, there| DdlFact::new(name, DdlPart::PrimaryKey(over(key)), there);
     let facts = match (before, after) {
         (_, Some(after)) => {
             clauses.push(format!("ADD {}", index_clause(after, flavor)));
-            vec![part(after, true)]
+            // Over the same columns the old key would pass for the new one.
+            let is_new = before.is_none_or(|before| over(before) != over(after));
+            is_new.then(|| part(after, true)).into_iter().collect()
         }
         (Some(before), None) => vec![part(before, false)],
         (None, None) => Vec::new(),
@@ -374,26 +412,26 @@ pub(super) fn constraints(
 /// Puts changes into statements: as few as the destination takes.
 pub(super) fn steps(flavor: Flavor, name: &TableName, mut changes: Vec<Change>) -> Vec<DdlStep> {
     changes.sort_by_key(|change| change.rank);
-    let mut list: Vec<DdlStep> = Vec::new();
-    let mut together: Vec<Change> = Vec::new();
     let (alone, rest): (Vec<_>, Vec<_>) = changes
         .into_iter()
         .partition(|change| change.alone || flavor == Flavor::OceanBase);
-    let statement = |changes: &[Change]| {
+    let (last, together): (Vec<_>, Vec<_>) = rest.into_iter().partition(|change| change.is_statement);
+    let step = |changes: &[Change]| {
         let clauses: Vec<_> = changes.iter().map(|c| c.clause.as_str()).collect();
-        DdlStep {
-            sql: format!("ALTER TABLE {name} {}", clauses.join(", ")),
-            repeatable: changes.iter().all(|c| c.facts.is_empty()),
-            facts: changes.iter().flat_map(|c| c.facts.clone()).collect(),
-            now_us: None,
-        }
+        let sql = match changes {
+            [only] if only.is_statement => only.clause.clone(),
+            _ => format!("ALTER TABLE {name} {}", clauses.join(", ")),
+        };
+        let facts: Vec<_> = changes.iter().flat_map(|c| c.facts.clone()).collect();
+        let mut step = DdlStep::new(sql, facts.is_empty(), facts);
+        step.session.non_strict = changes.iter().any(|c| c.non_strict);
+        step
     };
-    for change in alone {
-        list.push(statement(&[change]));
-    }
-    together.extend(rest);
-    if !together.is_empty() {
-        list.push(statement(&together));
-    }
-    list
+    let together = Some(together.as_slice()).filter(|all| !all.is_empty());
+    alone
+        .chunks(1)
+        .chain(together)
+        .chain(last.chunks(1))
+        .map(step)
+        .collect()
 }

@@ -5,18 +5,25 @@
 //! which. What cannot be told from that, or would not mean the same there, stops.
 
 mod alter;
+mod alteration;
+mod auto_increment;
 mod chosen;
 mod clock;
+mod dependents;
 mod diff;
+mod existing_rows;
+mod foreign_keys;
+mod non_strict;
 mod partition;
 mod rename;
 mod step;
 mod table;
+mod time_zone;
 mod values;
 
 use oms_core::{TableName, codes};
 
-pub use step::{DdlFact, DdlPart, DdlStep};
+pub use step::{DdlFact, DdlPart, DdlSession, DdlStep};
 
 use crate::{
     AlterClause, AlterTable, ConversionNote, ConvertOptions, DdlStatement, DestinationTraits, OtherKind,
@@ -114,12 +121,7 @@ impl ConvertedDdl {
 
     fn step(sql: String, repeatable: bool, facts: Vec<DdlFact>) -> Self {
         let mut converted = Self::of(DdlOutcome::Converted);
-        converted.steps.push(DdlStep {
-            sql,
-            repeatable,
-            facts,
-            now_us: None,
-        });
+        converted.steps.push(DdlStep::new(sql, repeatable, facts));
         converted
     }
 
@@ -207,7 +209,9 @@ fn convert(r: &DdlRequest<'_>) -> Part {
         },
         DdlStatement::DropView { views, .. } => {
             let mut all = ConvertedDdl::nothing("views that are not selected");
-            for name in views.iter().filter_map(|view| r.selection.destination(view)) {
+            // A view whose name at the destination is another object's was never created there.
+            let own = views.iter().filter(|view| r.selection.obstacle(view).is_none());
+            for name in own.filter_map(|view| r.selection.destination(view)) {
                 let facts = Vec::new();
                 all.and(ConvertedDdl::step(
                     format!("DROP VIEW IF EXISTS {name}"),
@@ -261,12 +265,7 @@ fn database_as(r: &DdlRequest<'_>, name: &str, to: &str, alter: bool) -> Part {
         let change = alter.then(|| format!("ALTER DATABASE {}{rest}", syntax::identifier(to)));
         // One without tables may not be there yet.
         for sql in std::iter::once(statement.sql.clone()).chain(change) {
-            result.steps.push(DdlStep {
-                sql,
-                repeatable: true,
-                facts: Vec::new(),
-                now_us: None,
-            });
+            result.steps.push(DdlStep::new(sql, true, Vec::new()));
         }
     }
     result.notes = converted.notes;

@@ -1,6 +1,6 @@
 //! Tables that get another name.
 
-use oms_core::TableName;
+use oms_core::{TableName, table_rules::folded};
 
 use super::{ConvertedDdl, DdlFact, DdlPart, DdlRequest, Part, alter, diff, refuse, table};
 use crate::{AlterTable, DdlStatement, Flavor, OnlineChange};
@@ -43,7 +43,7 @@ pub(super) fn tables(r: &DdlRequest<'_>, pairs: &[(TableName, TableName)]) -> Pa
     if !moves {
         return Ok(ConvertedDdl::nothing("tables that are not selected"));
     }
-    let mut result = ConvertedDdl::nothing("tables that keep their names");
+    let mut result = ConvertedDdl::ignored("the tables keep their names at the destination");
     for (from, to) in pairs {
         // Part of a chain whose table is selected.
         let of_selected = net.iter().any(|(first, last)| {
@@ -51,7 +51,7 @@ pub(super) fn tables(r: &DdlRequest<'_>, pairs: &[(TableName, TableName)]) -> Pa
         });
         if of_selected {
             let (old, new) = (destination(r, from), destination(r, to));
-            if old != new {
+            if !is_same(r, &old, &new) {
                 let facts = vec![
                     DdlFact::new(&old, DdlPart::Table, false),
                     DdlFact::new(&new, DdlPart::Table, true),
@@ -92,6 +92,12 @@ fn chain_has(pairs: &[(TableName, TableName)], first: &TableName, name: &TableNa
         }
     }
     false
+}
+
+/// Whether two names mean one table at the destination.
+pub(super) fn is_same(r: &DdlRequest<'_>, one: &TableName, other: &TableName) -> bool {
+    let folds = r.destination.lower_case_names;
+    folded(one, folds) == folded(other, folds)
 }
 
 fn is_moved(r: &DdlRequest<'_>, name: &TableName) -> bool {
@@ -141,7 +147,8 @@ fn online(
     context
         .time_zone
         .get_or_insert_with(|| "of the online change, which is not known".to_owned());
-    context.now_us = 0;
+    (context.now_us, context.offset_s) = (0, None);
+    context.instants.clear();
     let mut result = ConvertedDdl::ignored(format!("an online change of {base} that changes nothing"));
     for statement in &change.statements {
         let same = AlterTable {

@@ -3,7 +3,7 @@
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
 
-use crate::{IndexKind, TableDefinition, syntax};
+use crate::{Flavor, IndexKind, TableDefinition, syntax};
 
 /// One statement for the destination.
 ///
@@ -21,9 +21,83 @@ pub struct DdlStep {
     /// that time.
     #[serde(default)]
     pub now_us: Option<i64>,
+    /// The session that it needs.
+    #[serde(default)]
+    pub session: DdlSession,
+    /// If set, the statement is a query that must find no row: a row stops the project, for this reason.
+    #[serde(default)]
+    pub guard: Option<String>,
+}
+
+/// Where the session of a step differs from the destination's usual one, which is strict and in UTC.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DdlSession {
+    /// How far its time zone is ahead of UTC, in seconds.
+    pub offset_s: i32,
+    /// Values that do not fit are cut.
+    pub non_strict: bool,
+    /// `NO_AUTO_VALUE_ON_ZERO`.
+    pub keeps_zero: bool,
+    /// `auto_increment_increment` and `auto_increment_offset`, where they matter.
+    pub auto_increment: Option<(u16, u16)>,
+}
+
+impl DdlSession {
+    /// The statement that turns any other of these sessions into this one.
+    pub fn to_sql(&self, flavor: Flavor) -> String {
+        let modes = [
+            (!self.non_strict, "STRICT_ALL_TABLES"),
+            (flavor != Flavor::OceanBase, "NO_ENGINE_SUBSTITUTION"),
+            (self.keeps_zero, "NO_AUTO_VALUE_ON_ZERO"),
+        ];
+        let modes: Vec<&str> = modes
+            .iter()
+            .filter(|(on, _)| *on)
+            .map(|(_, name)| *name)
+            .collect();
+        let (sign, minutes) = (
+            if self.offset_s < 0 { '-' } else { '+' },
+            self.offset_s.unsigned_abs() / 60,
+        );
+        let counter = self.auto_increment.map(|(increment, offset)| {
+            format!(", auto_increment_increment = {increment}, auto_increment_offset = {offset}")
+        });
+        format!(
+            "SET sql_mode = '{}', time_zone = '{sign}{:02}:{:02}'{}",
+            modes.join(","),
+            minutes / 60,
+            minutes % 60,
+            counter.unwrap_or_default()
+        )
+    }
 }
 
 impl DdlStep {
+    pub(super) fn new(sql: String, repeatable: bool, facts: Vec<DdlFact>) -> Self {
+        Self {
+            sql,
+            repeatable,
+            facts,
+            now_us: None,
+            session: DdlSession::default(),
+            guard: None,
+        }
+    }
+
+    /// Stops the project if the table has a row, or one of which the condition is true.
+    pub(super) fn guard(table: &TableName, condition: Option<&str>, reason: String) -> Self {
+        let condition = condition.map(|c| format!(" WHERE {c}")).unwrap_or_default();
+        Self {
+            guard: Some(format!("{table}: {reason}")),
+            ..Self::new(
+                format!("SELECT 1 FROM {table}{condition} LIMIT 1"),
+                true,
+                Vec::new(),
+            )
+        }
+    }
+
     /// Whether the step need not run (again), given the destination's tables as they are now. A
     /// repeatable step always may.
     pub fn has_run(&self, table: &dyn Fn(&TableName) -> Option<TableDefinition>) -> bool {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use oms_core::TableName;
 
-use super::{ConvertedDdl, DdlFact, DdlOutcome, DdlPart, DdlRequest, DdlStep, Part, refuse, values};
+use super::{ConvertedDdl, DdlFact, DdlOutcome, DdlPart, DdlRequest, DdlStep, Part, refuse, time_zone};
 use crate::{
     CheckPolicy, ConversionNote, ConvertOptions, Converted, DdlStatement, ForeignKeyPolicy, IndexPolicy,
     Outcome, SchemaTracker, TableDefinition, choose::choose_columns, convert::is_generated_check_name,
@@ -182,25 +182,28 @@ pub(super) fn create(
     let converted = converted_as(r, definition, name, &to)?;
     let definition = converted.definition.clone();
     // LIKE another table, its times are known as they are in UTC.
-    if let (DdlStatement::CreateTable(_), Some(table)) = (r.statement, &definition) {
-        values::same_time(r.context.time_zone.as_deref(), values::new_columns(table))?;
+    if let (DdlStatement::CreateTable(create), Some(table)) = (r.statement, &definition) {
+        for column in &table.columns {
+            time_zone::known_default(r.context, None, column)?;
+        }
+        if let Some(partitioning) = &create.partitioning {
+            time_zone::known_bounds(r.context, &partitioning.definitions)?;
+        }
     }
     for statement in converted.statements {
-        result.steps.push(DdlStep {
-            sql: statement.sql,
-            repeatable: false,
-            facts: vec![DdlFact::new(&to, DdlPart::Table, true)],
-            now_us: None,
-        });
+        result.steps.push(DdlStep::new(
+            statement.sql,
+            false,
+            vec![DdlFact::new(&to, DdlPart::Table, true)],
+        ));
     }
     for statement in converted.foreign_keys {
         let part = DdlPart::ForeignKey(statement.object.part);
-        result.steps.push(DdlStep {
-            sql: statement.sql,
-            repeatable: false,
-            facts: vec![DdlFact::new(&to, part, true)],
-            now_us: None,
-        });
+        result.steps.push(DdlStep::new(
+            statement.sql,
+            false,
+            vec![DdlFact::new(&to, part, true)],
+        ));
     }
     result.notes = renamed;
     result.notes.extend(converted.notes);
@@ -252,7 +255,9 @@ fn rename_checks(
 pub(super) fn drop(r: &DdlRequest<'_>, tables: &[TableName]) -> Part {
     let mut all = ConvertedDdl::nothing("tables that are not selected");
     for name in tables {
-        if unselected(r, name).is_some() {
+        // IF EXISTS of a table that the source did not have must not drop another one under the same name.
+        let is_other = r.before.table(name).is_none() && r.selection.obstacle(name).is_some();
+        if unselected(r, name).is_some() || is_other {
             continue;
         }
         no_obstacle(r, name)?;

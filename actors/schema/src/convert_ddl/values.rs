@@ -2,46 +2,12 @@
 //! hold the rows that a statement changes, so what the destination makes of them must be the same.
 
 use super::refuse;
-use crate::{ColumnDefinition, DataType, DefaultValue, Flavor, Refusal, TableDefinition};
+use crate::{ColumnDefinition, DataType, Flavor, Refusal};
 
-/// Refuses what depends on the time zone of the session, where that is not UTC, in which the destination's are: columns
-/// that become or were TIMESTAMP, and times that are written out as defaults of TIMESTAMP columns. `pairs` are columns
-/// before and after the statement.
-pub(super) fn same_time<'a>(
-    zone: Option<&str>,
-    pairs: impl IntoIterator<Item = (Option<&'a ColumnDefinition>, &'a ColumnDefinition)>,
-) -> Result<(), Refusal> {
-    let Some(zone) = zone else { return Ok(()) };
-    let is_instant = |column: &ColumnDefinition| matches!(column.ty, DataType::Timestamp(_));
-    for (old, new) in pairs {
-        if old.is_some_and(|old| is_instant(old) != is_instant(new)) {
-            return refuse(format!(
-                "column {:?} becomes {}, in the time zone {zone}: the destination would compute other times in UTC",
-                new.name, new.ty
-            ));
-        }
-        let is_written =
-            matches!(&new.default, Some(DefaultValue::Text(text)) if !text.starts_with("0000-00-00"));
-        if is_instant(new) && is_written && old.is_none_or(|old| old.default != new.default) {
-            return refuse(format!(
-                "the default of column {:?} is a time in the time zone {zone}, and the destination's sessions are in UTC",
-                new.name
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// All columns of a table that is new.
-pub(super) fn new_columns(
-    table: &TableDefinition,
-) -> impl Iterator<Item = (Option<&ColumnDefinition>, &ColumnDefinition)> {
-    table.columns.iter().map(|column| (None, column))
-}
-
-/// Refuses a change of a column that both servers carry out in different ways.
+/// Refuses a change of a column that both servers carry out in different ways. `source_cuts`: the source's session cut off
+/// fractions of a second.
 pub(super) fn same_result(
-    source: Flavor,
+    source_cuts: bool,
     destination: Flavor,
     old: &ColumnDefinition,
     new: &ColumnDefinition,
@@ -73,8 +39,8 @@ pub(super) fn same_result(
             old.name, new.ty, old.ty
         ));
     }
-    if cuts_off(source) != cuts_off(destination) && loses_fraction(&old.ty, &new.ty) {
-        let (here, there) = if cuts_off(source) {
+    if source_cuts != cuts_off(destination) && loses_fraction(&old.ty, &new.ty) {
+        let (here, there) = if source_cuts {
             ("cuts off", "rounds")
         } else {
             ("rounds", "cuts off")
@@ -119,39 +85,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_that_depend_on_the_session_are_refused() {
-        let column = |ty| ColumnDefinition::new("c", ty);
-        let told = |zone, old: Option<DataType>, new| {
-            let (old, new) = (old.map(column), column(new));
-            same_time(zone, [(old.as_ref(), &new)]).err().map(|r| r.reason)
-        };
-        use DataType as T;
-        let zone = Some("+08:00");
-        assert!(
-            told(zone, Some(T::DateTime(0)), T::Timestamp(0))
-                .unwrap()
-                .contains("+08:00")
-        );
-        assert!(told(zone, Some(T::Timestamp(0)), T::VarChar(30)).is_some());
-        assert_eq!(told(None, Some(T::Timestamp(0)), T::DateTime(0)), None);
-        assert_eq!(told(zone, Some(T::Timestamp(0)), T::Timestamp(3)), None);
-        assert_eq!(told(zone, None, T::Timestamp(3)), None);
-        let with = |text: &str| ColumnDefinition {
-            default: Some(DefaultValue::Text(text.into())),
-            ..column(T::Timestamp(0))
-        };
-        let (zero, written) = (with("0000-00-00 00:00:00"), with("2020-01-01 00:00:00"));
-        assert!(same_time(zone, [(None, &zero)]).is_ok());
-        assert!(same_time(zone, [(Some(&written), &written)]).is_ok());
-        assert!(same_time(zone, [(Some(&zero), &written)]).is_err());
-        assert!(same_time(zone, [(None, &written)]).is_err());
-    }
-
-    #[test]
     fn fractions_are_lost_in_the_same_way_or_not_at_all() {
         let column = |ty| ColumnDefinition::new("c", ty);
         let change = |source, destination, old, new| {
-            same_result(source, destination, &column(old), &column(new))
+            same_result(cuts_off(source), destination, &column(old), &column(new))
                 .err()
                 .map(|r| r.reason)
         };

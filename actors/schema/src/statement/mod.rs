@@ -7,15 +7,18 @@ mod create;
 mod other;
 mod print;
 mod print_alter;
+mod time_zone;
 
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
 
 pub use alter::{AlterClause, AlterTable, MaintenanceVerb, PartitionNames};
 pub use column::{ColumnKey, ColumnPosition, ColumnSpec, ForeignKeySpec};
+pub(crate) use context::SqlMode;
 pub use context::StatementContext;
 pub use create::{CreateTable, CreateTableLike, CreateView, DatabaseOptions, TableElement, TableOption};
 pub use other::{OtherKind, OtherStatement, Trigger};
+pub(crate) use time_zone::{UNIX_TIMESTAMP, time_text, written_time};
 
 use crate::IndexDefinition;
 

@@ -11,6 +11,7 @@ mod options;
 mod partition;
 mod quote;
 mod table;
+mod text_call;
 mod time_zone;
 mod token;
 mod view;
@@ -23,4 +24,5 @@ pub(crate) use expression::{
     unwrap_parentheses, words,
 };
 pub(crate) use quote::{identifier, text};
+pub(crate) use text_call::{replace_text_calls, text_arguments};
 pub(crate) use time_zone::{Operand, uses_time_zone};

@@ -4,7 +4,7 @@ use oms_core::TableName;
 
 use super::{
     Result, SchemaTracker, TrackedTable, column,
-    column::{implicit_timestamps, insert, leave_keys, position_of},
+    column::{first_timestamp, fit_prefixes, insert, leave_keys, position_of},
     create::of_column,
     not_followed, partition,
 };
@@ -25,11 +25,23 @@ impl SchemaTracker {
             }
             return not_followed(name, "it is altered and was not known");
         };
-        let clauses = self.filled_in(alter, context);
+        let clauses = self.filled_in(alter, &table, context)?;
         let charset = self.new_charset(&name.database, &mut table, &clauses);
         let renamed = self.drop_and_change(name, &mut table, &clauses, &charset)?;
         self.place_columns(name, &mut table, &clauses, &charset)?;
+        for clause in &clauses {
+            if let AlterClause::SetDefault { column, .. } = clause
+                && let Some(column) = table
+                    .definition
+                    .columns
+                    .iter_mut()
+                    .find(|c| same(&c.name, column))
+            {
+                context.default_in_utc(column);
+            }
+        }
         self.keys(name, &mut table, &clauses)?;
+        fit_prefixes(&mut table.definition, self.rules.flavor);
         for clause in &clauses {
             self.rest(name, &mut table, clause)?;
         }
@@ -44,11 +56,24 @@ impl SchemaTracker {
         Ok(())
     }
 
-    /// The clauses with what an old server fills in for TIMESTAMP.
-    fn filled_in(&self, alter: &AlterTable, context: &StatementContext) -> Vec<AlterClause> {
+    /// The clauses with what the session decides of TIMESTAMP columns and partition bounds.
+    fn filled_in(
+        &self,
+        alter: &AlterTable,
+        table: &TrackedTable,
+        context: &StatementContext,
+    ) -> Result<Vec<AlterClause>> {
         let mut clauses = alter.clauses.clone();
         let mut specs: Vec<ColumnSpec> = clauses.iter().filter_map(spec_of).cloned().collect();
-        implicit_timestamps(&mut specs, context.explicit_timestamps);
+        let mut first = None;
+        if !context.explicit_timestamps {
+            // Which column is the first shows when all are in their places.
+            let (mut placed, charset) = (table.clone(), self.table_charset(&table.definition));
+            self.drop_and_change(&alter.table, &mut placed, &clauses, &charset)?;
+            self.place_columns(&alter.table, &mut placed, &clauses, &charset)?;
+            first = first_timestamp(&placed.definition.columns);
+        }
+        column::timestamps(&mut specs, first.as_deref(), context);
         // A conversion of the table takes the columns of the same statement with it.
         let converts = clauses
             .iter()
@@ -69,8 +94,16 @@ impl SchemaTracker {
             {
                 *spec = new;
             }
+            match clause {
+                AlterClause::PartitionBy(new) => context.evaluate_bounds(&mut new.definitions),
+                AlterClause::AddPartitions { definitions, .. }
+                | AlterClause::ReorganizePartitions {
+                    into: definitions, ..
+                } => context.evaluate_bounds(definitions),
+                _ => {}
+            }
         }
-        clauses
+        Ok(clauses)
     }
 
     /// Sets the table's character set, and that of its columns where it is converted.

@@ -4,22 +4,23 @@ use oms_core::TableName;
 
 use super::{Result, not_followed};
 use crate::{
-    ColumnDefinition, ColumnPosition, ColumnSpec, DataType, DefaultValue, IndexPartKey, TableDefinition,
-    syntax,
+    ColumnDefinition, ColumnPosition, ColumnSpec, DataType, DefaultValue, Flavor, IndexKind, IndexPartKey,
+    StatementContext, TableDefinition, syntax,
 };
 
-/// Without `explicit_defaults_for_timestamp` a TIMESTAMP that does not say NULL is NOT NULL, and the
-/// first one of a statement is filled in with the current time.
-pub(super) fn implicit_timestamps(columns: &mut [ColumnSpec], explicit: bool) {
-    if explicit {
-        return;
-    }
-    let mut first = true;
+/// Fills in what the session decides of TIMESTAMP columns. A written default is in its time zone. Without
+/// `explicit_defaults_for_timestamp` one that does not say NULL is NOT NULL, and `first`, the table's first one, gets the
+/// current time.
+pub(super) fn timestamps(columns: &mut [ColumnSpec], first: Option<&str>, context: &StatementContext) {
     for spec in columns {
         let DataType::Timestamp(fraction) = spec.column.ty else {
             continue;
         };
-        let is_first = std::mem::take(&mut first);
+        context.default_in_utc(&mut spec.column);
+        if context.explicit_timestamps {
+            continue;
+        }
+        let is_first = first.is_some_and(|name| name.to_lowercase() == spec.column.name.to_lowercase());
         let has_default = spec.column.default.is_some() || spec.column.on_update_now.is_some();
         let is_plain = spec.column.generated.is_none() && spec.column.row_period.is_none();
         if spec.null == Some(true) || !is_plain {
@@ -40,6 +41,47 @@ pub(super) fn implicit_timestamps(columns: &mut [ColumnSpec], explicit: bool) {
             spec.column.on_update_now = Some(fraction);
         } else {
             spec.column.default = Some(zero(fraction));
+        }
+    }
+}
+
+/// The name of the first TIMESTAMP column.
+pub(super) fn first_timestamp<'a>(columns: impl IntoIterator<Item = &'a ColumnDefinition>) -> Option<String> {
+    let first = columns
+        .into_iter()
+        .find(|c| matches!(c.ty, DataType::Timestamp(_)));
+    first.map(|column| column.name.clone())
+}
+
+/// A key loses a prefix length that its column's type no longer exceeds. MariaDB gives a key over a whole TEXT or BLOB
+/// the longest prefix that it can have.
+pub(super) fn fit_prefixes(table: &mut TableDefinition, flavor: Flavor) {
+    const LONGEST_KEY: u64 = 3072;
+    let columns = &table.columns;
+    for index in &mut table.indexes {
+        let gets_prefix = flavor == Flavor::MariaDb && index.kind == IndexKind::Plain;
+        for part in &mut index.parts {
+            let IndexPartKey::Column(name) = &part.key else {
+                continue;
+            };
+            let Some(column) = columns
+                .iter()
+                .find(|c| c.name.to_lowercase() == name.to_lowercase())
+            else {
+                continue;
+            };
+            part.prefix = match column.ty {
+                DataType::Char(n) | DataType::VarChar(n) | DataType::Binary(n) | DataType::VarBinary(n) => {
+                    part.prefix.filter(|prefix| *prefix < n)
+                }
+                DataType::Text(tier) | DataType::Blob(tier) if gets_prefix && part.prefix.is_none() => {
+                    let bytes = if tier == 1 { 255 } else { LONGEST_KEY };
+                    let each = column.charset.as_deref().map_or(1, super::rules::character_bytes);
+                    u32::try_from(bytes / each).ok()
+                }
+                DataType::Text(_) | DataType::Blob(_) | DataType::Geometry(_) => part.prefix,
+                _ => None,
+            };
         }
     }
 }

@@ -39,7 +39,8 @@ impl SchemaTracker {
                 columns.push(spec.clone());
             }
         }
-        super::column::implicit_timestamps(&mut columns, context.explicit_timestamps);
+        let first = super::column::first_timestamp(columns.iter().map(|spec| &spec.column));
+        super::column::timestamps(&mut columns, first.as_deref(), context);
         let mut resolved = columns.iter();
         // Foreign keys and checks are named by their order in the text.
         let mut keys = Vec::new();
@@ -55,6 +56,9 @@ impl SchemaTracker {
         }
         self.add_keys(name, &mut table, keys)?;
         table.definition.partitioning = create.partitioning.clone().map(super::partition::counted);
+        if let Some(partitioning) = &mut table.definition.partitioning {
+            context.evaluate_bounds(&mut partitioning.definitions);
+        }
         self.note_copy(create, &table.definition);
         self.put(name, table);
         Ok(())

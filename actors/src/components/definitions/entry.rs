@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use oms_core::{Position, TableName};
-use oms_schema::{DdlFact, DdlStep, StatementContext};
+use oms_schema::{DdlFact, DdlSession, DdlStep, Flavor, StatementContext};
 use serde::{Deserialize, Serialize};
 
 /// What has become of a statement.
@@ -41,6 +41,12 @@ pub struct EntryStep {
     /// What the destination's clock must show while it runs.
     #[serde(default)]
     pub now_us: Option<i64>,
+    /// The session that it needs.
+    #[serde(default)]
+    pub session: DdlSession,
+    /// If set, the statement is a query that must find no row: a row stops the project, for this reason.
+    #[serde(default)]
+    pub guard: Option<String>,
 }
 
 impl From<DdlStep> for EntryStep {
@@ -50,6 +56,8 @@ impl From<DdlStep> for EntryStep {
             repeatable: step.repeatable,
             facts: step.facts,
             now_us: step.now_us,
+            session: step.session,
+            guard: step.guard,
         }
     }
 }
@@ -62,7 +70,23 @@ impl EntryStep {
             repeatable: true,
             facts: Vec::new(),
             now_us: None,
+            session: DdlSession::default(),
+            guard: None,
         }
+    }
+
+    /// What is sent for it: the settings that `session` lacks, then the statement.
+    pub(super) fn statements(&self, session: &mut DdlSession, flavor: Flavor) -> Vec<String> {
+        let mut list = Vec::new();
+        if std::mem::replace(session, self.session) != self.session {
+            list.push(self.session.to_sql(flavor));
+        }
+        if let Some(now) = self.now_us {
+            let (seconds, rest) = (now.div_euclid(1_000_000), now.rem_euclid(1_000_000));
+            list.push(format!("SET timestamp = {seconds}.{rest:06}"));
+        }
+        list.push(self.sql.clone());
+        list
     }
 
     /// Whether a statement sets something of its session, which the next session does not have.
@@ -78,6 +102,8 @@ impl EntryStep {
             repeatable: Self::is_setting(sql),
             facts: Vec::new(),
             now_us: None,
+            session: DdlSession::default(),
+            guard: None,
         }
     }
 }

@@ -12,7 +12,7 @@ use oms_schema::{DdlSelection as _, DdlStatement, SchemaTracker};
 use super::{
     archive::Snapshot,
     entry::{DdlEntry, EntryState},
-    selection::{FollowedSelection, SelectionNow},
+    selection::{FollowedSelection, SelectionNow, TakenNames},
 };
 
 /// The definitions of the source at the place that was reached. Pure: entries of the history in, tables out.
@@ -210,7 +210,7 @@ impl Followed {
 
     /// The tables that are followed now: at the source and at the destination.
     pub(super) fn tables(&self, selection: &FollowedSelection) -> BTreeMap<TableName, TableName> {
-        let nothing = BTreeMap::new();
+        let nothing = TakenNames::default();
         let now = self.selection(selection, &nothing);
         let tracker = &self.snapshot.tracker;
         tracker
@@ -224,7 +224,7 @@ impl Followed {
     pub(super) fn selection<'a>(
         &'a self,
         selection: &'a FollowedSelection,
-        taken: &'a BTreeMap<TableName, TableName>,
+        taken: &'a TakenNames,
     ) -> SelectionNow<'a> {
         SelectionNow {
             selection,
@@ -280,7 +280,7 @@ impl Followed {
 }
 
 /// Tables that a statement makes.
-fn revived(statement: &DdlStatement) -> Vec<TableName> {
+pub(super) fn revived(statement: &DdlStatement) -> Vec<TableName> {
     match statement {
         DdlStatement::CreateTable(create) if !create.temporary => vec![create.table.clone()],
         DdlStatement::CreateTableLike(create) if !create.temporary => vec![create.table.clone()],

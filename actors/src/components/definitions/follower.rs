@@ -11,7 +11,7 @@ use oms_core::{
     Announcement, Claim, Definer, DefinitionKind, Failure, LogEvent, LoggedDdl, Position, RecordReader, Sink,
     TableName, TablePair, TableSchema, Watermark, codes,
 };
-use oms_schema::{DdlSelection as _, DdlStatement, StatementContext};
+use oms_schema::{DdlSelection as _, DdlSession, DdlStatement, Flavor, StatementContext};
 use parking_lot::Mutex;
 
 use super::{
@@ -21,7 +21,7 @@ use super::{
     followed::{Followed, Place, is_before, is_under_way, without_phase},
     judgement::{Judge, Judgement, Verdict, is_about, kind, shortened, unusable_key},
     ports::DefinitionPorts,
-    selection::FollowedSelection,
+    selection::{FollowedSelection, TakenNames},
 };
 use crate::{Clock, ComponentLog};
 
@@ -334,8 +334,12 @@ impl Follower {
             };
             entry.decided_at_ms = decision.decided_at_ms;
             entry.forgotten = judgement.forgotten;
+            // Their rows would go into another table.
+            let colliding = self.judge.colliding(&self.state.lock(), &entry);
+            entry.left_out = colliding.into_iter().map(|name| (name, Vec::new())).collect();
             if decision.statements.is_empty() {
-                entry.left_out = self.lacking(&entry, &judgement.concerned).await?;
+                let lacking = self.lacking(&entry, &judgement.concerned).await?;
+                entry.left_out.extend(lacking);
                 entry.outcome = left_out_words(&entry);
                 return self.close(entry, EntryState::Skipped).await;
             }
@@ -369,7 +373,7 @@ impl Follower {
     fn judge_entry(&self, entry: &DdlEntry) -> Judgement {
         let ddl = logged(entry);
         let state = self.state.lock().clone();
-        self.judge.judge(&state, &ddl)
+        self.judge.judge(&state, &ddl, &entry.context)
     }
 
     /// Tells of the steps that are left and closes the entry.
@@ -378,7 +382,7 @@ impl Follower {
         let concerned = self.judge_entry(&entry).concerned;
         let tables = {
             let state = self.state.lock();
-            let nothing = BTreeMap::new();
+            let nothing = TakenNames::default();
             let selection = state.selection(&self.parts.selection, &nothing);
             let named = concerned.into_iter();
             named
@@ -426,7 +430,20 @@ impl Follower {
         for sql in set.filter(|sql| EntryStep::is_setting(sql)) {
             definer.execute(sql).await?;
         }
+        let mut session = DdlSession::default();
         while let Some(step) = entry.steps.get(entry.done).cloned() {
+            if let Some(reason) = step.guard {
+                match self.parts.ports.finds_row(&step.sql).await {
+                    Ok(false) => entry.done += 1,
+                    Ok(true) => {
+                        definer.close().await;
+                        let code = codes::schema::CONSTRUCT_NOT_SUPPORTED;
+                        return Err(self.wait(entry, code.as_str(), reason).await);
+                    }
+                    Err(failure) => return Err(self.refused(entry, definer, &step.sql, failure).await),
+                }
+                continue;
+            }
             if !step.facts.is_empty() && !step.repeatable {
                 let tables: BTreeSet<TableName> = step.facts.iter().map(|f| f.table.clone()).collect();
                 let tables: Vec<TableName> = tables.into_iter().collect();
@@ -452,17 +469,12 @@ impl Follower {
             }
             entry.begun = true;
             self.keep(&entry).await?;
-            if let Some(now) = step.now_us {
-                let (seconds, rest) = (now.div_euclid(1_000_000), now.rem_euclid(1_000_000));
-                definer
-                    .execute(&format!("SET timestamp = {seconds}.{rest:06}"))
-                    .await
-                    .map_err(|failure| failure.context(format!("statement {}", entry.number)))?;
-            }
-            if let Err(failure) = definer.execute(&step.sql).await {
-                // If the destination refused it, it did not run.
-                entry.begun = false;
-                return Err(self.refused(entry, definer, &step.sql, failure).await);
+            for sql in step.statements(&mut session, self.judge.destination.flavor) {
+                if let Err(failure) = definer.execute(&sql).await {
+                    // If the destination refused it, it did not run.
+                    entry.begun = false;
+                    return Err(self.refused(entry, definer, &sql, failure).await);
+                }
             }
             entry.done += 1;
             entry.begun = false;
@@ -534,6 +546,28 @@ impl Follower {
         Ok(all)
     }
 
+    /// The context of a statement with what the source says of its time zone. It is kept with the entry, so that the history
+    /// means the same when it is read again.
+    async fn with_time_zone(
+        &self,
+        ddl: &LoggedDdl,
+        mut context: StatementContext,
+    ) -> Result<StatementContext, Failure> {
+        // OceanBase does not log the zone.
+        if let Some(zone) = context.time_zone.clone()
+            && context.flavor != Flavor::OceanBase
+            && let Ok(statement) = DdlStatement::parse(without_phase(&ddl.statement), &context)
+        {
+            let facts = self
+                .parts
+                .ports
+                .time_zone(&zone, &statement.local_times())
+                .await?;
+            facts.complete(&mut context);
+        }
+        Ok(context)
+    }
+
     fn entry(&self, number: u64, ddl: &LoggedDdl, context: StatementContext) -> DdlEntry {
         DdlEntry {
             number,
@@ -576,16 +610,11 @@ fn logged(entry: &DdlEntry) -> LoggedDdl {
         statement: entry.statement.clone(),
         position: entry.position.clone(),
         source_time_us: entry.source_time_us,
+        // The session is in the entry's own context.
         context: oms_core::DdlContext {
-            sql_mode: u64::from(entry.context.real_as_float)
-                | u64::from(entry.context.ansi_quotes) << 2
-                | u64::from(entry.context.no_backslash_escapes) << 20,
-            server_collation: None,
-            explicit_timestamps: Some(entry.context.explicit_timestamps),
-            time_zone: entry.context.time_zone.clone(),
-            now_us: entry.context.now_us,
             exact: true,
             in_transaction: entry.in_transaction,
+            ..oms_core::DdlContext::default()
         },
     }
 }
@@ -700,14 +729,20 @@ impl DefinitionHandler for Follower {
         let entry = match (place, before.last.clone()) {
             (Place::Closed, _) => return Ok(AfterDdl::Continue),
             _ if skipped => return Ok(AfterDdl::Continue),
-            (Place::Open, Some(open)) => open,
-            (Place::Open | Place::New, _) => self.entry(before.next_number(), ddl, context),
+            (Place::Open, Some(open)) => DdlEntry {
+                context: self.with_time_zone(ddl, context).await?,
+                ..open
+            },
+            (Place::Open | Place::New, _) => {
+                let context = self.with_time_zone(ddl, context).await?;
+                self.entry(before.next_number(), ddl, context)
+            }
         };
         let truncates = matches!(
             DdlStatement::parse(without_phase(&ddl.statement), &entry.context),
             Ok(DdlStatement::TruncateTable { .. })
         );
-        let judged = self.judge.judge(&before, ddl);
+        let judged = self.judge.judge(&before, ddl, &entry.context);
         let touches = !judged.concerned.is_empty();
         let concerned = judged.concerned.clone();
         self.resolve(entry, Some(judged)).await?;

@@ -5,17 +5,20 @@ use std::{
     sync::Arc,
 };
 
-use oms_core::{ColumnType, DefinitionKind, Failure, LoggedDdl, TableName, TableSchema, codes};
+use oms_core::{
+    DefinitionKind, Failure, LoggedDdl, TableName, TableSchema, codes,
+    table_rules::{KeyProblem, NamePair, key_problems, name_collisions},
+};
 use oms_schema::{
     AlterClause, ConvertOptions, DdlOutcome, DdlRequest, DdlSelection, DdlStatement, DestinationTraits,
     OtherKind, SchemaTracker, StatementContext, convert_ddl,
 };
 
 use super::{
-    entry::EntryStep,
-    followed::{Followed, only_announces, without_phase},
+    entry::{DdlEntry, EntryStep},
+    followed::{Followed, only_announces, revived, without_phase},
     ports::SourceFacts,
-    selection::FollowedSelection,
+    selection::{FollowedSelection, TakenNames},
 };
 
 /// What statements are judged with.
@@ -99,16 +102,12 @@ impl Judge {
     }
 
     /// Judges a statement by the definitions in front of it.
-    pub(super) fn judge(&self, before: &Followed, ddl: &LoggedDdl) -> Judgement {
+    pub(super) fn judge(&self, before: &Followed, ddl: &LoggedDdl, context: &StatementContext) -> Judgement {
         let tables = before.tables(&self.selection);
-        let taken: BTreeMap<TableName, TableName> = tables
-            .iter()
-            .map(|(from, to)| (to.clone(), from.clone()))
-            .collect();
-        let selection = before.selection(&self.selection, &taken);
-        let context = self.context(ddl);
+        let nothing = TakenNames::default();
+        let selection = before.selection(&self.selection, &nothing);
         let tracker = before.tracker();
-        let statement = match DdlStatement::parse(without_phase(&ddl.statement), &context) {
+        let statement = match DdlStatement::parse(without_phase(&ddl.statement), context) {
             Ok(statement) => statement,
             Err(error) => {
                 // Any table of the database could be meant.
@@ -139,7 +138,7 @@ impl Judge {
             };
         }
         let mut after = tracker.clone();
-        if let Err(error) = after.apply(&statement, &context) {
+        if let Err(error) = after.apply(&statement, context) {
             let verdict = if concerned.is_empty() {
                 Verdict::Pass(format!(
                     "about nothing that is selected, and not followed: {error}"
@@ -164,9 +163,25 @@ impl Judge {
                 concerned,
             };
         }
+        if let Some((_, reason)) = self.collisions(before, &after, &statement).pop() {
+            return Judgement {
+                verdict: refuse(codes::schema::CONSTRUCT_NOT_SUPPORTED.as_str(), reason),
+                forgotten: Vec::new(),
+                concerned,
+            };
+        }
+        // A name that the statement frees is not taken.
+        let views = self
+            .selection
+            .named
+            .iter()
+            .filter(|(from, _)| after.has_view(from));
+        let staying = tables.iter().filter(|(from, _)| after.table(from).is_some());
+        let taken = TakenNames::new(views.chain(staying), self.destination.lower_case_names);
+        let selection = before.selection(&self.selection, &taken);
         let converted = convert_ddl(&DdlRequest {
             statement: &statement,
-            context: &context,
+            context,
             before: tracker,
             after: &after,
             source: &self.facts.traits,
@@ -213,6 +228,51 @@ impl Judge {
             verdict,
             forgotten: Vec::new(),
             concerned,
+        }
+    }
+
+    /// The tables that a statement brings whose name at the destination belongs to another table, with the reason.
+    fn collisions(
+        &self,
+        before: &Followed,
+        after: &SchemaTracker,
+        statement: &DdlStatement,
+    ) -> Vec<(TableName, String)> {
+        let known = before.tables(&self.selection);
+        let is_new = |name: &TableName| !known.contains_key(name) && after.table(name).is_some();
+        if !statement.objects().into_iter().any(is_new) {
+            return Vec::new();
+        }
+        let mut next = before.clone();
+        next.snapshot.tracker = after.clone();
+        for name in revived(statement) {
+            next.snapshot.left_out_tables.remove(&name);
+        }
+        let mut pairs: Vec<NamePair> = next.tables(&self.selection).into_iter().collect();
+        pairs.sort_by_key(|(from, _)| is_new(from));
+        let found = name_collisions(&pairs, self.destination.lower_case_names).into_iter();
+        found
+            .filter(|(_, (from, _))| is_new(from))
+            .map(|((other, taken), (from, to))| {
+                let why = if taken == to { "" } else { ", where names that differ only in case are one" };
+                let reason = format!(
+                    "{from}: at the destination it would be {to}, which is {other} already{why}; skip the statement to go \
+                     on without {from}"
+                );
+                (from.clone(), reason)
+            })
+            .collect()
+    }
+
+    /// The same of a statement of the history. Whatever is decided about it, these tables cannot be followed.
+    pub(super) fn colliding(&self, before: &Followed, entry: &DdlEntry) -> Vec<TableName> {
+        let mut after = before.tracker().clone();
+        match DdlStatement::parse(without_phase(&entry.statement), &entry.context) {
+            Ok(statement) if after.apply(&statement, &entry.context).is_ok() => {
+                let found = self.collisions(before, &after, &statement).into_iter();
+                found.map(|(name, _)| name).collect()
+            }
+            _ => Vec::new(),
         }
     }
 
@@ -302,21 +362,15 @@ impl Judge {
 
 /// Why the key of a table does not find its rows at the destination: the precheck refuses such tables, too.
 pub(super) fn unusable_key(table: &TableSchema) -> Option<String> {
-    let columns = table.row_key_columns()?;
-    let mut columns = columns.into_iter().filter_map(|at| table.columns.get(at));
-    columns.find_map(|column| {
-        let why = match column.ty {
-            _ if column.generated.is_some() => "is computed, and the destination computes its own",
-            ColumnType::Float | ColumnType::Double => {
-                "has floating point numbers, which are not compared reliably"
-            }
-            _ => return None,
-        };
-        Some(format!(
-            "rows of {} are found by column {:?}, which {why}",
-            table.name, column.name
-        ))
-    })
+    let (column, problem) = key_problems(table).into_iter().next()?;
+    let why = match problem {
+        KeyProblem::Generated => "is computed, and the destination computes its own",
+        KeyProblem::Float => "has floating point numbers, which are not compared reliably",
+    };
+    Some(format!(
+        "rows of {} are found by column {:?}, which {why}",
+        table.name, column.name
+    ))
 }
 
 /// Whether everything that a statement is about came after the beginning of the log.

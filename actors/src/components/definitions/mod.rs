@@ -14,5 +14,5 @@ mod tests;
 pub use archive::History;
 pub use entry::{DdlDecision, DdlEntry, EntryState, EntryStep};
 pub(crate) use follower::{Follower, Parts};
-pub use ports::{DefinitionPorts, SourceDefinitions, SourceFacts};
+pub use ports::{DefinitionPorts, SourceDefinitions, SourceFacts, ZoneFacts};
 pub use selection::{FollowedSelection, NewTables};

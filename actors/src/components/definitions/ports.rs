@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use oms_core::{DdlContext, Failure, Position, TableName};
+use oms_core::{CivilDateTime, DdlContext, Failure, Position, TableName};
 use oms_schema::{
     ConvertOptions, DestinationTraits, Flavor, SchemaTracker, SourceTraits, StatementContext, TableDefinition,
 };
@@ -46,12 +46,39 @@ impl SourceFacts {
             Some(zone) if zone.eq_ignore_ascii_case("SYSTEM") => self.system_offset_s,
             Some(zone) => offset(zone),
         };
+        context.auto_increment = logged.auto_increment;
         context.now_us = logged.now_us;
         context.server_charset = logged
             .server_collation
             .and_then(|number| self.collations.get(&number).cloned());
         context.lower_case_names = self.lower_case_names;
         context
+    }
+}
+
+/// What the source says of a time zone.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ZoneFacts {
+    /// The times that were asked about, in microseconds since the epoch; without those that are no TIMESTAMP.
+    pub instants: BTreeMap<String, i64>,
+    /// How far the zone is ahead of UTC in the last year of TIMESTAMP, in seconds; `None` if it is not known.
+    pub offset_s: Option<i32>,
+    /// The year since which it has had that offset, if it had others before. With daylight saving time: in the future.
+    pub offset_since: Option<i32>,
+}
+
+impl ZoneFacts {
+    /// Completes the context of a statement that ran in the zone.
+    pub(super) fn complete(self, context: &mut StatementContext) {
+        let year = CivilDateTime::from_epoch_micros(context.now_us).map_or(0, |now| i32::from(now.date.year));
+        context.instants = self.instants;
+        // Beyond the next years: the offset changes with the seasons.
+        if self.offset_since.is_some_and(|since| since > year + 2) {
+            context.offset_s = None;
+        } else if self.offset_since.is_none_or(|since| since <= year) {
+            context.offset_s = self.offset_s.or(context.offset_s);
+        }
+        context.offset_since = self.offset_since;
     }
 }
 
@@ -95,6 +122,12 @@ pub trait DefinitionPorts: Send + Sync {
 
     /// Whether the source has this table now.
     async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure>;
+
+    /// What a time zone of the source's sessions is, and what these texts are as times in it.
+    async fn time_zone(&self, zone: &str, times: &[String]) -> Result<ZoneFacts, Failure>;
+
+    /// Whether a query finds a row at the destination, in a session in UTC.
+    async fn finds_row(&self, query: &str) -> Result<bool, Failure>;
 
     /// What the destination accepts.
     async fn destination(&self) -> Result<DestinationTraits, Failure>;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use oms_apply::TableChoices;
-use oms_core::{Position, TableName};
+use oms_core::{Position, TableName, table_rules::folded};
 use oms_schema::DdlSelection;
 
 /// Where a table goes that did not exist when the project was created, if it is selected.
@@ -62,8 +62,30 @@ pub(super) struct SelectionNow<'a> {
     pub(super) left_out: &'a BTreeSet<TableName>,
     /// Tables that join behind the statement.
     pub(super) waiting: &'a BTreeMap<TableName, Position>,
-    /// Which table of the source goes to which of the destination now, by the destination's name.
-    pub(super) taken: &'a BTreeMap<TableName, TableName>,
+    pub(super) taken: &'a TakenNames,
+}
+
+/// The names at the destination that belong to objects of the source.
+#[derive(Default)]
+pub(super) struct TakenNames {
+    /// The source's name by the destination's, as the destination compares names.
+    owners: BTreeMap<TableName, TableName>,
+    folds: bool,
+}
+
+impl TakenNames {
+    /// Of objects by their names at the source and at a destination that `folds` case or not.
+    pub(super) fn new<'a>(pairs: impl Iterator<Item = (&'a TableName, &'a TableName)>, folds: bool) -> Self {
+        let owners = pairs.map(|(from, to)| (folded(to, folds), from.clone()));
+        Self {
+            owners: owners.collect(),
+            folds,
+        }
+    }
+
+    fn owner(&self, to: &TableName) -> Option<&TableName> {
+        self.owners.get(&folded(to, self.folds))
+    }
 }
 
 impl DdlSelection for SelectionNow<'_> {
@@ -90,7 +112,7 @@ impl DdlSelection for SelectionNow<'_> {
 
     fn obstacle(&self, table: &TableName) -> Option<String> {
         let to = self.destination(table)?;
-        let other = self.taken.get(&to).filter(|other| *other != table)?;
+        let other = self.taken.owner(&to).filter(|other| *other != table)?;
         Some(format!(
             "at the destination it would be {to}, which is {other} already"
         ))

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 
 use super::{
     DdlDecision, DefinitionPorts, EntryState, FollowedSelection, Follower, Parts, SourceDefinitions,
-    SourceFacts,
+    SourceFacts, ZoneFacts,
 };
 use crate::{ComponentLog, SystemClock};
 
@@ -215,6 +215,8 @@ fn schema(table: &TableDefinition, name: &TableName) -> Result<TableSchema, Fail
 
 fn context(statement: &str) -> DdlContext {
     DdlContext {
+        // STRICT_TRANS_TABLES.
+        sql_mode: 1 << 21,
         exact: true,
         in_transaction: statement.ends_with("START TRANSACTION"),
         ..DdlContext::default()
@@ -255,6 +257,14 @@ impl DefinitionPorts for FakePorts {
 
     async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure> {
         Ok(self.0.source.lock().table(table).is_some())
+    }
+
+    async fn time_zone(&self, _: &str, _: &[String]) -> Result<ZoneFacts, Failure> {
+        unreachable!()
+    }
+
+    async fn finds_row(&self, _: &str) -> Result<bool, Failure> {
+        unreachable!()
     }
 
     async fn destination(&self) -> Result<DestinationTraits, Failure> {

@@ -366,6 +366,7 @@ impl BinlogDecoder {
             sql_mode: event.session.sql_mode,
             server_collation: event.session.server_collation,
             explicit_timestamps: event.session.explicit_timestamps,
+            auto_increment: event.session.auto_increment,
             time_zone: event
                 .session
                 .time_zone

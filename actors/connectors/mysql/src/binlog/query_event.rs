@@ -30,6 +30,8 @@ pub(crate) struct SessionState<'a> {
     pub(crate) server_collation: Option<u16>,
     /// `explicit_defaults_for_timestamp`, where the server logs it: MySQL 8.0 and later, MariaDB if it is on.
     pub(crate) explicit_timestamps: Option<bool>,
+    /// `auto_increment_increment` and `auto_increment_offset`, logged unless both are 1.
+    pub(crate) auto_increment: Option<(u16, u16)>,
     /// Name of the time zone, logged if the statement depended on it.
     pub(crate) time_zone: Option<&'a [u8]>,
     /// What the statement's time has behind whole seconds, logged if it depended on it.
@@ -128,7 +130,7 @@ impl<'a> SessionState<'a> {
                 // Bit 24 of the options is MariaDB's `explicit_defaults_for_timestamp`. Whether an unset
                 // bit means "off" depends on the server's version.
                 0 => self.explicit_timestamps = (r.uint(4)? & (1 << 24) != 0).then_some(true),
-                3 => drop(r.take(4)?),
+                3 => self.auto_increment = Some((r.u16()?, r.u16()?)),
                 1 => self.sql_mode = r.uint(8)?,
                 2 => {
                     let n = r.u8()?;

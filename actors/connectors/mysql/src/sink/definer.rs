@@ -153,6 +153,13 @@ fn still_executed() -> Failure {
 #[async_trait]
 impl Definer for MysqlDefiner {
     async fn execute(&mut self, statement: &str) -> Result<(), Failure> {
+        let word = statement.split_whitespace().next().unwrap_or_default();
+        let changes_rows = ["UPDATE", "DELETE", "INSERT", "REPLACE"]
+            .iter()
+            .any(|w| word.eq_ignore_ascii_case(w));
+        if changes_rows && let Some(bound) = self.session.dialect().transaction_bound(true) {
+            self.session.run(bound.as_bytes()).await?;
+        }
         let opening = self.fence.opening(&self.session);
         let mut packet = opening.sql().to_vec();
         if self.session.server.flavor == Flavor::OceanBase {
@@ -160,7 +167,12 @@ impl Definer for MysqlDefiner {
         }
         packet.extend_from_slice(statement.as_bytes());
         match self.session.run_all(&packet, Opening::STATEMENTS + 1).await {
-            Ok(outcomes) => opening.verify(&outcomes),
+            Ok(outcomes) => {
+                opening.verify(&outcomes)?;
+                // DDL has committed by itself; other statements leave the fence's transaction open.
+                self.session.run(b"COMMIT").await?;
+                Ok(())
+            }
             Err(error) => {
                 if error.number.is_some() {
                     // The statement may have been refused before it ended the transaction.

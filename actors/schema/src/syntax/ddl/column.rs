@@ -3,10 +3,7 @@
 use oms_core::Generated;
 
 use super::{Reader, Result};
-use crate::{
-    CheckDefinition, ColumnKey, ColumnPosition, ColumnSpec, Flavor, GeneratedColumn, RowPeriod,
-    syntax::unwrap_parentheses,
-};
+use crate::{CheckDefinition, ColumnKey, ColumnPosition, ColumnSpec, Flavor, GeneratedColumn, RowPeriod};
 
 impl Reader<'_> {
     /// A name, a type and attributes.
@@ -126,7 +123,7 @@ impl Reader<'_> {
             spec.column.row_period = Some(RowPeriod::End);
             return Ok(());
         }
-        let expression = unwrap_parentheses(&self.c.parenthesized()?);
+        let expression = self.expression()?;
         let kept = if self.c.accept("STORED") || self.c.accept("PERSISTENT") {
             Generated::Stored
         } else {
@@ -156,7 +153,7 @@ impl Reader<'_> {
     /// `CHECK (…) [[NOT] ENFORCED]`.
     pub(super) fn check(&mut self, name: Option<String>) -> Result<CheckDefinition> {
         self.c.expect("CHECK")?;
-        let expression = unwrap_parentheses(&self.c.parenthesized()?);
+        let expression = self.expression()?;
         if expression.is_empty() {
             return self.c.refuse("(in front of this) a condition");
         }

@@ -1,7 +1,9 @@
 //! Types in all their spellings.
 
 use super::{Reader, Result};
-use crate::{ColumnDefinition, ColumnKey, ColumnSpec, DataType, DefaultValue, Flavor, IntegerKind, syntax};
+use crate::{
+    ColumnDefinition, ColumnKey, ColumnSpec, DataType, DefaultValue, Flavor, IntegerKind, SqlMode, syntax,
+};
 
 /// Types without anything behind them but a length.
 const INTEGERS: &[(&str, IntegerKind)] = &[
@@ -67,9 +69,48 @@ impl Reader<'_> {
     /// The type of a column and what is part of it: sign, character set, collation.
     pub(super) fn column_type(&mut self, name: String) -> Result<ColumnSpec> {
         let mut spec = ColumnSpec::new(ColumnDefinition::new(name, DataType::Date));
-        self.type_itself(&mut spec)?;
+        if !self.type_of_mode(&mut spec)? {
+            self.type_itself(&mut spec)?;
+        }
         self.type_attributes(&mut spec)?;
         Ok(spec)
+    }
+
+    /// Types that the SQL modes ORACLE and MAXDB add or give another meaning. MariaDB's `mariadb_schema.date` and the
+    /// like name the meaning.
+    fn type_of_mode(&mut self, spec: &mut ColumnSpec) -> Result<bool> {
+        let is_oracle = self.context.has(SqlMode::Oracle);
+        let (mut oracle, mut maxdb) = (is_oracle, self.context.has(SqlMode::MaxDb));
+        if self.c.is_symbol(1, ".") {
+            (oracle, maxdb) = (self.c.accept("oracle_schema"), self.c.accept("maxdb_schema"));
+            if !(oracle || maxdb) {
+                self.c.expect("mariadb_schema")?;
+            }
+            self.c.expect_symbol(".")?;
+        }
+        spec.column.ty = if oracle && self.c.accept("DATE") {
+            DataType::DateTime(0)
+        } else if maxdb && self.c.accept("TIMESTAMP") {
+            DataType::DateTime(self.length()?.unwrap_or(0))
+        } else if !is_oracle {
+            return Ok(false);
+        } else if self.c.accept("VARCHAR2") {
+            self.characters(true)?
+        } else if self.c.accept("RAW") {
+            match self.length()? {
+                Some(n) => DataType::VarBinary(n),
+                None => return self.c.refuse("a length"),
+            }
+        } else if self.c.accept("CLOB") {
+            DataType::Text(4)
+        } else if !self.c.is_symbol(1, "(") && self.c.accept("BLOB") {
+            DataType::Blob(4)
+        } else if !self.c.is_symbol(1, "(") && self.c.accept("NUMBER") {
+            real(true, None)
+        } else {
+            return Ok(false);
+        };
+        Ok(true)
     }
 
     fn type_itself(&mut self, spec: &mut ColumnSpec) -> Result<()> {
@@ -129,6 +170,7 @@ impl Reader<'_> {
         if ["DECIMAL", "NUMERIC", "DEC", "FIXED"]
             .iter()
             .any(|w| self.c.accept(w))
+            || self.context.has(SqlMode::Oracle) && self.c.accept("NUMBER")
         {
             let (precision, scale) = match self.digits()? {
                 None => (10, 0),

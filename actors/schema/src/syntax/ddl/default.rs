@@ -2,8 +2,8 @@
 
 use super::{Reader, Result};
 use crate::{
-    DefaultValue,
-    syntax::{text, token::TokenKind, unwrap_parentheses},
+    DefaultValue, SqlMode,
+    syntax::{text, token::TokenKind},
 };
 
 impl Reader<'_> {
@@ -21,7 +21,7 @@ impl Reader<'_> {
             return Ok(DefaultValue::Now(fraction));
         }
         if self.c.is_symbol(0, "(") {
-            let inner = unwrap_parentheses(&self.c.parenthesized()?);
+            let inner = self.expression()?;
             if inner.is_empty() {
                 return self.c.refuse("(in front of this) an expression");
             }
@@ -37,7 +37,10 @@ impl Reader<'_> {
                 Ok(DefaultValue::Number(format!("{sign}{n}")))
             }
             _ if !sign.is_empty() => self.c.refuse("a number"),
-            TokenKind::Text(_) => Ok(DefaultValue::Text(self.texts()?)),
+            TokenKind::Text(_) => Ok(match self.texts()? {
+                text if text.is_empty() && self.context.has(SqlMode::EmptyStringIsNull) => DefaultValue::Null,
+                text => DefaultValue::Text(text),
+            }),
             TokenKind::Bits(bits) => {
                 self.c.advance();
                 Ok(DefaultValue::Bits(bits))
@@ -88,7 +91,8 @@ impl Reader<'_> {
             return Ok(DefaultValue::Expression(format!("nextval({name})")));
         }
         if self.c.is_symbol(1, "(") {
-            return Ok(DefaultValue::Expression(self.c.call()?));
+            let call = self.c.call()?;
+            return Ok(DefaultValue::Expression(self.without_modes(call)?));
         }
         // Functions of the standard that are called without parentheses.
         for function in [

@@ -152,7 +152,11 @@ impl Reader<'_> {
     pub(super) fn key_parts(&mut self, index: &mut IndexDefinition) -> Result<()> {
         self.c.expect_symbol("(")?;
         loop {
-            index.parts.push(index::part(&mut self.c)?);
+            let mut part = index::part(&mut self.c)?;
+            if let crate::IndexPartKey::Expression(text) = &mut part.key {
+                *text = self.without_modes(std::mem::take(text))?;
+            }
+            index.parts.push(part);
             if self.c.accept_symbol(")") {
                 return Ok(());
             }

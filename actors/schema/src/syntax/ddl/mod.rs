@@ -9,6 +9,7 @@ mod default;
 mod key;
 mod options;
 mod other;
+mod sql_mode;
 mod statement;
 mod view;
 

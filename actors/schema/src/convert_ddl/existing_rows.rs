@@ -1,0 +1,181 @@
+//! Values that a statement gives the rows of its table. The log does not hold them, so where the destination would give
+//! others an UPDATE writes the source's.
+
+use super::{
+    DdlStep,
+    alteration::{Alteration, AlteredColumn, same, same_type},
+    clock,
+    diff::{Change, Rank},
+    refuse,
+};
+use crate::{
+    ColumnDefinition, DataType, DefaultValue, Flavor, Refusal, TableDefinition, definition::column_clause,
+    statement::time_text, syntax,
+};
+
+/// Functions that give another value each time: rows that are there already would differ.
+const UNSTEADY: &[&str] = &[
+    "uuid",
+    "uuid_short",
+    "rand",
+    "random_bytes",
+    "connection_id",
+    "sys_guid",
+    "user",
+    "current_user",
+    "session_user",
+    "system_user",
+    "uuid_v4",
+    "uuid_v7",
+];
+
+/// What to do about a statement whose rows cannot get the source's values.
+pub(super) const COPY_AGAIN: &str =
+    "remove the table from the project, drop it at the destination and add it again to copy it as it is now";
+
+/// Assignments that keep an UPDATE of `written` from setting the `ON UPDATE` columns; `alias` is empty or ends with a dot.
+pub(super) fn kept_times(table: &TableDefinition, written: &str, alias: &str) -> String {
+    let columns = table.columns.iter();
+    columns
+        .filter(|column| column.on_update_now.is_some() && !same(&column.name, written))
+        .map(|column| format!(", {alias}{0} = {alias}{0}", syntax::identifier(&column.name)))
+        .collect()
+}
+
+/// Fills added columns whose default or expression the destination does not have.
+pub(super) fn of_new_columns(a: &Alteration<'_>, guards: &mut Vec<DdlStep>) -> Result<Vec<Change>, Refusal> {
+    let mut list = Vec::new();
+    for column in &a.columns {
+        let name = &column.new.name;
+        if column.old.is_none()
+            && let Some(DefaultValue::Expression(text)) = &column.source_new.unwrap_or(column.new).default
+            && let Some(function) = UNSTEADY.iter().find(|f| syntax::has_function(text, f))
+        {
+            return refuse(format!(
+                "column {name:?} is added with a default of {function}(): rows that are there would get other values"
+            ));
+        }
+        let Some(value) = missing_value(column) else {
+            continue;
+        };
+        let choice = a.r.options.choice(&a.alter.table);
+        let is_elsewhere = |word: &String| {
+            a.source.after.column(word).is_some()
+                && choice.is_some_and(|c| !c.takes(word) || c.name(word) != word)
+        };
+        if clock::reads(&value) || syntax::words(&value).iter().any(is_elsewhere) {
+            let reason = format!(
+                "column {name:?} gets a default that the destination cannot have, and {value} cannot be computed there \
+                 for the existing rows; {COPY_AGAIN}"
+            );
+            guards.push(DdlStep::guard(a.to, None, reason));
+            continue;
+        }
+        let value = syntax::strip_introducers(&value).unwrap_or(value);
+        let kept = kept_times(a.destination.after, name, "");
+        let sql = format!("UPDATE {} SET {} = {value}{kept}", a.to, syntax::identifier(name));
+        list.push(Change::statement(Rank::Fill, sql, Vec::new()));
+    }
+    Ok(list)
+}
+
+/// What the source's rows get in a column, if the destination's definition does not give them that.
+fn missing_value(column: &AlteredColumn<'_>) -> Option<String> {
+    let source = column.source_new?;
+    if column.new.generated.is_some() {
+        return None;
+    }
+    if let Some(expression) = column.computed_expression() {
+        return Some(format!("({expression})"));
+    }
+    if column.old.is_some() || column.new.default.is_some() {
+        return None;
+    }
+    match &source.default {
+        Some(DefaultValue::Text(text)) => Some(syntax::text(text)),
+        Some(DefaultValue::Number(literal) | DefaultValue::Bits(literal)) => Some(literal.clone()),
+        Some(DefaultValue::Expression(expression)) => Some(format!("({expression})")),
+        Some(DefaultValue::Null | DefaultValue::Now(_)) => None,
+        // A type that became a text has another implicit default.
+        None if !source.nullable && !source.ty.is_character() && column.new.ty.is_character() => {
+            implicit_default(&source.ty).map(str::to_owned)
+        }
+        None => None,
+    }
+}
+
+/// Replaces the NULLs of columns that become NOT NULL. The source gives a TIMESTAMP the time of the statement, and
+/// outside of strict mode other types their implicit default. `before` gets the changes that precede the UPDATE.
+pub(super) fn of_nulls(
+    a: &Alteration<'_>,
+    offset_s: Option<i32>,
+    before: &mut TableDefinition,
+    guards: &mut Vec<DdlStep>,
+) -> Vec<Change> {
+    let context = a.r.context;
+    let mut list = Vec::new();
+    for column in &a.columns {
+        let (Some(old), Some(source)) = (column.old, column.source_new) else {
+            continue;
+        };
+        let is_filled = source.auto_increment || source.generated.is_some() || old.generated.is_some();
+        if !old.nullable || source.nullable || is_filled || context.flavor == Flavor::OceanBase {
+            continue;
+        }
+        let value = match source.ty {
+            DataType::Timestamp(digits) => Some(context.now_us)
+                .filter(|now| *now > 0)
+                .and_then(|now| time_text(now + i64::from(offset_s.unwrap_or(0)) * 1_000_000, digits))
+                .map(|now| syntax::text(&now)),
+            _ if context.is_strict() => continue,
+            _ => implicit_default(&source.ty).map(str::to_owned),
+        };
+        let name = syntax::identifier(&old.name);
+        let Some(value) = value else {
+            let reason = format!(
+                "column {:?} becomes NOT NULL, and what the source made of its NULLs is not known; {COPY_AGAIN}",
+                old.name
+            );
+            guards.push(DdlStep::guard(a.to, Some(&format!("{name} IS NULL")), reason));
+            continue;
+        };
+        // The value is one of the new type.
+        if !same_type(&old.ty, &column.new.ty)
+            && let Some(now) = before.columns.iter_mut().find(|c| c.name == old.name)
+        {
+            *now = ColumnDefinition {
+                charset: column.new.charset.clone(),
+                collation: column.new.collation.clone(),
+                ..ColumnDefinition::new(&old.name, column.new.ty.clone())
+            };
+            let clause = format!("MODIFY COLUMN {}", column_clause(now, a.r.destination.flavor));
+            list.push(Change::new(Rank::Prepare, clause, Vec::new()).alone());
+        }
+        let kept = kept_times(before, &old.name, "");
+        let sql = format!("UPDATE {} SET {name} = {value}{kept} WHERE {name} IS NULL", a.to);
+        let mut update = Change::statement(Rank::Prepare, sql, Vec::new());
+        // Strict mode refuses the member with the number 0.
+        update.non_strict = matches!(source.ty, DataType::Enum(_));
+        list.push(update);
+    }
+    list
+}
+
+/// What a NOT NULL column of this type holds when it is given nothing, as a literal.
+fn implicit_default(ty: &DataType) -> Option<&'static str> {
+    use DataType as T;
+    Some(match ty {
+        T::Integer { .. } | T::Decimal { .. } | T::Real { .. } | T::Bit(_) | T::Year | T::Enum(_) => "0",
+        T::Char(_) | T::VarChar(_) | T::Text(_) | T::Binary(_) | T::VarBinary(_) | T::Blob(_) | T::Set(_) => {
+            "''"
+        }
+        T::Date => "'0000-00-00'",
+        T::Time(_) => "'00:00:00'",
+        T::DateTime(_) | T::Timestamp(_) => "'0000-00-00 00:00:00'",
+        T::Json => "'null'",
+        T::Uuid => "'00000000-0000-0000-0000-000000000000'",
+        T::Inet4 => "'0.0.0.0'",
+        T::Inet6 => "'::'",
+        T::Geometry(_) | T::Vector(_) => return None,
+    })
+}

@@ -1,0 +1,82 @@
+//! Statements of sessions without strict mode, in which values that do not fit a column's new type are cut to fit.
+
+use super::{
+    DdlStep,
+    alteration::{Alteration, AlteredColumn},
+    existing_rows::COPY_AGAIN,
+};
+use crate::{DataType, Flavor, syntax};
+
+/// Whether the destination runs the statement without strict mode, too: it does if it cuts values as the source did.
+/// Otherwise a value that does not fit stops the statement there. Guards are added for values that fit only there.
+pub(super) fn is_needed(a: &Alteration<'_>, guards: &mut Vec<DdlStep>) -> bool {
+    if a.r.context.is_strict() {
+        return false;
+    }
+    guards.extend(a.columns.iter().filter_map(|column| guard(a, column)));
+    let flavors = (a.r.source.flavor, a.r.destination.flavor);
+    let changed = || {
+        a.columns
+            .iter()
+            .filter(|c| c.changes_type() && !c.only_gets_longer())
+    };
+    changed().next().is_some()
+        && changed().all(|c| c.old.is_some_and(|old| cuts_alike(flavors, &old.ty, &c.new.ty)))
+}
+
+fn cuts_alike((source, destination): (Flavor, Flavor), old: &DataType, new: &DataType) -> bool {
+    use DataType as T;
+    match (old, new) {
+        _ if source == destination || old == new => true,
+        // MariaDB makes 2 of '2.5', the others 3.
+        (T::Char(_) | T::VarChar(_) | T::Text(_), T::Integer { .. }) => {
+            source != Flavor::MariaDb && destination != Flavor::MariaDb
+        }
+        (T::Text(a), T::Text(b)) | (T::Blob(a), T::Blob(b)) => a <= b,
+        (T::Char(_) | T::VarChar(_), T::Text(2..))
+        | (
+            T::Char(_) | T::VarChar(_) | T::Text(_),
+            T::Char(_) | T::VarChar(_) | T::Decimal { .. } | T::Enum(_),
+        )
+        | (T::Binary(_) | T::VarBinary(_) | T::Blob(_), T::Binary(_) | T::VarBinary(_))
+        | (T::Integer { .. } | T::Decimal { .. } | T::Real { .. }, T::Integer { .. })
+        | (T::Integer { .. } | T::Decimal { .. }, T::Decimal { .. })
+        | (T::Enum(_), T::Enum(_))
+        | (T::Set(_), T::Set(_)) => true,
+        _ => false,
+    }
+}
+
+/// Stops at values that the source may have cut and the destination, whose column takes more, would keep.
+fn guard(a: &Alteration<'_>, column: &AlteredColumn<'_>) -> Option<DdlStep> {
+    let (old, new) = (column.source_old?, column.source_new?);
+    let name = syntax::identifier(&column.old?.name);
+    let mut conditions = Vec::new();
+    if let (Some(from), Some(to)) = (old.charset.as_deref(), new.charset.as_deref())
+        && from != to
+        && column.new.charset.as_deref() != Some(to)
+    {
+        let text = format!("CONVERT({name} USING utf8mb4)");
+        if matches!(to, "utf8" | "utf8mb3" | "ucs2") {
+            conditions.extend(is_all_of_unicode(from).then(|| format!("HEX({text}) REGEXP '^(..)*F'")));
+        } else if !is_all_of_unicode(to) {
+            conditions.push(format!("LENGTH({text}) <> CHAR_LENGTH({text})"));
+        }
+    }
+    if let DataType::Text(tier @ 1..=3) = new.ty
+        && column.new.ty != new.ty
+        && !matches!(old.ty, DataType::Text(before) if before <= tier)
+    {
+        conditions.push(format!("LENGTH({name}) >= {}", 1_u32 << (8 * tier)));
+    }
+    let reason = format!(
+        "a session without strict mode may have cut values of column {:?} or replaced characters by ?, and the \
+         destination's column takes them as they are; {COPY_AGAIN}",
+        column.new.name
+    );
+    (!conditions.is_empty()).then(|| DdlStep::guard(a.to, Some(&conditions.join(" OR ")), reason))
+}
+
+fn is_all_of_unicode(charset: &str) -> bool {
+    matches!(charset, "utf8mb4" | "utf16" | "utf16le" | "utf32" | "gb18030")
+}

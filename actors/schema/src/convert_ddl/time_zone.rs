@@ -1,0 +1,171 @@
+//! What a statement owes to the time zone of its session. The destination's sessions are in UTC.
+
+use oms_core::{CivilDate, CivilDateTime};
+
+use super::{
+    DdlStep,
+    alteration::{Alteration, AlteredColumn},
+    refuse,
+};
+use crate::{
+    ColumnDefinition, DataType, DefaultValue, PartitionDefinition, Refusal, StatementContext,
+    TableDefinition,
+    statement::{UNIX_TIMESTAMP, time_text, written_time},
+    syntax,
+};
+
+const ADVICE: &str = "edit the statement and put SET time_zone before it";
+
+fn is_timestamp(column: &ColumnDefinition) -> bool {
+    matches!(column.ty, DataType::Timestamp(_))
+}
+
+/// Refuses a new default of a TIMESTAMP column that the tracker could not rewrite in UTC.
+pub(super) fn known_default(
+    context: &StatementContext,
+    old: Option<&ColumnDefinition>,
+    new: &ColumnDefinition,
+) -> Result<(), Refusal> {
+    if let Some(zone) = &context.time_zone
+        && let DataType::Timestamp(digits) = new.ty
+        && let Some(text) = new.default.as_ref().and_then(written_time)
+        && old.is_none_or(|old| old.default != new.default)
+        && !(context.instants.values()).any(|at| time_text(*at, digits).as_deref() == Some(text))
+    {
+        return refuse(format!(
+            "the default of column {:?} is a time in the time zone {zone}, and the destination's sessions are in UTC; \
+             {ADVICE}",
+            new.name
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses bounds of new partitions that the tracker could not evaluate.
+pub(super) fn known_bounds(
+    context: &StatementContext,
+    partitions: &[PartitionDefinition],
+) -> Result<(), Refusal> {
+    let Some(zone) = &context.time_zone else {
+        return Ok(());
+    };
+    let mut partitions = partitions.to_vec();
+    context.evaluate_bounds(&mut partitions);
+    let depends =
+        |p: &&PartitionDefinition| p.bounds().iter().any(|b| syntax::has_function(b, UNIX_TIMESTAMP));
+    match partitions.iter().find(depends) {
+        Some(partition) => refuse(format!(
+            "the bound of partition {:?} is computed in the time zone {zone}, and the destination's sessions are in UTC; \
+             {ADVICE}",
+            partition.name
+        )),
+        None => Ok(()),
+    }
+}
+
+/// The offset from UTC with which the destination must run a statement to compute the source's values; `None` if the
+/// values do not depend on it. Guards for times at which the zone had another offset are added.
+pub(super) fn offset(a: &Alteration<'_>, guards: &mut Vec<DdlStep>) -> Result<Option<i32>, Refusal> {
+    let context = a.r.context;
+    let Some(zone) = &context.time_zone else {
+        return Ok(None);
+    };
+    let mut needed = None;
+    for column in &a.columns {
+        known_default(context, column.old, column.new)?;
+        let Some(inputs) = converted_columns(a, column) else {
+            continue;
+        };
+        let name = &column.new.name;
+        needed = context.offset_s;
+        if needed.is_none() {
+            return refuse(format!(
+                "the values of column {name:?} are computed in the time zone {zone}, which has no known fixed offset from \
+                 UTC; {ADVICE}"
+            ));
+        }
+        let Some(year) = context.offset_since else {
+            continue;
+        };
+        for input in inputs {
+            let input = syntax::identifier(&input);
+            guards.push(DdlStep::guard(
+                a.to,
+                Some(&format!(
+                    "CAST({input} AS DATETIME) BETWEEN '1970-01-01' AND '{year}-01-01'"
+                )),
+                format!(
+                    "column {name:?} is computed from times before {year}, when the time zone {zone} had other offsets \
+                     from UTC; {ADVICE}"
+                ),
+            ));
+        }
+    }
+    Ok(needed)
+}
+
+/// If the statement computes a column's values in the session's time zone: the columns whose times it converts.
+fn converted_columns(a: &Alteration<'_>, column: &AlteredColumn<'_>) -> Option<Vec<String>> {
+    let default = match column.source_new.and_then(|new| new.default.as_ref()) {
+        Some(DefaultValue::Expression(text)) if column.old.is_none() => Some(text.as_str()),
+        _ => None,
+    };
+    let is_virtual = (column.new.generated.as_ref()).is_some_and(|g| g.kept == oms_core::Generated::Virtual);
+    let Some(expression) = column.computed_expression().filter(|_| !is_virtual).or(default) else {
+        let old = column
+            .old
+            .filter(|old| is_timestamp(old) != is_timestamp(column.new))?;
+        return Some(vec![old.name.clone()]);
+    };
+    let read: Vec<String> = syntax::words(expression)
+        .into_iter()
+        .filter(|word| a.source.after.column(word).is_some_and(is_timestamp))
+        .collect();
+    let calls = |function| syntax::has_function(expression, function);
+    // The current time is the same instant in every zone.
+    let is_local = is_timestamp(column.new) && !calls("now") && !calls("current_timestamp");
+    let converts = calls("from_unixtime") || calls(UNIX_TIMESTAMP) && !syntax::words(expression).is_empty();
+    (is_local || converts || !read.is_empty()).then(|| {
+        let known = read.into_iter();
+        known
+            .filter(|name| a.destination.before.column(name).is_some())
+            .collect()
+    })
+}
+
+/// A definition with the defaults of its TIMESTAMP columns as a session with this offset from UTC writes them.
+pub(super) fn localized(table: &TableDefinition, offset_s: Option<i32>) -> TableDefinition {
+    let mut table = table.clone();
+    for column in &mut table.columns {
+        if let (DataType::Timestamp(digits), Some(offset)) = (&column.ty, offset_s)
+            && let Some(at) = column.default.as_ref().and_then(written_time).and_then(instant)
+            && let Some(local) = time_text(at + i64::from(offset) * 1_000_000, *digits)
+        {
+            column.default = Some(DefaultValue::Text(local));
+        }
+    }
+    table
+}
+
+/// Microseconds since the epoch of `2001-02-03`, `2001-02-03 04:05:06.789` or `20010203040506` in UTC.
+fn instant(text: &str) -> Option<i64> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let mut parts: Vec<&str> = whole.split(|c: char| !c.is_ascii_digit()).collect();
+    if parts.len() == 1 {
+        let places = [0..4, 4..6, 6..8, 8..10, 10..12, 12..14];
+        parts = places.into_iter().filter_map(|at| whole.get(at)).collect();
+    }
+    let part = |at: usize| parts.get(at).map_or(Some(0), |part| part.parse::<u8>().ok());
+    CivilDateTime {
+        date: CivilDate {
+            year: parts.first()?.parse().ok()?,
+            month: part(1)?,
+            day: part(2)?,
+        },
+        hour: part(3)?,
+        minute: part(4)?,
+        second: part(5)?,
+        micros: format!("{fraction:0<6}").get(..6)?.parse().ok()?,
+    }
+    .to_epoch_micros()
+}

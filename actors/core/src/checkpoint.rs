@@ -102,7 +102,7 @@ pub struct LaneState {
 /// What a destination knows of a component: the union of its lanes' states.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApplyCheckpoint {
-    /// The highest watermark of any lane.
+    /// The highest watermark of any lane; of those with one number, the one with the latest position.
     pub watermark: Watermark,
     /// Everything above it that some lane has applied.
     pub above: AppliedSet,
@@ -117,7 +117,12 @@ impl ApplyCheckpoint {
         let mut above = AppliedSet::default();
         for lane in lanes {
             above.merge(&lane.above);
-            if best.as_ref().is_none_or(|b| b.applied < lane.watermark.applied) {
+            // DDL and heartbeats move the position without a number.
+            let mark = &lane.watermark;
+            let is_later = |b: &Watermark| {
+                b.applied < mark.applied || b.applied == mark.applied && b.position < mark.position
+            };
+            if best.as_ref().is_none_or(is_later) {
                 best = Some(lane.watermark);
             }
         }
@@ -165,6 +170,21 @@ mod tests {
             plain.retain(|n| *n > cut);
             for n in 0..90 { prop_assert_eq!(set.contains(n), plain.contains(&n)); }
             prop_assert!(set.ranges().windows(2).all(|w| w[0].1 + 1 < w[1].0));
+        }
+    }
+
+    #[test]
+    fn of_equal_numbers_the_later_position_counts() {
+        let lane = |offset| LaneState {
+            watermark: Watermark {
+                applied: 3,
+                ..mark(offset)
+            },
+            above: AppliedSet::default(),
+        };
+        for order in [[10, 20], [20, 10]] {
+            let joined = ApplyCheckpoint::from_lanes(order.map(lane)).unwrap();
+            assert_eq!(joined.watermark, lane(20).watermark);
         }
     }
 

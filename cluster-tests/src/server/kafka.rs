@@ -240,7 +240,7 @@ impl KafkaCluster {
         let mut text = format!(
             "process.roles=broker,controller\nnode.id={}\ncontroller.quorum.voters={voters}\nlisteners={}\n\
              advertised.listeners={}\nlistener.security.protocol.map={}\ninter.broker.listener.name=PLAIN\ncontroller.listener.names=CONTROLLER\n\
-             log.dirs={}\nauto.create.topics.enable=false\noffsets.topic.num.partitions=1\n\
+             log.dirs={}\noffsets.topic.num.partitions=1\n\
              transaction.state.log.num.partitions=1\noffsets.topic.replication.factor={copies}\n\
              transaction.state.log.replication.factor={copies}\ntransaction.state.log.min.isr={in_sync}\n\
              min.insync.replicas={in_sync}\ngroup.initial.rebalance.delay.ms=0\n\

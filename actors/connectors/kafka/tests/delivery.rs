@@ -16,6 +16,7 @@ use oms_core::{
 use oms_kafka::{KafkaSettings, KafkaSink, Mechanism, Sasl, Tls};
 use rdkafka::{
     ClientConfig, Message as _, Offset, TopicPartitionList,
+    admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier},
     consumer::{BaseConsumer, Consumer},
     error::KafkaError,
 };
@@ -288,6 +289,57 @@ async fn accounts_and_certificates_are_checked() {
         .await
         .unwrap_err();
     assert_eq!(failure.code(), codes::dst::PRIVILEGE_MISSING, "{failure}");
+}
+
+#[tokio::test]
+async fn brokers_with_their_defaults_lose_neither_settings_nor_positions() {
+    let kafka = KafkaCluster::start(1).await.unwrap();
+    let bootstrap = kafka.bootstrap(Listener::Plain);
+    let sink = KafkaSink::new(KafkaSettings::new(&bootstrap));
+    let admin: AdminClient<_> = ClientConfig::new()
+        .set("bootstrap.servers", &bootstrap)
+        .create()
+        .unwrap();
+    assert_eq!(sink.partitions("orders").await.unwrap(), None);
+    assert_eq!(sink.applied(&token(1).component).await.unwrap(), None);
+    // Had the looks created topics, these would find them there, with the brokers' settings.
+    topic(&sink, "orders", 1).await;
+    let positions = TopicPlan {
+        name: "__omsnode.p_orders.incr-sync".into(),
+        partitions: 1,
+        replication: None,
+        config: BTreeMap::from([("compression.type".into(), "zstd".into())]),
+    };
+    sink.create_topic(&positions).await.unwrap();
+    let setting = async |name: &str| {
+        let topic = [ResourceSpecifier::Topic(&positions.name)];
+        let found = admin
+            .describe_configs(&topic, &AdminOptions::new())
+            .await
+            .unwrap();
+        found[0].as_ref().unwrap().get(name)?.value.clone()
+    };
+    while setting("compression.type").await.is_none() {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert_eq!(setting("compression.type").await.as_deref(), Some("zstd"));
+    assert_eq!(setting("cleanup.policy").await.as_deref(), Some("delete"));
+    let claim = sink.claim(token(1), 1).await.unwrap();
+    assert_eq!(setting("cleanup.policy").await.as_deref(), Some("compact"));
+
+    // Positions that the brokers have compressed with zstd can be read.
+    let compressing = AlterConfig::new(ResourceSpecifier::Topic(&positions.name))
+        .set("cleanup.policy", "compact")
+        .set("compression.type", "zstd");
+    admin
+        .alter_configs([&compressing], &AdminOptions::new())
+        .await
+        .unwrap();
+    while setting("compression.type").await.as_deref() != Some("zstd") {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    write(&mut claim.producer(LaneId(0)).unwrap(), "orders", 1..=20).await;
+    assert_eq!(applied(&sink.claim(token(2), 1).await.unwrap()), Some(20));
 }
 
 /// On how many brokers the first partition of a topic lies.

@@ -9,6 +9,8 @@ pub(crate) fn base(settings: &KafkaSettings) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", &settings.bootstrap);
     config.set("client.id", "omsnode");
+    // Brokers with default settings create a topic that a producer or an admin client asks about, without its settings.
+    config.set("allow.auto.create.topics", "false");
     // A broker that comes back is found again soon.
     config.set("reconnect.backoff.max.ms", "2000");
     let protocol = match (&settings.tls, &settings.sasl) {

@@ -28,6 +28,9 @@ fn code_of(code: Code) -> ErrorCode {
         | Code::InvalidPartitions
         | Code::InvalidConfig
         | Code::PolicyViolation
+        | Code::NotImplemented
+        | Code::UnsupportedCompressionType
+        | Code::InvalidTransactionTimeout
         | Code::InvalidTopic => codes::message::BROKER_REFUSED,
         Code::BrokerTransportFailure | Code::AllBrokersDown | Code::Resolve => codes::dst::UNREACHABLE,
         // Elections, moving coordinators, time-outs: they pass.

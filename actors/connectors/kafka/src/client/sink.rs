@@ -1,6 +1,10 @@
 //! A Kafka cluster as destination.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -9,7 +13,10 @@ use oms_core::{
 };
 use parking_lot::Mutex;
 use rdkafka::{
-    admin::{AdminClient, AdminOptions, NewTopic, ResourceSpecifier, TopicReplication},
+    admin::{
+        AdminClient, AdminOptions, AlterConfig, ConfigEntry, ConfigSource, NewTopic, ResourceSpecifier,
+        TopicReplication,
+    },
     client::DefaultClientContext,
     error::RDKafkaErrorCode,
 };
@@ -30,6 +37,9 @@ const LOOK_BOUND: Duration = Duration::from_secs(10);
 /// How many copies a component's own topic has, where there are brokers for them, whatever new topics have there: without it nothing can
 /// be written, so it shall outlive a broker.
 const COPIES: [Option<u32>; 3] = [Some(3), Some(2), None];
+
+/// The setting without which a positions topic loses its records by age.
+const POLICY: (&str, &str) = ("cleanup.policy", "compact");
 
 /// What a cluster says about itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +91,13 @@ impl KafkaSink {
     /// # Errors
     /// `OMS-DST-0005` when its settings may not be read.
     pub async fn largest_batch(&self, topic: &str) -> Result<Option<u64>, Failure> {
+        let entries = self.topic_settings(topic).await?;
+        let largest = entries.iter().find(|entry| entry.name == "max.message.bytes");
+        Ok(largest.and_then(|entry| entry.value.as_ref()?.parse().ok()))
+    }
+
+    /// The settings of a topic; none if the brokers do not tell them.
+    async fn topic_settings(&self, topic: &str) -> Result<Vec<ConfigEntry>, Failure> {
         let doing = format!("reading the settings of topic `{topic}`");
         let options = AdminOptions::new().request_timeout(Some(CALL_BOUND));
         let found = self
@@ -89,12 +106,61 @@ impl KafkaSink {
             .await
             .map_err(|e| failure(&doing, e))?;
         match found.into_iter().next() {
-            None => Ok(None),
+            None => Ok(Vec::new()),
             Some(Err(code)) => Err(refused(&doing, code)),
-            Some(Ok(resource)) => Ok(resource
-                .get("max.message.bytes")
-                .and_then(|e| e.value.as_ref()?.parse().ok())),
+            Some(Ok(resource)) => Ok(resource.entries),
         }
+    }
+
+    /// Makes sure that a positions topic which exists already does not lose records by age. One that somebody else
+    /// created gets our settings, unless it has lost records already.
+    async fn ensure_compacted(&self, plan: &TopicPlan) -> Result<(), Failure> {
+        let topic = &plan.name;
+        let policy = |entries: &[ConfigEntry]| entries.iter().find(|e| e.name == POLICY.0)?.value.clone();
+        let entries = self.topic_settings(topic).await?;
+        let Some(found) = policy(&entries) else {
+            tracing::warn!("cannot check that topic `{topic}` is compacted: its settings may not be read");
+            return Ok(());
+        };
+        if found == POLICY.1 {
+            return Ok(());
+        }
+        let doing = format!("setting cleanup.policy=compact on topic `{topic}`");
+        let (admin, name, context) = (self.admin()?, topic.clone(), doing.clone());
+        let (first, _) = blocking(move || {
+            let marks = admin.inner().fetch_watermarks(&name, 0, CALL_BOUND);
+            marks.map_err(|e| failure(&context, e))
+        })
+        .await?;
+        let mut why = "older positions are deleted already, so changes may be sent twice";
+        if first == 0 {
+            // The request replaces all settings of the topic.
+            let own = entries.iter().filter(|e| e.source == ConfigSource::DynamicTopic);
+            let kept = own.filter_map(|e| Some((&e.name, e.value.as_ref()?)));
+            let new = AlterConfig::new(ResourceSpecifier::Topic(topic));
+            let new = kept
+                .chain(&plan.config)
+                .fold(new, |new, (name, value)| new.set(name, value));
+            let options = AdminOptions::new().request_timeout(Some(CALL_BOUND));
+            let altered = self.admin()?.alter_configs([&new], &options).await;
+            altered.map_err(|e| failure(&doing, e))?;
+            // The client does not report a refusal, and brokers learn of a change a moment later.
+            let end = Instant::now() + LOOK_BOUND;
+            while Instant::now() < end {
+                if policy(&self.topic_settings(topic).await?).is_some_and(|now| now == POLICY.1) {
+                    return Ok(());
+                }
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            why = "the brokers did not let it be changed";
+        }
+        Err(Failure::new(
+            codes::message::BROKER_REFUSED,
+            format!(
+                "topic `{topic}` holds the project's positions and has cleanup.policy={found}, which loses them; \
+                 {why}. Set cleanup.policy=compact on it and resume"
+            ),
+        ))
     }
 
     /// The schema registry at an address. Of those who vouch for it the cluster's are trusted, too.
@@ -106,8 +172,12 @@ impl KafkaSink {
         HttpRegistry::new(address, authorities)
     }
 
-    /// Creates a topic unless it is there. The inner error is the brokers' reason to refuse.
-    async fn create(&self, topic: &TopicPlan, doing: &str) -> Result<Result<(), RDKafkaErrorCode>, Failure> {
+    /// Creates a topic unless it is there, and tells whether it is new. The inner error is the brokers' reason to refuse.
+    async fn create(
+        &self,
+        topic: &TopicPlan,
+        doing: &str,
+    ) -> Result<Result<bool, RDKafkaErrorCode>, Failure> {
         let number = |n: u32| {
             i32::try_from(n).map_err(|_| {
                 Failure::new(
@@ -135,11 +205,12 @@ impl KafkaSink {
             .map_err(|e| failure(doing, e))?;
         for result in results {
             match result {
-                Ok(_) | Err((_, RDKafkaErrorCode::TopicAlreadyExists)) => {}
+                Ok(_) => {}
+                Err((_, RDKafkaErrorCode::TopicAlreadyExists)) => return Ok(Ok(false)),
                 Err((_, code)) => return Ok(Err(code)),
             }
         }
-        Ok(Ok(()))
+        Ok(Ok(true))
     }
 
     fn admin(&self) -> Result<Arc<Admin>, Failure> {
@@ -190,6 +261,7 @@ impl MessageSink for KafkaSink {
         let doing = format!("creating topic `{}`", topic.name);
         self.create(topic, &doing)
             .await?
+            .map(drop)
             .map_err(|code| refused(&doing, code))
     }
 
@@ -200,7 +272,9 @@ impl MessageSink for KafkaSink {
             replication: None,
             // Small segments, so that what is outdated goes soon and a claim reads little.
             config: BTreeMap::from([
-                ("cleanup.policy".to_owned(), "compact".to_owned()),
+                (POLICY.0.to_owned(), POLICY.1.to_owned()),
+                // Whatever the brokers compress other topics with, we can read this one.
+                ("compression.type".to_owned(), "producer".to_owned()),
                 ("segment.bytes".to_owned(), "16777216".to_owned()),
                 ("min.cleanable.dirty.ratio".to_owned(), "0.1".to_owned()),
             ]),
@@ -209,7 +283,11 @@ impl MessageSink for KafkaSink {
         for copies in COPIES {
             plan.replication = copies;
             match self.create(&plan, &doing).await? {
-                Ok(()) => break,
+                Ok(true) => break,
+                Ok(false) => {
+                    self.ensure_compacted(&plan).await?;
+                    break;
+                }
                 Err(RDKafkaErrorCode::InvalidReplicationFactor) if copies.is_some() => {}
                 Err(code) => return Err(refused(&doing, code)),
             }

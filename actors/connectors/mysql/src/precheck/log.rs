@@ -5,14 +5,52 @@ use std::collections::BTreeMap;
 use mysql_async::{Conn, Error, Row, prelude::Queryable};
 use oms_core::{PrecheckSide, codes};
 
-use super::ledger::Ledger;
+use super::{
+    ledger::{Ledger, listed},
+    plan::PrecheckPlan,
+};
 use crate::connection::{Flavor, ServerInfo, variables};
 
 const KEY: &str = "DB_INCR_LOG";
 const SOURCE: PrecheckSide = PrecheckSide::Source;
 
+const LOG_UPDATES: &str =
+    "Set log_slave_updates (log_replica_updates) at this server, or read from its primary.";
+
+/// The lists of `binlog_do_db` and `binlog_ignore_db`, with commas between the names.
+#[derive(Debug, Default)]
+struct Filters {
+    only: String,
+    ignored: String,
+}
+
+/// Whether a server gets changes from another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Replicates {
+    No,
+    Yes,
+    /// The account may not ask, and there are signs of it or no others.
+    Perhaps,
+}
+
+/// What a server says beside its variables.
+#[derive(Debug)]
+struct Found<'a> {
+    /// `None`: it has no log.
+    filters: Option<Filters>,
+    /// Asked only of a server that would not log it.
+    replicates: Replicates,
+    /// The selected ones.
+    databases: Vec<&'a str>,
+}
+
 /// Adds the items about the log.
-pub(super) async fn check(conn: &mut Conn, info: &ServerInfo, ledger: &mut Ledger) -> Result<(), Error> {
+pub(super) async fn check(
+    conn: &mut Conn,
+    info: &ServerInfo,
+    plan: &PrecheckPlan,
+    ledger: &mut Ledger,
+) -> Result<(), Error> {
     let names = [
         "log_bin",
         "binlog_format",
@@ -23,27 +61,45 @@ pub(super) async fn check(conn: &mut Conn, info: &ServerInfo, ledger: &mut Ledge
         "log_replica_updates",
         "read_only",
         "server_id",
+        "wsrep_on",
+        "gtid_slave_pos",
     ];
     let v = variables(conn, &names).await?;
-    let status = log_status(conn).await;
-    match &status {
+    let filters = match log_status(conn).await {
+        Ok(filters) => filters,
         Err(Error::Server(e)) if matches!(e.code, 1227 | 1044 | 1045) => {
             // The privilege's own item names it.
             ledger.not_checked(KEY, SOURCE, "the account may not ask for the end of the log");
+            return Ok(());
         }
-        _ => judge(info, &v, matches!(status, Ok(true)), ledger),
-    }
-    match status {
-        Err(Error::Server(_)) | Ok(_) => Ok(()),
-        Err(e) => Err(e),
-    }
+        Err(Error::Server(_)) => None,
+        Err(e) => return Err(e),
+    };
+    let replicates = match filters.is_some() && !logs_updates(&v) {
+        true => replicates(conn, &v).await?,
+        false => Replicates::No,
+    };
+    let found = Found {
+        filters,
+        replicates,
+        databases: plan.source_databases(),
+    };
+    judge(info, &v, &found, ledger);
+    Ok(())
 }
 
-fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, has_log: bool, ledger: &mut Ledger) {
+/// Whether the server logs what it replicates.
+fn logs_updates(v: &BTreeMap<String, String>) -> bool {
+    let setting = v.get("log_replica_updates").or(v.get("log_slave_updates"));
+    !setting.is_some_and(|value| value.eq_ignore_ascii_case("OFF"))
+}
+
+fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, found: &Found<'_>, ledger: &mut Ledger) {
     let get = |name: &str| v.get(name).map(String::as_str).unwrap_or_default();
     let number = |name: &str| get(name).parse::<f64>().ok();
     // OceanBase says `log_bin = ON` without having a log, so the status decides.
-    if !has_log || get("log_bin").eq_ignore_ascii_case("OFF") {
+    let filters = found.filters.as_ref();
+    let Some(filters) = filters.filter(|_| !get("log_bin").eq_ignore_ascii_case("OFF")) else {
         ledger.failed(
             KEY,
             SOURCE,
@@ -52,8 +108,8 @@ fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, has_log: bool, ledger:
             codes::src::LOG_DISABLED.action(),
         );
         return;
-    }
-    let mut sound = true;
+    };
+    let mut sound = judge_filters(info, filters, &found.databases, ledger);
     let format = get("binlog_format");
     // MySQL 9 deprecates the variable; where it is gone, rows are all there is.
     if !format.is_empty() && !format.eq_ignore_ascii_case("ROW") {
@@ -102,20 +158,28 @@ fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, has_log: bool, ledger:
             "Keep it for at least a day, so that an interruption does not mean importing again.",
         );
     }
-    let updates = if get("log_replica_updates").is_empty() {
-        get("log_slave_updates")
-    } else {
-        get("log_replica_updates")
-    };
-    if get("read_only").eq_ignore_ascii_case("ON") && updates.eq_ignore_ascii_case("OFF") {
-        sound = false;
-        ledger.failed_skippable(
-            KEY,
-            SOURCE,
-            Some(codes::src::LOG_DISABLED),
-            "the server looks like a replica (read_only) and does not log what it replicates",
-            "Set log_slave_updates (log_replica_updates) at this server, or read from its primary.",
-        );
+    if !logs_updates(v) {
+        let is_on = |name: &str| get(name).eq_ignore_ascii_case("ON");
+        let role = match found.replicates {
+            _ if is_on("wsrep_on") => Some("is a Galera node"),
+            Replicates::Yes => Some("is a replica"),
+            _ if is_on("read_only") => Some("looks like a replica (read_only)"),
+            Replicates::No | Replicates::Perhaps => None,
+        };
+        if let Some(role) = role {
+            let message =
+                format!("the server {role} and does not log what it replicates: log_slave_updates is OFF");
+            ledger.failed_skippable(KEY, SOURCE, Some(codes::src::LOG_DISABLED), message, LOG_UPDATES);
+        } else if found.replicates == Replicates::Perhaps {
+            ledger.warning(
+                KEY,
+                SOURCE,
+                "log_slave_updates is OFF, and the account may not ask whether the server is a replica \
+                 (REPLICATION CLIENT; SLAVE MONITOR of MariaDB): replicated changes would be missed",
+                LOG_UPDATES,
+            );
+        }
+        sound &= role.is_none() && found.replicates == Replicates::No;
     }
     if sound {
         let kept = if seconds == 0.0 {
@@ -135,22 +199,95 @@ fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, has_log: bool, ledger:
     }
 }
 
-/// Whether the server tells an end of its log. The statement's name changed twice.
-async fn log_status(conn: &mut Conn) -> Result<bool, Error> {
-    let mut last = Ok(false);
+/// Whether the server logs all databases.
+fn judge_filters(info: &ServerInfo, filters: &Filters, databases: &[&str], ledger: &mut Ledger) -> bool {
+    // With binlog_do_db, servers do not look at the other list.
+    let (setting, list, is_wanted) = match (filters.only.as_str(), filters.ignored.as_str()) {
+        ("", "") => return true,
+        ("", list) => ("binlog_ignore_db", list, false),
+        (list, _) => ("binlog_do_db", list, true),
+    };
+    let fold = |text: &str| match info.lower_case_table_names {
+        0 => format!(",{text},"),
+        _ => format!(",{},", text.to_lowercase()),
+    };
+    let unlogged = (databases.iter()).filter(|name| fold(list).contains(&fold(name)) != is_wanted);
+    let unlogged: Vec<String> = unlogged.map(|name| format!("`{name}`")).collect();
+    if unlogged.is_empty() {
+        ledger.warning(
+            KEY,
+            SOURCE,
+            format!(
+                "{setting} is {list}: DDL, TRUNCATE included, is logged or left out by the session's default \
+                 database, whichever table it changes"
+            ),
+            "Remove the filter, or run DDL only after USE of the database that it changes.",
+        );
+    } else {
+        let code = codes::src::LOG_FILTERED;
+        let message = format!(
+            "{setting} is {list}: changes of {} are not logged",
+            listed(&unlogged)
+        );
+        ledger.failed(KEY, SOURCE, code, message, code.action());
+    }
+    false
+}
+
+/// Whether replication is set up, running or not. The statement's name differs between servers.
+async fn replicates(conn: &mut Conn, v: &BTreeMap<String, String>) -> Result<Replicates, Error> {
+    for statement in [
+        "SHOW ALL SLAVES STATUS",
+        "SHOW REPLICA STATUS",
+        "SHOW SLAVE STATUS",
+    ] {
+        match conn.query::<Row, _>(statement).await {
+            Ok(channels) if channels.is_empty() => return Ok(Replicates::No),
+            Ok(_) => return Ok(Replicates::Yes),
+            Err(Error::Server(_)) => {}
+            Err(e) => return Err(e),
+        }
+    }
+    // MariaDB wants a privilege of its own for that, and tells everybody whether it replicates now or ever did.
+    let query = "SHOW GLOBAL STATUS WHERE Variable_name IN ('Slave_running', 'Slaves_running')";
+    let status: Vec<(String, String)> = conn.query(query).await?;
+    Ok(match v.get("gtid_slave_pos") {
+        _ if status
+            .iter()
+            .any(|(_, value)| !matches!(value.as_str(), "OFF" | "0")) =>
+        {
+            Replicates::Yes
+        }
+        Some(applied) if applied.is_empty() => Replicates::No,
+        _ => Replicates::Perhaps,
+    })
+}
+
+/// The filters of the log, if the server tells an end of it. The statement's name changed twice.
+async fn log_status(conn: &mut Conn) -> Result<Option<Filters>, Error> {
+    let list = |row: &Row, at: usize| {
+        row.get_opt::<String, _>(at)
+            .and_then(Result::ok)
+            .unwrap_or_default()
+    };
     for statement in [
         "SHOW MASTER STATUS",
         "SHOW BINARY LOG STATUS",
         "SHOW BINLOG STATUS",
     ] {
         match conn.query_first::<Row, _>(statement).await {
-            Ok(row) => return Ok(row.is_some()),
+            Ok(row) => {
+                return Ok(row.map(|row| Filters {
+                    only: list(&row, 2),
+                    ignored: list(&row, 3),
+                }));
+            }
             // Not understood, or not supported.
-            Err(Error::Server(e)) if matches!(e.code, 1064 | 1235 | 1289) => last = Ok(false),
+            Err(Error::Server(e)) if matches!(e.code, 1064 | 1235 | 1289) => {}
             Err(e) => return Err(e),
         }
     }
-    last
+    Ok(None)
 }
 
 #[cfg(test)]
@@ -178,17 +315,67 @@ mod tests {
         has_log: bool,
         pairs: &[(&str, &str)],
     ) -> Vec<(PrecheckStatus, Option<&'static str>)> {
+        judged_with(server_id, has_log.then(Filters::default), Replicates::No, pairs)
+    }
+
+    fn judged_with(
+        server_id: u64,
+        filters: Option<Filters>,
+        replicates: Replicates,
+        pairs: &[(&str, &str)],
+    ) -> Vec<(PrecheckStatus, Option<&'static str>)> {
+        let found = Found {
+            filters,
+            replicates,
+            databases: vec!["shop", "crm"],
+        };
         let v = pairs
             .iter()
             .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
             .collect();
         let mut ledger = Ledger::default();
-        judge(&info(server_id), &v, has_log, &mut ledger);
+        judge(&info(server_id), &v, &found, &mut ledger);
         ledger
             .into_items()
             .iter()
             .map(|i| (i.status, i.code.map(|c| c.as_str())))
             .collect()
+    }
+
+    #[test]
+    fn a_selected_database_must_pass_the_filters() {
+        let (fails, warns) = (
+            (PrecheckStatus::Failed, Some("OMS-SRC-0023")),
+            (PrecheckStatus::Warning, None),
+        );
+        for (only, ignored, expected) in [
+            ("", "x,crm", fails),
+            ("shop,crm2", "", fails),
+            ("", "shops,Crm", warns),
+            ("crm,shop", "shop", warns),
+        ] {
+            let (only, ignored) = (only.to_owned(), ignored.to_owned());
+            assert_eq!(
+                judged_with(1, Some(Filters { only, ignored }), Replicates::No, &[]),
+                [expected]
+            );
+        }
+    }
+
+    #[test]
+    fn what_a_server_replicates_must_be_logged() {
+        let status = |replicates, pairs: &[(&str, &str)]| {
+            judged_with(1, Some(Filters::default()), replicates, pairs)[0].0
+        };
+        let (off, galera) = (("log_slave_updates", "OFF"), ("wsrep_on", "ON"));
+        assert_eq!(status(Replicates::No, &[off]), PrecheckStatus::Passed);
+        assert_eq!(status(Replicates::Yes, &[off]), PrecheckStatus::Failed);
+        assert_eq!(status(Replicates::Perhaps, &[off]), PrecheckStatus::Warning);
+        assert_eq!(status(Replicates::No, &[off, galera]), PrecheckStatus::Failed);
+        assert_eq!(
+            status(Replicates::No, &[("log_slave_updates", "ON"), galera]),
+            PrecheckStatus::Passed
+        );
     }
 
     #[test]

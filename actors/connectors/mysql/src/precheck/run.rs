@@ -139,7 +139,7 @@ async fn check_source(
     if plan.steps.incr {
         match info.flavor {
             Flavor::OceanBase => moments::check(conn, plan, ledger).await.map_err(at)?,
-            _ => log::check(conn, info, ledger).await.map_err(at)?,
+            _ => log::check(conn, info, plan, ledger).await.map_err(at)?,
         }
     }
     privileges::source(conn, info, plan, ledger).await.map_err(at)?;

@@ -20,8 +20,8 @@ area! {
         "log_bin is off.",
         "Set log_bin and a server_id in the server's configuration and restart it.";
     LOG_FORMAT = "OMS-SRC-0007", StopAndAsk, "the source does not log rows",
-        "binlog_format is STATEMENT or MIXED, or a statement that changes a migrated table was logged as text.",
-        "Set binlog_format=ROW for all sessions at the source.";
+        "binlog_format is STATEMENT or MIXED, or a statement that may change a migrated table, itself or through a trigger, view or function, was logged as text.",
+        "Set binlog_format=ROW for all sessions at the source. A statement that changed a migrated table is not applied: import the tables again. If the message names a GRANT, run it and resume.";
     LOG_PURGED = "OMS-SRC-0008", StopAndAsk, "the source no longer has the log that follows the position",
         "The binary log files that hold the next changes were purged.",
         "Import the tables again; keep the log longer at the source (binlog_expire_logs_seconds, expire_logs_days; of OceanBase undo_retention). The message names the missing range. A project from OceanBase goes on by comparing all rows: `omsnode project set PROJECT incremental.lost_changes=reconcile`, then `omsnode project resume PROJECT`.";
@@ -64,4 +64,10 @@ area! {
     MARK_TOO_LATE = "OMS-SRC-0021", StopAndAsk, "a mark comes behind what it is to mark",
         "A transaction that the other direction of this link wrote into this source shows itself as such only behind some of its changes, which were handed on already. Every such transaction changes the fence table first; a proxy or the server must have changed the order.",
         "Nothing of the transaction was applied. Say what stands between omsnode and the database, and report the message; release the reverse project to go on in one direction.";
+    XA_PREPARE_MISSING = "OMS-SRC-0022", StopAndAsk, "the changes of a committed XA transaction are not in the log",
+        "The log holds an XA COMMIT, but the file with its XA PREPARE, which holds the changes, was purged, or they were not logged.",
+        "Import the tables again in a new project. Before it starts, end the transactions that `XA RECOVER` lists, and keep the log for longer than a transaction stays prepared.";
+    LOG_FILTERED = "OMS-SRC-0023", StopAndAsk, "the source leaves a selected database out of its log",
+        "binlog_do_db or binlog_ignore_db keeps the changes of a selected database out of the binary log.",
+        "Remove binlog_do_db and binlog_ignore_db from the server's configuration and restart it, or leave the database out of the project.";
 }

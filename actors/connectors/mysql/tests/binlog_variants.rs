@@ -394,7 +394,7 @@ async fn hidden_columns_are_left_out() {
 }
 
 #[tokio::test]
-async fn prepared_transactions_of_managers_stop_only_projects_they_touch() {
+async fn prepared_transactions_give_rows_only_if_they_are_committed() {
     for kind in [ServerKind::MariaDb, ServerKind::Mysql97] {
         let mut bed = Bed::start(kind, ServerOptions::source()).await;
         bed.run(&[
@@ -430,7 +430,7 @@ async fn prepared_transactions_of_managers_stop_only_projects_they_touch() {
         ])
         .await;
         let last = bed.position().await;
-        let error = decode(&tables, &end, &bed.records(&end, &last).await).unwrap_err();
-        assert_eq!(error.code(), codes::src::UNKNOWN_EVENT, "{kind}: {error}");
+        let events = bed.events(&tables, &end, &last).await;
+        assert!(changes(&events).is_empty(), "{kind}: {events:?}");
     }
 }

@@ -11,7 +11,11 @@ mod values;
 mod binlog_bed;
 mod binlog_fixtures;
 mod binlog_fuzz;
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod binlog_outcomes;
 mod binlog_restart;
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod binlog_statements;
 mod binlog_types;
 mod binlog_variants;
 mod catalog_tables;

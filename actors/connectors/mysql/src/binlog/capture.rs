@@ -1,43 +1,35 @@
 //! Following a server's binary log.
 
-use std::{
-    collections::VecDeque,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
-
 use async_trait::async_trait;
-use mysql_async::{Conn, ServerError, prelude::Queryable};
-use oms_core::{BinlogPosition, Capture, CapturedRecord, Failure, GtidState, Position, codes};
+use futures::{StreamExt as _, stream::BoxStream};
+use oms_core::{Capture, CapturedRecord, Failure, Position, RecordFlags, codes};
 
 use super::{
-    dump::{CaptureOptions, Dump, DumpPacket},
-    follower::LogFollower,
-    login, place,
+    dump::CaptureOptions, event_header::EventHeader, event_kind, inspector::Inspector, log_stream::LogStream,
+    transactions::Transactions,
 };
-use crate::connection::{Endpoint, ServerInfo, Side, connect, failure, lost, unless_lost};
-
-/// What MariaDB answers instead of 1236 when another reader has come under our number: its
-/// `ER_SLAVE_SAME_ID`.
-const SAME_SERVER_ID: u16 = 4052;
-/// How long the server may look for the start, which it does in silence. Meanwhile it is looked whether it can be
-/// reached.
-const START_SILENCE: Duration = Duration::from_secs(300);
+use crate::connection::Endpoint;
 
 /// A running capture of a MySQL or MariaDB server, on a connection of its own.
 ///
-/// The records are described at [`LogFollower`]. A reader of the records needs none before a
-/// `TXN_FIRST`: context records are for people and may be dropped.
-#[derive(Debug)]
+/// The records are those of [`super::LogFollower`], with three differences, so that each transaction can be decoded
+/// without any other and without asking the server:
+///
+/// - Rows that were rolled back to a savepoint are left out.
+/// - A prepared XA transaction has no rows. They come in the transaction of its `XA COMMIT`.
+/// - A statement that changes rows and was logged as text follows a record of what its triggers, views and functions may
+///   write.
+///
+/// A reader of the records needs none before a `TXN_FIRST`: context records are for people and may be dropped.
 pub struct BinlogCapture {
-    dump: Dump,
-    follower: LogFollower,
-    ready: VecDeque<CapturedRecord>,
-    endpoint: Endpoint,
-    place: String,
-    silence: Duration,
-    started: bool,
-    /// The source's clock minus ours, in microseconds.
-    clock_difference_us: i64,
+    /// A stream keeps the work under way when a wait for it is dropped.
+    records: BoxStream<'static, Result<CapturedRecord, Failure>>,
+}
+
+impl std::fmt::Debug for BinlogCapture {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("BinlogCapture").finish_non_exhaustive()
+    }
 }
 
 impl BinlogCapture {
@@ -55,145 +47,67 @@ impl BinlogCapture {
         options: &CaptureOptions,
         from: &Position,
     ) -> Result<Self, Failure> {
-        if options.server_id == 0 {
-            // A server takes 0 for a reader that wants to stop at the end of the log.
-            return Err(Failure::new(
-                codes::src::STATEMENT_FAILED,
-                "a capture needs a server id other than 0",
-            ));
-        }
-        let mut conn = connect(endpoint, Side::Source).await?;
-        let asked = async {
-            let info = ServerInfo::probe(&mut conn, Side::Source).await?;
-            let start = place::start(&mut conn, &info, from).await?;
-            let clock_difference_us = clock_difference(&mut conn).await?;
-            Ok((info, start, clock_difference_us))
-        };
-        let (info, start, clock_difference_us) = unless_lost(endpoint, Side::Source, asked).await?;
-        let dump = Dump::start(endpoint, info.flavor, options, &start).await?;
-        drop(conn);
-        let same_server = matches!(from, Position::Binlog(p) if p.server == start.server);
-        let mut follower = LogFollower::new(start);
-        if same_server {
-            follower = follower.resumed();
-        }
+        let stages = Box::new(Stages {
+            transactions: Transactions::new(LogStream::open(endpoint, options, from).await?),
+            inspector: Inspector::default(),
+            statement: None,
+        });
+        let records = futures::stream::try_unfold(stages, |mut stages| async move {
+            let record = stages.next().await?;
+            Ok(Some((record, stages)))
+        });
         Ok(Self {
-            dump,
-            ready: VecDeque::new(),
-            endpoint: endpoint.clone(),
-            place: format!("{}:{}", endpoint.host, endpoint.port),
-            silence: (options.heartbeat * 4).max(Duration::from_secs(5)),
-            started: false,
-            clock_difference_us,
-            follower,
+            records: records.boxed(),
         })
     }
+}
 
-    /// The place reached.
-    pub fn place(&self) -> &BinlogPosition {
-        self.follower.place()
-    }
+struct Stages {
+    transactions: Transactions,
+    inspector: Inspector,
+    /// The statement whose effects were given last.
+    statement: Option<CapturedRecord>,
+}
 
-    /// The next packet. A server that is at the end of its log says so by heartbeats. Before the first record it
-    /// may be looking for the start, without a word: then a server that cannot be reached is told from a busy one by
-    /// logins beside this connection.
-    async fn packet(&mut self) -> Result<DumpPacket, Failure> {
-        let packet = match self.started {
-            true => tokio::time::timeout(self.silence, self.dump.next()).await,
-            false => {
-                tokio::select! {
-                    biased;
-                    packet = tokio::time::timeout(START_SILENCE, self.dump.next()) => packet,
-                    failure = lost(&self.endpoint, Side::Source) => return Err(failure.context(&self.place)),
-                }
-            }
-        };
-        match packet {
-            Ok(result) => result.map_err(|e| login::broken(e).context(&self.place)),
-            Err(_) => {
-                let silence = if self.started { self.silence } else { START_SILENCE };
-                Err(Failure::new(
-                    codes::src::UNREACHABLE,
-                    format!("{}: nothing came for {} s", self.place, silence.as_secs()),
-                )
-                .lasting_for(silence))
-            }
+impl Stages {
+    async fn next(&mut self) -> Result<CapturedRecord, Failure> {
+        if let Some(statement) = self.statement.take() {
+            return Ok(statement);
         }
-    }
-
-    fn refused(&self, error: ServerError) -> Failure {
-        let text = error.message.clone();
-        let lower = text.to_ascii_lowercase();
-        // Behind every reason servers tell which events they read last, in words that mean no damage.
-        let lower = lower.split("; the first event ").next().unwrap_or_default();
-        let at = self.follower.place();
-        if error.code == SAME_SERVER_ID {
-            return Failure::new(
-                codes::src::TRANSIENT,
-                format!("{}: the server says: {text}", self.place),
-            );
+        let mut record = self.transactions.next().await?;
+        let kind = record.payload.get(4).copied().unwrap_or_default();
+        if event_kind::role(kind) != event_kind::Role::Statement {
+            return Ok(record);
         }
-        if error.code != 1236 {
-            return failure(mysql_async::Error::Server(error), Side::Source).context(&self.place);
-        }
-        let has = |words: &str| lower.contains(words);
-        let wanted = match &at.gtid {
-            GtidState::None => format!("wanted {}:{}", at.file, at.offset),
-            _ => format!("wanted what follows {at}"),
+        let log = self.transactions.log();
+        let Some(question) = self.inspector.read(&record, log)? else {
+            return Ok(record);
         };
-        let code = if has("more gtids than")
-            || has("not in the master's binlog")
-            || has("not in the primary's binlog")
-        {
-            codes::src::SERVER_CHANGED
-        } else if has("purged")
-            || has("could not find first log")
-            || has("could not find next log")
-            || has("could not open log file")
-            || has("missing")
-            || has("binlog truncated")
-        {
-            codes::src::LOG_PURGED
-        } else if has("corrupt")
-            || has("bogus")
-            || has("checksum")
-            || has("event read")
-            || has("impossible position")
-        {
-            codes::src::CORRUPT_EVENT
-        } else if has("uuid/server_id") || has("same server") || has("killed") || has("same uuid") {
-            codes::src::TRANSIENT
-        } else {
-            codes::src::STATEMENT_FAILED
+        let effects = Box::pin(self.inspector.effects(question, log)).await?;
+        let timestamp = EventHeader::parse(&record.payload).map_or(0, |(header, _)| header.timestamp);
+        let first = RecordFlags(record.flags.0 & RecordFlags::TXN_FIRST.0);
+        record.flags = RecordFlags(record.flags.0 & !first.0);
+        let noted = CapturedRecord {
+            flags: first,
+            source_time_us: record.source_time_us,
+            position: None,
+            payload: effects.event(timestamp),
         };
-        Failure::new(code, format!("{}: {wanted}; the server says: {text}", self.place))
+        self.statement = Some(record);
+        Ok(noted)
     }
 }
 
 #[async_trait]
 impl Capture for BinlogCapture {
     async fn next(&mut self) -> Result<CapturedRecord, Failure> {
-        loop {
-            if let Some(record) = self.ready.pop_front() {
-                return Ok(record);
-            }
-            let packet = self.packet().await?;
-            match packet {
-                DumpPacket::Event(event) => {
-                    let now_us = now_us() + self.clock_difference_us;
-                    self.follower.accept(event, now_us, &mut self.ready)?;
-                    let context = |r: &CapturedRecord| r.flags.has(oms_core::RecordFlags::CONTEXT);
-                    self.started |= self.ready.back().is_some_and(|r| !context(r));
-                }
-                DumpPacket::Error(error) => return Err(self.refused(error)),
-                DumpPacket::End => {
-                    return Err(Failure::new(
-                        codes::src::UNREACHABLE,
-                        format!("{}: the server ended the dump", self.place),
-                    ));
-                }
-            }
-        }
+        let ended = || {
+            Err(Failure::new(
+                codes::src::UNREACHABLE,
+                "the capture has failed before",
+            ))
+        };
+        self.records.next().await.unwrap_or_else(ended)
     }
 
     /// The source does not ask: replication is asynchronous.
@@ -204,21 +118,4 @@ impl Capture for BinlogCapture {
     fn is_repeatable(&self) -> bool {
         true
     }
-}
-
-fn now_us() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
-}
-
-/// How far the source's clock is ahead of ours.
-async fn clock_difference(conn: &mut Conn) -> Result<i64, Failure> {
-    let text: Option<String> = conn
-        .query_first("SELECT CAST(UNIX_TIMESTAMP(NOW(6)) * 1000000 AS CHAR)")
-        .await
-        .map_err(|e| failure(e, Side::Source))?;
-    let theirs = text
-        .as_deref()
-        .and_then(|t| t.split('.').next()?.parse::<i64>().ok());
-    Ok(theirs.map_or(0, |t| t - now_us()))
 }

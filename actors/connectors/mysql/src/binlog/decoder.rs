@@ -13,16 +13,19 @@ use oms_core::{
 };
 
 use super::{
+    access::{Access, emptied_at_start},
     bytes_reader::Reader,
+    effects::Effects,
     error::EventError,
     event_header::{EventHeader, FLAG_IGNORABLE, HEADER_LENGTH},
     event_kind::{self, Role},
     gtid_event::GtidEvent,
     own_writes::OwnWrites,
     payload::PayloadReader,
-    query_event::{QueryEvent, begins_with, is_word},
+    query_event::{QueryEvent, is_word},
     rows_event::RowsEvent,
     statement::{Meaning, ProjectNames},
+    statement_text::StatementText,
     table_map::TableMapEvent,
     table_plan::{RowScratch, TablePlan},
 };
@@ -69,8 +72,8 @@ struct Open {
     own: bool,
     /// It changed rows of the project that are left out.
     left_out: bool,
-    /// It was prepared for a two-phase commit by the client.
-    xa: bool,
+    /// What the capture noted of the statement that follows.
+    effects: Option<Box<Effects>>,
     /// What its only statement means, if it is one.
     statement: Option<Box<LoggedStatement>>,
 }
@@ -318,6 +321,12 @@ impl BinlogDecoder {
             },
             Role::End => self.end(header, body),
             Role::StatementInput => Ok(()),
+            _ if header.kind == Effects::KIND => {
+                if let Some(open) = &mut self.open {
+                    open.effects = Some(Box::new(Effects::parse(body)?));
+                }
+                Ok(())
+            }
             _ if header.flags & FLAG_IGNORABLE != 0 => Ok(()),
             _ => Err(EventError::unknown(format!(
                 "events of type {} are not known here",
@@ -332,10 +341,10 @@ impl BinlogDecoder {
         }
         let one_phase = Reader::new(body).u8()? != 0;
         match &self.open {
-            // Its end, and whether it is committed at all, comes much later and out of order.
+            // A capture moves the rows to the commit. They are still here in a file and in the change log of an older version.
             Some(open) if open.begun && !one_phase => Err(EventError::unknown(
-                "a transaction of an XA transaction manager that changed tables of the project was prepared; \
-                 such transactions are not supported",
+                "the rows of a prepared XA transaction were captured by an older version, which cannot tell whether \
+                 it was committed",
             )),
             _ => Ok(()),
         }
@@ -353,17 +362,40 @@ impl BinlogDecoder {
         if is_word(text, "BEGIN") || is_word(text, "COMMIT") {
             return Ok(());
         }
-        if begins_with(text, "XA START") || begins_with(text, "XA BEGIN") {
-            if let Some(open) = &mut self.open {
-                open.xa = true;
-            }
-            return Ok(());
-        }
         let database = String::from_utf8_lossy(event.database).into_owned();
-        let statement = event.text();
-        let meaning = self.names.judge(&database, &statement);
+        let read = StatementText::of(header, &event, last);
+        let tokens = read.tokens();
+        let effects = self.open.as_mut().and_then(|open| open.effects.take());
+        let (mut statement, mut meaning) = (read.text, Meaning::Definition);
+        let (mut defines, mut leads) = (true, false);
+        if let Some(tokens) = &tokens {
+            meaning = self.names.judge(&database, tokens);
+            defines = ProjectNames::may_define_tables(tokens);
+            leads = self.tables.follows_definitions() && ProjectNames::creates_table(tokens);
+            if let Some(table) = emptied_at_start(tokens).filter(|name| self.names.is_in_memory(name)) {
+                statement = format!("TRUNCATE TABLE {table}");
+                (meaning, leads) = (Meaning::Definition, true);
+            } else if let Some(access) = Access::of_statement(&database, tokens)
+                && let Some(what) = self.names.written(&access, effects.as_deref())
+            {
+                return Err(EventError::of(
+                    codes::src::LOG_FORMAT,
+                    format!(
+                        "a statement ({}, default database `{database}`) was logged as text and {what}",
+                        verb(&statement)
+                    ),
+                ));
+            }
+            if !self.tables.follows_definitions()
+                && let Some(table) = self.names.table_beside(&database, tokens)
+            {
+                tracing::warn!(
+                    "{table} was created at the source: it is not moved, because statements that define tables are not followed"
+                );
+            }
+        }
         let mut context = DdlContext {
-            sql_mode: event.session.sql_mode,
+            sql_mode: read.sql_mode,
             server_collation: event.session.server_collation,
             explicit_timestamps: event.session.explicit_timestamps,
             auto_increment: event.session.auto_increment,
@@ -372,40 +404,18 @@ impl BinlogDecoder {
                 .time_zone
                 .map(|name| String::from_utf8_lossy(name).into_owned()),
             now_us: i64::from(header.timestamp) * 1_000_000 + i64::from(event.session.microseconds),
-            exact: event.is_exact(),
+            exact: read.exact,
             in_transaction: false,
         };
-        let follows = self.tables.follows_definitions()
-            && match meaning {
-                Meaning::Definition => true,
-                Meaning::Other => ProjectNames::may_define_tables(&statement),
-                Meaning::Framing | Meaning::PartialRollback | Meaning::Rows => false,
-            };
-        if !self.tables.follows_definitions()
-            && let Some(table) = self.names.table_beside(&database, &statement)
-        {
-            tracing::warn!(
-                "{table} was created at the source: it is not moved, because statements that define tables are not followed"
-            );
-        }
+        let follows = self.tables.follows_definitions() && meaning == Meaning::Other && defines;
         let begun = self.open.as_ref().is_some_and(|o| o.begun);
         match meaning {
-            Meaning::Rows => Err(EventError::of(
-                codes::src::LOG_FORMAT,
-                format!(
-                    "a statement that may change tables of the project (default database `{database}`) was logged as \
-                     text: {}",
-                    verb(&statement)
-                ),
-            )),
+            // A capture leaves out the rows and this statement.
             Meaning::PartialRollback if begun => Err(EventError::unknown(
-                "part of a transaction that changed tables of the project was rolled back after it was logged \
-                 (a transaction that also changed tables without transactions)",
+                "a transaction that was rolled back to a savepoint was captured by an older version",
             )),
-            // CREATE TABLE … SELECT: the rows follow in the same transaction.
-            Meaning::Definition | Meaning::Other
-                if follows && !last && !begun && ProjectNames::creates_table(&statement) =>
-            {
+            // CREATE TABLE … SELECT, whose rows follow in the same transaction; the emptying of a MEMORY table.
+            Meaning::Definition | Meaning::Other if leads && !last && !begun => {
                 context.in_transaction = true;
                 out.push(LogEvent::Ddl(Box::new(LoggedDdl {
                     database,

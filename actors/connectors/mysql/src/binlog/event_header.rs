@@ -1,9 +1,14 @@
 //! The header that every event starts with.
 
+use bytes::Bytes;
+
 use super::bytes_reader::{Reader, Short};
 
 /// Bytes of the header in binary log version 4 (MySQL 5.0 and later, all of MariaDB).
 pub(crate) const HEADER_LENGTH: usize = 19;
+
+/// The statement used something of its session, such as a temporary table.
+pub(crate) const FLAG_THREAD_SPECIFIC: u16 = 0x4;
 
 /// The server made the event up for this connection; it is not in the file.
 pub(crate) const FLAG_ARTIFICIAL: u16 = 0x20;
@@ -39,6 +44,20 @@ impl EventHeader {
             flags: r.u16()?,
         };
         Ok((header, r.rest()))
+    }
+
+    /// An event that the capture adds to what the server logged.
+    pub(crate) fn made_up(kind: u8, timestamp: u32, flags: u16, body: &[u8]) -> Bytes {
+        let size = u32::try_from(HEADER_LENGTH + body.len()).unwrap_or(u32::MAX);
+        let mut event = Vec::with_capacity(HEADER_LENGTH + body.len());
+        event.extend(timestamp.to_le_bytes());
+        event.push(kind);
+        event.extend([0; 4]);
+        event.extend(size.to_le_bytes());
+        event.extend([0; 4]);
+        event.extend(flags.to_le_bytes());
+        event.extend(body);
+        event.into()
     }
 
     pub(crate) fn is_artificial(&self) -> bool {

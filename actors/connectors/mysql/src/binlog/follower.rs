@@ -14,7 +14,7 @@ use super::{
     event_kind::{self, Role},
     format_description::FormatDescription,
     gtid_event::GtidEvent,
-    query_event::{QueryEvent, begins_with, is_word},
+    query_event::{QueryEvent, begins_with, ends_in_rollback, is_word},
 };
 
 /// Follows the events of one dump connection and turns them into records.
@@ -376,7 +376,7 @@ impl LogFollower {
             }
             Group::Begun => Ok(RecordFlags::TXN_LAST),
             Group::Inside if is_word(text, "COMMIT") => Ok(RecordFlags::TXN_LAST),
-            Group::Inside if is_word(text, "ROLLBACK") => Ok(RecordFlags::TXN_ABORT),
+            Group::Inside if ends_in_rollback(text) => Ok(RecordFlags::TXN_ABORT),
             Group::Inside => Ok(RecordFlags::default()),
         }
     }

@@ -2,37 +2,51 @@
 //!
 //! [`BinlogCapture`] speaks the replication protocol on a connection of its own and yields records:
 //! the events as logged, with transaction borders and positions ([`LogFollower`] finds them, without
-//! I/O). [`BinlogDecoder`] turns records into row changes, with definitions that were read from the
+//! I/O). It leaves out rows that were rolled back to a savepoint, moves those of XA transactions to their
+//! commit, and notes what statements that were logged as text may have written. [`BinlogDecoder`] turns records into row changes, with definitions that were read from the
 //! catalog and are checked against what the log says. [`current_position`] and [`check_position`]
 //! ask a server about its log.
 
+mod access;
+mod built_in;
 mod capture;
 mod checksum;
+mod client_charset;
 mod column_plan;
 mod compressed;
 mod decimal;
 mod decoder;
 mod dump;
+mod effects;
 mod error;
 mod event_header;
 mod event_kind;
 mod follower;
 mod format_description;
 mod gtid_event;
+mod inspector;
 mod json;
 mod log_file;
+mod log_stream;
+mod outcome;
 mod own_writes;
 mod owned;
 mod payload;
 mod place;
 mod query_event;
 mod rows_event;
+mod savepoints;
 mod start_time;
 mod statement;
+mod statement_text;
+mod stored_objects;
 mod table_map;
 mod table_plan;
 mod temporal;
 mod tokens;
+mod transactions;
+mod trigger_history;
+mod unpacked;
 mod value_reader;
 
 use crate::wire::{bytes_reader, encryption, login, packet};

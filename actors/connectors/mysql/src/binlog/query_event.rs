@@ -26,6 +26,8 @@ pub(crate) struct SessionState<'a> {
     pub(crate) sql_mode: u64,
     /// Number of the client's collation, if logged.
     pub(crate) client_collation: Option<u16>,
+    /// Number of `collation_connection`, if logged.
+    pub(crate) connection_collation: Option<u16>,
     /// Number of `collation_server`, if logged.
     pub(crate) server_collation: Option<u16>,
     /// `explicit_defaults_for_timestamp`, where the server logs it: MySQL 8.0 and later, MariaDB if it is on.
@@ -36,6 +38,9 @@ pub(crate) struct SessionState<'a> {
     pub(crate) time_zone: Option<&'a [u8]>,
     /// What the statement's time has behind whole seconds, logged if it depended on it.
     pub(crate) microseconds: u32,
+    /// The databases of all tables that the statement opened, those of its triggers, views and functions included, each
+    /// ended by a zero. Only MySQL logs them, and at most 16.
+    pub(crate) databases: &'a [u8],
 }
 
 impl<'a> QueryEvent<'a> {
@@ -66,37 +71,6 @@ impl<'a> QueryEvent<'a> {
             statement,
             session: SessionState::read(status),
         })
-    }
-
-    /// The statement as text. Bytes that are not UTF-8 are taken as latin1 if the client spoke that,
-    /// and replaced otherwise.
-    pub(crate) fn text(&self) -> String {
-        // Collations of latin1: 5, 8, 15, 31, 47, 48, 49, 94.
-        match (
-            std::str::from_utf8(&self.statement),
-            self.session.client_collation,
-        ) {
-            (Ok(text), _) => text.to_owned(),
-            (Err(_), Some(5 | 8 | 15 | 31 | 47 | 48 | 49 | 94)) => {
-                self.statement.iter().map(|b| char::from(*b)).collect()
-            }
-            (Err(_), _) => String::from_utf8_lossy(&self.statement).into_owned(),
-        }
-    }
-
-    /// Whether [`QueryEvent::text`] is what was logged: UTF-8, or latin1 that could be decoded.
-    pub(crate) fn is_exact(&self) -> bool {
-        let utf8 = std::str::from_utf8(&self.statement).is_ok();
-        let ascii = self.statement.is_ascii();
-        // Collations of utf8 and utf8mb4: MySQL's and MariaDB's.
-        let speaks_utf8 = self.session.client_collation.is_none_or(|number| {
-            matches!(number, 33 | 45 | 46 | 76 | 83 | 192..=247 | 255..=323 | 576..=640 | 1057 | 1069 | 1070 | 1216..=1280 | 1293 | 1294 | 2048..)
-        });
-        let latin1 = matches!(
-            self.session.client_collation,
-            Some(5 | 8 | 15 | 31 | 47 | 48 | 49 | 94)
-        );
-        ascii || utf8 && speaks_utf8 || !utf8 && latin1
     }
 
     /// The statement without surrounding white space, if it is short enough to be one of the
@@ -138,7 +112,7 @@ impl<'a> SessionState<'a> {
                 }
                 4 => {
                     self.client_collation = Some(r.u16()?);
-                    r.u16()?;
+                    self.connection_collation = Some(r.u16()?);
                     self.server_collation = Some(r.u16()?);
                 }
                 5 => {
@@ -161,9 +135,11 @@ impl<'a> SessionState<'a> {
                 12 => {
                     // 254: more than 16 databases, none is named.
                     let count = r.u8()?;
+                    let names = r.rest();
                     for _ in 0..if count == 254 { 0 } else { count } {
                         while r.u8()? != 0 {}
                     }
+                    self.databases = names.get(..names.len() - r.len()).unwrap_or_default();
                 }
                 // MySQL's and MariaDB's.
                 13 | 128 => self.microseconds = u32::try_from(r.uint(3)?).unwrap_or(0),
@@ -174,6 +150,22 @@ impl<'a> SessionState<'a> {
         }
         Ok(())
     }
+}
+
+/// Whether the last statement of a logged transaction says that it was rolled back. Servers log such a transaction if it
+/// also did something that cannot be rolled back.
+pub(crate) fn ends_in_rollback(text: &[u8]) -> bool {
+    is_word(text, "ROLLBACK") || begins_with(text, "XA ROLLBACK")
+}
+
+/// Whether a statement is one of those with which servers frame and divide transactions.
+pub(crate) fn is_framing(text: &[u8]) -> bool {
+    ["BEGIN", "COMMIT", "ROLLBACK"]
+        .iter()
+        .any(|word| is_word(text, word))
+        || ["XA", "SAVEPOINT", "ROLLBACK TO"]
+            .iter()
+            .any(|words| begins_with(text, words))
 }
 
 /// Whether a text is this word, in any case.

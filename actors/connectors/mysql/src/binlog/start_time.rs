@@ -14,14 +14,14 @@ use std::time::Duration;
 
 use mysql_async::{Conn, Row, prelude::Queryable as _};
 use oms_core::{
-    BinlogPosition, Capture as _, CapturedRecord, CivilDateTime, Failure, GtidState, Position, RecordFlags,
-    codes,
+    BinlogPosition, CapturedRecord, CivilDateTime, Failure, GtidState, Position, RecordFlags, codes,
 };
 
 use super::{
-    BinlogCapture, CaptureOptions,
+    CaptureOptions,
     event_header::EventHeader,
     event_kind,
+    log_stream::{FIRST_EVENT, LogStream},
     place::{files, gtid_mode, parse, start_position},
 };
 use crate::connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure};
@@ -32,8 +32,6 @@ const ENOUGH: u32 = 16;
 const PROBE_BYTES: usize = 64 << 20;
 /// How soon the server says that its log ends: somebody waits for it.
 const HEARTBEAT: Duration = Duration::from_millis(100);
-/// Where the events of a file begin.
-const FIRST_EVENT: u64 = 4;
 
 /// The position in front of the first transaction that the log dates at this time, in microseconds since 1970, or later;
 /// the end of the log if there is none.
@@ -138,7 +136,7 @@ impl Search<'_> {
 
     async fn read(&mut self, file: &str) -> Result<(Reading, Position), Failure> {
         let from = self.beginning(file).await?;
-        let capture = BinlogCapture::open(self.endpoint, &self.options, &from).await?;
+        let capture = LogStream::open(self.endpoint, &self.options, &from).await?;
         let reading = Reading {
             capture,
             end: self.end.clone(),
@@ -208,7 +206,7 @@ impl Search<'_> {
 
 /// Reads transactions up to where the log ended when the search began.
 struct Reading {
-    capture: BinlogCapture,
+    capture: LogStream,
     end: Position,
     /// The date of the last format description.
     described_us: Option<i64>,

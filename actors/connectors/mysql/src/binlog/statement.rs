@@ -4,7 +4,11 @@ use std::collections::BTreeSet;
 
 use oms_core::{TableMap, TableName};
 
-use super::tokens::{Token, tokenize};
+use super::{
+    access::Access,
+    effects::Effects,
+    tokens::{Token, after_any, qualified},
+};
 
 /// The names a statement is compared with. Without regard to case, because a server that folds
 /// names logs statements as they were typed.
@@ -12,6 +16,7 @@ use super::tokens::{Token, tokenize};
 pub(crate) struct ProjectNames {
     tables: BTreeSet<(String, String)>,
     databases: BTreeSet<String>,
+    in_memory: BTreeSet<(String, String)>,
     /// A database of which rows are followed, while definitions in it mean nothing.
     marks: Option<&'static str>,
 }
@@ -23,24 +28,88 @@ pub(crate) enum Meaning {
     Framing,
     /// It undoes part of a transaction.
     PartialRollback,
-    /// It changed nothing of the project.
+    /// It is known to change no definition of the project. What it does to rows is told by [`ProjectNames::written`].
     Other,
     /// It changed, or may have changed, the definition of something of the project.
     Definition,
-    /// It changed, or may have changed, rows of the project.
-    Rows,
+}
+
+/// Kinds of objects that hold no rows: creating, altering and dropping them changes no table.
+const WITHOUT_ROWS: [&str; 18] = [
+    "USER",
+    "ROLE",
+    "VIEW",
+    "TRIGGER",
+    "PROCEDURE",
+    "FUNCTION",
+    "EVENT",
+    "PACKAGE",
+    "LIBRARY",
+    "SEQUENCE",
+    "SERVER",
+    "TABLESPACE",
+    "LOGFILE",
+    "INSTANCE",
+    "RESOURCE",
+    "REFERENCE",
+    "MASKING",
+    "SYNONYM",
+];
+
+/// The tokens from the kind of object on, given those after CREATE, ALTER or DROP.
+pub(crate) fn from_object_kind(mut tokens: &[Token]) -> &[Token] {
+    let attributes = [
+        "OR",
+        "REPLACE",
+        "ONLINE",
+        "OFFLINE",
+        "IGNORE",
+        "TEMPORARY",
+        "UNIQUE",
+        "FULLTEXT",
+        "SPATIAL",
+        "VECTOR",
+        "AGGREGATE",
+        "UNDO",
+        "SQL",
+        "SECURITY",
+        "INVOKER",
+        "JSON",
+        "RELATIONAL",
+        "DUALITY",
+    ];
+    loop {
+        tokens = match after_any(tokens, &attributes) {
+            [word, Token::Symbol('='), _, rest @ ..] if word.is("ALGORITHM") => rest,
+            [word, Token::Symbol('='), _, rest @ ..] if word.is("DEFINER") => match rest {
+                [Token::Symbol('('), Token::Symbol(')'), rest @ ..] => rest,
+                [Token::Symbol('@'), _, host @ ..] => {
+                    // A host without quotes may have dots.
+                    let mut rest = host;
+                    while let [Token::Symbol('.'), _, more @ ..] = rest {
+                        rest = more;
+                    }
+                    rest
+                }
+                _ => rest,
+            },
+            [word, rest @ ..] if word.is("DEFINER") => rest,
+            rest => return rest,
+        };
+    }
 }
 
 impl ProjectNames {
     pub(crate) fn new(tables: &TableMap) -> Self {
-        let tables: BTreeSet<_> = tables
-            .iter()
-            .map(|t| (t.name.database.to_lowercase(), t.name.table.to_lowercase()))
-            .collect();
+        let key = |name: &TableName| (name.database.to_lowercase(), name.table.to_lowercase());
+        let in_memory = tables.iter().filter(|t| t.engine.eq_ignore_ascii_case("MEMORY"));
+        let in_memory = in_memory.map(|t| key(&t.name)).collect();
+        let tables: BTreeSet<_> = tables.iter().map(|t| key(&t.name)).collect();
         let databases = tables.iter().map(|(d, _)| d.clone()).collect();
         Self {
             tables,
             databases,
+            in_memory,
             marks: None,
         }
     }
@@ -69,12 +138,49 @@ impl ProjectNames {
                 .contains(&(database.to_lowercase(), table.to_lowercase()))
     }
 
+    fn has_rows_of(&self, name: &TableName) -> bool {
+        self.has_table(&name.database, &name.table)
+            || self
+                .marks
+                .is_some_and(|marks| marks.eq_ignore_ascii_case(&name.database))
+    }
+
+    /// What a statement that was logged as text may have written of the project, in words; `None` if nothing.
+    ///
+    /// `effects` is what the capture found out about it. Without that, every table and function in a database of the
+    /// project counts, since it may be a view or have triggers.
+    pub(crate) fn written(&self, access: &Access, effects: Option<&Effects>) -> Option<String> {
+        if let Some(write) = access.writes.iter().find(|write| self.has_rows_of(&write.table)) {
+            return Some(format!("writes {}", write.table));
+        }
+        if !access.understood {
+            return Some("is not understood".to_owned());
+        }
+        let Some(effects) = effects else {
+            let tables = access.writes.iter().map(|write| &write.table);
+            let mut names = tables.chain(access.calls.iter().map(|call| &call.name));
+            let name = names.find(|name| self.has_rows_in(&name.database))?;
+            return Some(format!("uses {name}, which may write tables of the project"));
+        };
+        if let Some((table, way)) = effects.tables.iter().find(|(table, _)| self.has_rows_of(table)) {
+            return Some(format!("may write {table} through {way}"));
+        }
+        if let Some((database, why)) = effects.databases.iter().find(|(name, _)| self.has_rows_in(name)) {
+            return Some(format!("may write tables of `{database}`: {why}"));
+        }
+        let why = effects.anything.as_ref()?;
+        Some(format!("may write any table: {why}"))
+    }
+
+    /// Whether a table is the project's, and a MEMORY table.
+    pub(crate) fn is_in_memory(&self, name: &TableName) -> bool {
+        self.in_memory
+            .contains(&(name.database.to_lowercase(), name.table.to_lowercase()))
+    }
+
     /// Whether a statement may define, change or remove a table or a database of whatever name, or make a trigger,
     /// by which tools fill tables. Temporary tables do not count.
-    pub(crate) fn may_define_tables(statement: &str) -> bool {
-        let Some(tokens) = tokenize(statement) else {
-            return true;
-        };
+    pub(crate) fn may_define_tables(tokens: &[Token]) -> bool {
         let Some(first) = tokens.first() else { return false };
         let verbs = [
             "CREATE", "ALTER", "DROP", "RENAME", "TRUNCATE", "START", "COMMIT", "ROLLBACK",
@@ -85,29 +191,24 @@ impl ProjectNames {
         let objects = [
             "TABLE", "TABLES", "DATABASE", "SCHEMA", "INDEX", "VIEW", "SEQUENCE",
         ];
-        // CREATE OR REPLACE ALGORITHM = MERGE DEFINER = `a` @ `%` SQL SECURITY DEFINER VIEW
+        let kind = from_object_kind(without_phase(tokens).get(1..).unwrap_or_default()).first();
         let named = first.is("TRUNCATE")
-            || first.is("CREATE") && tokens.iter().take(15).any(|t| t.is("TRIGGER"))
-            || tokens.iter().take(15).any(|t| objects.iter().any(|o| t.is(o)));
+            || kind.is_some_and(|kind| kind.is_any(&objects) || first.is("CREATE") && kind.is("TRIGGER"));
         named && !tokens.iter().take(4).any(|t| t.is("TEMPORARY"))
     }
 
     /// Whether a statement creates a table that is not temporary.
-    pub(crate) fn creates_table(statement: &str) -> bool {
-        let Some(tokens) = tokenize(statement) else {
-            return false;
-        };
+    pub(crate) fn creates_table(tokens: &[Token]) -> bool {
         tokens.first().is_some_and(|t| t.is("CREATE"))
             && tokens.iter().take(4).any(|t| t.is("TABLE"))
             && !tokens.iter().take(4).any(|t| t.is("TEMPORARY"))
     }
 
     /// The table that a statement creates in a database of the project, if it is not the project's.
-    pub(crate) fn table_beside(&self, database: &str, statement: &str) -> Option<TableName> {
-        if !Self::creates_table(statement) {
+    pub(crate) fn table_beside(&self, database: &str, tokens: &[Token]) -> Option<TableName> {
+        if !Self::creates_table(tokens) {
             return None;
         }
-        let tokens = tokenize(statement)?;
         let at = tokens.iter().position(|t| t.is("TABLE"))?;
         let mut judge = Judge {
             names: self,
@@ -120,27 +221,29 @@ impl ProjectNames {
         is_beside.then(|| TableName::new(database, table))
     }
 
-    /// Judges a statement executed with a default database. What is not understood counts as a
+    /// Judges a statement executed with a default database. What is not known to be harmless counts as a
     /// change of a definition.
-    pub(crate) fn judge(&self, database: &str, statement: &str) -> Meaning {
-        let Some(tokens) = tokenize(statement) else {
-            return Meaning::Definition;
-        };
-        let mut tokens = tokens.as_slice();
-        // MariaDB logs a long ALTER as two statements, which begin with what they are.
-        if let [a, b, Token::Word(n), rest @ ..] = tokens
-            && (a.is("START") || a.is("COMMIT") || a.is("ROLLBACK"))
-            && b.is("ALTER")
-            && n.bytes().all(|d| d.is_ascii_digit())
-        {
-            tokens = rest;
-        }
+    pub(crate) fn judge(&self, database: &str, tokens: &[Token]) -> Meaning {
         Judge {
             names: self,
             database,
-            tokens,
+            tokens: without_phase(tokens),
         }
         .judge()
+    }
+}
+
+/// MariaDB logs a long ALTER as two statements, which begin with what they are.
+fn without_phase(tokens: &[Token]) -> &[Token] {
+    match tokens {
+        [a, b, Token::Word(n), rest @ ..]
+            if a.is_any(&["START", "COMMIT", "ROLLBACK"])
+                && b.is("ALTER")
+                && n.bytes().all(|d| d.is_ascii_digit()) =>
+        {
+            rest
+        }
+        _ => tokens,
     }
 }
 
@@ -154,24 +257,19 @@ impl Judge<'_> {
     fn judge(mut self) -> Meaning {
         let Some(Token::Word(verb)) = self.tokens.first() else {
             return match self.tokens {
-                [] => Meaning::Other,
-                [Token::Symbol('('), ..] => self.rows(),
+                [] | [Token::Symbol('('), ..] => Meaning::Other,
                 _ => Meaning::Definition,
             };
         };
         let verb = verb.to_ascii_uppercase();
         self.skip(1);
         match verb.as_str() {
-            "BEGIN" | "COMMIT" | "SAVEPOINT" | "RELEASE" | "XA" => Meaning::Framing,
-            "START" => Meaning::Framing,
-            "ROLLBACK" if self.tokens.iter().any(|t| t.is("TO")) => Meaning::PartialRollback,
-            "ROLLBACK" => Meaning::Framing,
-            "INSERT" | "REPLACE" => self.insert(),
-            "UPDATE" | "DELETE" | "LOAD" | "WITH" | "SELECT" | "DO" | "CALL" | "TABLE" | "VALUES"
-            | "HANDLER" | "EXECUTE" => self.rows(),
-            "CREATE" => self.create(),
-            "ALTER" => self.alter(),
-            "DROP" => self.drop_statement(),
+            "BEGIN" | "COMMIT" | "ROLLBACK" if self.tokens.is_empty() => Meaning::Framing,
+            "SAVEPOINT" | "RELEASE" | "XA" => Meaning::Framing,
+            "START" if self.next_is("TRANSACTION") => Meaning::Framing,
+            "ROLLBACK" if self.next_is("TO") => Meaning::PartialRollback,
+            _ if Access::is_verb(&verb) => Meaning::Other,
+            "CREATE" | "ALTER" | "DROP" => self.object(&verb),
             "TRUNCATE" => {
                 self.skip_word("TABLE");
                 self.tables(1)
@@ -183,9 +281,8 @@ impl Judge<'_> {
                 }
                 self.any_table()
             }
-            "GRANT" | "REVOKE" | "SET" | "FLUSH" | "ANALYZE" | "OPTIMIZE" | "REPAIR" | "CHECK"
-            | "CHECKSUM" | "INSTALL" | "UNINSTALL" | "PURGE" | "RESET" | "CHANGE" | "USE" | "CLONE"
-            | "BINLOG" | "CACHE" => Meaning::Other,
+            "GRANT" | "REVOKE" | "FLUSH" | "OPTIMIZE" | "REPAIR" | "CHECK" | "CHECKSUM" | "INSTALL"
+            | "UNINSTALL" | "PURGE" | "USE" | "CACHE" => Meaning::Other,
             _ => Meaning::Definition,
         }
     }
@@ -215,14 +312,9 @@ impl Judge<'_> {
 
     /// A name with or without database.
     fn qualified(&mut self) -> Option<(String, String)> {
-        let first = self.tokens.first()?.name()?.to_owned();
-        if let [_, Token::Symbol('.'), second, ..] = self.tokens {
-            let second = second.name()?.to_owned();
-            self.skip(3);
-            return Some((first, second));
-        }
-        self.skip(1);
-        Some((self.database.to_owned(), first))
+        let (name, rest) = qualified(self.tokens, self.database)?;
+        self.tokens = rest;
+        Some((name.database, name.table))
     }
 
     /// Judges a list of at most `limit` tables.
@@ -256,56 +348,64 @@ impl Judge<'_> {
         Meaning::Other
     }
 
-    fn create(&mut self) -> Meaning {
-        if self.skip_word("OR") {
-            self.skip_word("REPLACE");
-        }
-        let temporary = self.skip_word("TEMPORARY");
-        if self.skip_word("TABLE") {
-            self.skip_if_exists();
-            return if temporary { Meaning::Other } else { self.tables(1) };
-        }
-        self.index_or_other()
-    }
-
-    /// `… INDEX name ON table`, or something that is no table.
-    fn index_or_other(&mut self) -> Meaning {
-        // Words that may stand before INDEX.
-        let is_index = self.tokens.iter().take(4).any(|t| t.is("INDEX"));
-        if !is_index {
+    /// Judges the rest of a CREATE, ALTER or DROP.
+    fn object(&mut self, verb: &str) -> Meaning {
+        let Some((kind, rest)) = from_object_kind(self.tokens).split_first() else {
+            return Meaning::Definition;
+        };
+        let attributes = self.tokens.get(..self.tokens.len() - rest.len());
+        let has = |word| attributes.unwrap_or_default().iter().any(|t| t.is(word));
+        let (temporary, replaces) = (has("TEMPORARY"), has("REPLACE"));
+        self.tokens = rest;
+        if temporary {
             return Meaning::Other;
         }
-        match self.tokens.iter().position(|t| t.is("ON")) {
-            Some(at) => {
-                self.skip(at + 1);
-                self.tables(1)
-            }
-            None => Meaning::Definition,
+        // MariaDB's sequences are tables: one can replace a table.
+        if kind.is_any(&["TABLE", "TABLES"]) || kind.is("SEQUENCE") && replaces {
+            self.skip_if_exists();
+            return match verb {
+                "ALTER" => self.alter_table(),
+                "DROP" => self.tables(usize::MAX),
+                _ => self.tables(1),
+            };
+        }
+        if kind.is_any(&["DATABASE", "SCHEMA"]) {
+            return match verb == "CREATE" && !replaces {
+                true => Meaning::Other,
+                false => self.database_statement(),
+            };
+        }
+        if kind.is("INDEX") {
+            let Some(at) = self.tokens.iter().position(|t| t.is("ON")) else {
+                return Meaning::Definition;
+            };
+            self.skip(at + 1);
+            return self.tables(1);
+        }
+        match kind.is_any(&WITHOUT_ROWS) {
+            true => Meaning::Other,
+            false => Meaning::Definition,
         }
     }
 
-    fn alter(&mut self) -> Meaning {
-        while self.skip_word("ONLINE") || self.skip_word("OFFLINE") || self.skip_word("IGNORE") {}
-        if self.skip_word("TABLE") {
-            self.skip_if_exists();
-            let Some((database, table)) = self.qualified() else {
-                return Meaning::Definition;
-            };
-            if self.names.has_table(&database, &table) {
-                return Meaning::Definition;
-            }
-            // Another table may take the name or the content of one of the project.
-            let touches_others = |t: &Token| t.is("RENAME") || t.is("EXCHANGE");
-            return match self.tokens.iter().position(touches_others) {
-                Some(at) => {
-                    self.skip(at + 1);
-                    self.any_table()
-                }
-                None => Meaning::Other,
-            };
+    fn alter_table(&mut self) -> Meaning {
+        if self.tables(1) == Meaning::Definition {
+            return Meaning::Definition;
         }
-        if self.skip_word("DATABASE") || self.skip_word("SCHEMA") {
-            return self.database_statement();
+        // Another table may take the name or the content of one of the project: RENAME, and EXCHANGE or CONVERT of a
+        // partition.
+        while let [word, rest @ ..] = self.tokens {
+            self.tokens = rest;
+            let renames = word.is("RENAME")
+                && !rest
+                    .first()
+                    .is_some_and(|t| t.is_any(&["COLUMN", "INDEX", "KEY"]));
+            if renames || word.is("TABLE") {
+                let _ = self.skip_word("TO") || self.skip_word("AS");
+                if self.tables(1) == Meaning::Definition {
+                    return Meaning::Definition;
+                }
+            }
         }
         Meaning::Other
     }
@@ -333,42 +433,6 @@ impl Judge<'_> {
             Meaning::Other
         }
     }
-
-    fn drop_statement(&mut self) -> Meaning {
-        if self.skip_word("TEMPORARY") {
-            return Meaning::Other;
-        }
-        if self.skip_word("TABLE") || self.skip_word("TABLES") {
-            self.skip_if_exists();
-            return self.tables(usize::MAX);
-        }
-        if self.skip_word("DATABASE") || self.skip_word("SCHEMA") {
-            return self.database_statement();
-        }
-        self.index_or_other()
-    }
-
-    fn insert(&mut self) -> Meaning {
-        let modifiers = ["LOW_PRIORITY", "DELAYED", "HIGH_PRIORITY", "IGNORE", "INTO"];
-        while modifiers.iter().any(|m| self.skip_word(m)) {}
-        match self.qualified() {
-            Some((database, _)) if !self.names.has_rows_in(&database) => {
-                // Its own target is elsewhere; what it reads may be in a project database.
-                Meaning::Other
-            }
-            _ => Meaning::Rows,
-        }
-    }
-
-    /// A statement that may change rows anywhere it names a database, or in the default one.
-    fn rows(&self) -> Meaning {
-        let names = |t: &Token| t.name().is_some_and(|n| self.names.has_rows_in(n));
-        if self.names.has_rows_in(self.database) || self.tokens.iter().any(names) {
-            Meaning::Rows
-        } else {
-            Meaning::Other
-        }
-    }
 }
 
 #[cfg(test)]
@@ -377,7 +441,7 @@ mod tests {
 
     use oms_core::TableSchema;
 
-    use super::*;
+    use super::{super::tokens::tokenize, *};
 
     fn names() -> ProjectNames {
         let table = |d: &str, t: &str| {
@@ -396,7 +460,20 @@ mod tests {
     }
 
     fn judge(database: &str, statement: &str) -> Meaning {
-        names().judge(database, statement)
+        names().judge(database, &tokens(statement))
+    }
+
+    fn tokens(statement: &str) -> Vec<Token> {
+        tokenize(statement, 0).unwrap()
+    }
+
+    fn written(
+        names: &ProjectNames,
+        database: &str,
+        statement: &str,
+        effects: Option<&Effects>,
+    ) -> Option<String> {
+        names.written(&Access::of_statement(database, &tokens(statement))?, effects)
     }
 
     #[test]
@@ -416,14 +493,18 @@ mod tests {
             ("CREATE USER a", false),
             ("INSERT INTO t VALUES (1)", false),
         ] {
-            assert_eq!(ProjectNames::may_define_tables(statement), may, "{statement}");
+            assert_eq!(
+                ProjectNames::may_define_tables(&tokens(statement)),
+                may,
+                "{statement}"
+            );
         }
     }
 
     #[test]
     fn tables_that_come_beside_those_of_the_project() {
         let beside = |database, statement| {
-            let name = names().table_beside(database, statement);
+            let name = names().table_beside(database, &tokens(statement));
             name.map(|name| name.to_string())
         };
         let told = beside("x", "CREATE TABLE IF NOT EXISTS `d`.`new` (a int)");
@@ -463,12 +544,13 @@ mod tests {
             "/*!40000 ALTER TABLE t DISABLE KEYS */",
             "START ALTER 12 ALTER TABLE t ADD y int",
             "SOMETHING new",
-            "DROP TABLE 'unclosed",
-            "",
-        ]
-        .iter()
-        .filter(|s| !s.is_empty())
-        {
+            "CREATE GADGET g",
+            "CREATE OR REPLACE DATABASE d",
+            "CREATE OR REPLACE SEQUENCE t",
+            "ALTER TABLE x CONVERT TABLE t TO PARTITION p VALUES LESS THAN (5)",
+            "BINLOG 'AAAA'",
+            "BEGIN NOT ATOMIC TRUNCATE t; END",
+        ] {
             assert_eq!(judge("d", statement), Meaning::Definition, "{statement}");
         }
     }
@@ -486,6 +568,17 @@ mod tests {
             "CREATE VIEW t2 AS SELECT * FROM t",
             "GRANT ALL ON d.t TO x",
             "ANALYZE TABLE t",
+            "OPTIMIZE TABLE t",
+            "FLUSH PRIVILEGES",
+            "CREATE DEFINER=`a`@`%` PROCEDURE p() BEGIN ALTER TABLE t ADD INDEX (a); END",
+            "CREATE DEFINER=a@10.0.0.1 AGGREGATE FUNCTION f() RETURNS INT RETURN 1",
+            "ALTER DEFINER=CURRENT_USER() EVENT e DISABLE",
+            "ALTER ALGORITHM=MERGE DEFINER=`a`@`%` SQL SECURITY DEFINER VIEW v AS SELECT 1",
+            "DROP PROCEDURE IF EXISTS p",
+            "CREATE SPATIAL REFERENCE SYSTEM 5000 NAME 'x'",
+            "ALTER USER a IDENTIFIED BY 'b'",
+            "SET PASSWORD FOR a = 'b'",
+            "ALTER TABLE other RENAME COLUMN t TO u",
             "DROP DATABASE other",
             "CREATE DATABASE d",
             "ALTER TABLE other COMMENT 'RENAME TO t'",
@@ -507,13 +600,39 @@ mod tests {
             ("x", "REPLACE e.u VALUES (1)"),
             ("d", "SELECT `d`.`f`()"),
         ] {
-            assert_eq!(judge(database, statement), Meaning::Rows, "{statement}");
+            assert!(
+                written(&names(), database, statement, None).is_some(),
+                "{statement}"
+            );
         }
+        for statement in [
+            "REPLACE INTO percona.heartbeat VALUES (1)",
+            "UPDATE y.z SET a = 'd'",
+            "DELETE FROM tool.sums WHERE db = 'd'",
+            "REPLACE INTO tool.sums (a, b) SELECT COUNT(*), BIT_XOR(CRC32(v)) FROM d.t",
+        ] {
+            assert_eq!(written(&names(), "d", statement, None), None, "{statement}");
+        }
+    }
+
+    #[test]
+    fn what_the_capture_found_decides_about_other_tables() {
+        let insert = |effects: Effects| written(&names(), "d", "INSERT INTO x VALUES (1)", Some(&effects));
+        assert_eq!(insert(Effects::default()), None);
+        let through = |table: &str| Effects {
+            tables: vec![(TableName::new("d", table), "trigger `d`.`g`".into())],
+            ..Effects::default()
+        };
+        assert_eq!(insert(through("y")), None);
         assert_eq!(
-            judge("d", "REPLACE INTO percona.heartbeat VALUES (1)"),
-            Meaning::Other
+            insert(through("t")).unwrap(),
+            "may write `d`.`t` through trigger `d`.`g`"
         );
-        assert_eq!(judge("x", "UPDATE y.z SET a = 'd'"), Meaning::Other);
+        let within = |database: &str| Effects {
+            databases: vec![(database.into(), String::new())],
+            ..Effects::default()
+        };
+        assert!(insert(within("e")).is_some() && insert(within("o")).is_none());
     }
 
     #[test]
@@ -521,10 +640,14 @@ mod tests {
         let names = ProjectNames::new(&TableMap::default()).with_marks("omsnode_meta");
         for (database, statement) in [
             ("x", "UPDATE `omsnode_meta`.`fence_v1` SET turn=2 WHERE lane=0"),
-            ("omsnode_meta", "UPDATE x.t SET a = 1"),
+            ("omsnode_meta", "UPDATE fence_v1 SET a = 1"),
             ("x", "INSERT INTO OMSNODE_META.fence_v1 VALUES (1)"),
         ] {
-            assert_eq!(names.judge(database, statement), Meaning::Rows, "{statement}");
+            let effects = Effects::default();
+            assert!(
+                written(&names, database, statement, Some(&effects)).is_some(),
+                "{statement}"
+            );
         }
         for statement in [
             "CREATE TABLE IF NOT EXISTS `omsnode_meta`.`fence_v1` (a int)",
@@ -533,7 +656,7 @@ mod tests {
             "DROP TABLE omsnode_meta.fence_v1",
         ] {
             assert_eq!(
-                names.judge("omsnode_meta", statement),
+                names.judge("omsnode_meta", &tokens(statement)),
                 Meaning::Other,
                 "{statement}"
             );

@@ -1,0 +1,314 @@
+//! Finding out what a statement that was logged as text may write through triggers, views and stored routines.
+//!
+//! The rules, and what cannot be known, are in `node/docs/binary-log.md`.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use oms_core::{CapturedRecord, Failure, RecordFlags, TableName, codes};
+
+use super::{
+    access::{Access, Call, Write, emptied_at_start},
+    effects::Effects,
+    error::EventError,
+    event_header::{EventHeader, FLAG_THREAD_SPECIFIC},
+    event_kind::{self, Role},
+    log_stream::{FIRST_EVENT, LogStream},
+    query_event::{QueryEvent, is_framing},
+    statement_text::StatementText,
+    stored_objects::{Relation, Routine, StoredObjects},
+    tokens::Token,
+    trigger_history::TriggerHistory,
+};
+
+/// How much of the older files of the log is read for triggers that the account cannot see, and for how long.
+const HISTORY_BYTES: u64 = 512 << 20;
+const HISTORY_TIME: Duration = Duration::from_secs(30);
+
+/// A statement that changes rows.
+#[derive(Debug)]
+pub(super) struct Question {
+    access: Access,
+    /// The databases of all tables that it opened, where the log tells.
+    opened: Vec<String>,
+    uses_temporary: bool,
+    /// It has the form in which a server logs that a MEMORY table is empty.
+    empties: bool,
+}
+
+/// Follows the statements of one capture.
+#[derive(Debug, Default)]
+pub(super) struct Inspector {
+    objects: StoredObjects,
+    since_start: TriggerHistory,
+    /// Reaches further back. Read when it is first needed.
+    longer: Option<TriggerHistory>,
+}
+
+struct Logged {
+    database: String,
+    tokens: Option<Vec<Token>>,
+    opened: Vec<String>,
+    flags: u16,
+}
+
+/// The statement of a record, unless it has none or one that frames a transaction.
+fn logged(record: &CapturedRecord, log: &LogStream) -> Result<Option<Logged>, Failure> {
+    let Ok((header, body)) = EventHeader::parse(&record.payload) else {
+        return Ok(None);
+    };
+    if event_kind::role(header.kind) != Role::Statement {
+        return Ok(None);
+    }
+    let event = QueryEvent::parse(&header, body, log.max_event()).map_err(|e| e.at(log.place()))?;
+    if is_framing(event.statement.trim_ascii()) {
+        return Ok(None);
+    }
+    let name = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let opened = event.session.databases.split(|b| *b == 0);
+    Ok(Some(Logged {
+        database: name(event.database),
+        tokens: StatementText::of(&header, &event, record.flags.has(RecordFlags::TXN_LAST)).tokens(),
+        opened: opened.filter(|bytes| !bytes.is_empty()).map(name).collect(),
+        flags: header.flags,
+    }))
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Use {
+    Write(Write),
+    Read(TableName),
+    Call(Call),
+}
+
+/// The walk from a statement through all that it uses.
+#[derive(Default)]
+struct Walk {
+    /// Each with the object that uses it; `None` is the statement.
+    waiting: Vec<(Use, Option<String>)>,
+    seen: BTreeSet<Use>,
+    effects: Effects,
+    /// What the account may not see, and the statement that lets it.
+    hidden: Option<(String, String)>,
+}
+
+impl Walk {
+    fn add(&mut self, used: Use, by: Option<&str>) {
+        if self.seen.insert(used.clone()) {
+            self.waiting.push((used, by.map(str::to_owned)));
+        }
+    }
+
+    fn add_all(&mut self, access: &Access, by: Option<&str>) {
+        if let (false, Some(by)) = (access.understood, by) {
+            self.effects.anything = Some(format!("{by} is not understood"));
+        }
+        let writes = access.writes.iter().cloned().map(Use::Write);
+        let reads = access.reads.iter().cloned().map(Use::Read);
+        for used in writes
+            .chain(reads)
+            .chain(access.calls.iter().cloned().map(Use::Call))
+        {
+            self.add(used, by);
+        }
+    }
+
+    fn hide(&mut self, what: String, privileges: &str, database: &str) {
+        let grant = format!("GRANT {privileges} ON `{}`.*", database.replace('`', "``"));
+        self.hidden.get_or_insert((what, grant));
+    }
+}
+
+impl Inspector {
+    /// Takes the next statement, and tells whether its effects are to be found out.
+    pub(super) fn read(
+        &mut self,
+        record: &CapturedRecord,
+        log: &LogStream,
+    ) -> Result<Option<Question>, Failure> {
+        let Some(logged) = logged(record, log)? else {
+            return Ok(None);
+        };
+        let tokens = logged.tokens.as_deref();
+        for history in [Some(&mut self.since_start), self.longer.as_mut()]
+            .into_iter()
+            .flatten()
+        {
+            history.accept(&logged.database, tokens);
+        }
+        let Some(access) = tokens.and_then(|tokens| Access::of_statement(&logged.database, tokens)) else {
+            self.objects.forget();
+            return Ok(None);
+        };
+        Ok(Some(Question {
+            access,
+            opened: logged.opened,
+            uses_temporary: logged.flags & FLAG_THREAD_SPECIFIC != 0,
+            empties: tokens.and_then(emptied_at_start).is_some(),
+        }))
+    }
+
+    /// What the statement may write beside the tables that it names.
+    ///
+    /// # Errors
+    /// `OMS-SRC-0007` when the account may not see that. It is the capture that stops, so that a GRANT and a resume help.
+    pub(super) async fn effects(&mut self, question: Question, log: &LogStream) -> Result<Effects, Failure> {
+        let mut walk = Walk::default();
+        walk.add_all(&question.access, None);
+        while let Some((used, by)) = walk.waiting.pop() {
+            match used {
+                Use::Write(write) => {
+                    walk.effects.tables.extend(by.map(|by| (write.table.clone(), by)));
+                    Box::pin(self.write(&write, &question, log, &mut walk)).await?;
+                }
+                Use::Read(name) => {
+                    if let Relation::View(view) = self.objects.relation(log.endpoint(), &name).await? {
+                        view_of(&name, view.as_deref(), None, &mut walk);
+                    }
+                }
+                Use::Call(call) => {
+                    let kind = if call.procedure { "procedure" } else { "function" };
+                    let what = format!("{kind} {}", call.name);
+                    match self.objects.routine(log.endpoint(), &call).await? {
+                        Routine::Found(access) => walk.add_all(&access, Some(&what)),
+                        Routine::Missing if call.is_stored => {
+                            walk.effects.anything = Some(format!("{what} no longer exists"));
+                        }
+                        Routine::Missing => {}
+                        Routine::Hidden => {
+                            drop(walk.hidden.get_or_insert((what, "GRANT SELECT ON *.*".into())))
+                        }
+                    }
+                }
+            }
+        }
+        self.objects.close().await;
+        conclude(&question, walk).map_err(|e| e.at(log.place()))
+    }
+
+    async fn write(
+        &mut self,
+        write: &Write,
+        question: &Question,
+        log: &LogStream,
+        walk: &mut Walk,
+    ) -> Result<(), Failure> {
+        let table = &write.table;
+        let (mut triggers, exists, is_seen, holds_checksums) =
+            match self.objects.relation(log.endpoint(), table).await? {
+                Relation::View(view) => {
+                    view_of(table, view.as_deref(), Some(write), walk);
+                    return Ok(());
+                }
+                Relation::Table { in_memory: true, .. } if question.empties => return Ok(()),
+                Relation::Table {
+                    triggers,
+                    holds_checksums,
+                    ..
+                } => {
+                    let is_seen = triggers.is_some();
+                    (triggers.unwrap_or_default(), true, is_seen, holds_checksums)
+                }
+                // Temporary, or dropped since.
+                Relation::Missing {
+                    may_read,
+                    sees_triggers,
+                } => (
+                    Vec::new(),
+                    false,
+                    sees_triggers || may_read && question.uses_temporary,
+                    false,
+                ),
+            };
+        // Servers allow no triggers in their own database, where managed services write heartbeats.
+        let is_known = is_seen || table.database == "mysql" || self.since_start.knows(table, exists);
+        if !is_known && self.longer.is_none() {
+            self.longer = Some(Box::pin(longer_history(log)).await?);
+        }
+        let longer = self.longer.as_ref();
+        if !is_known && !holds_checksums && !longer.is_some_and(|history| history.knows(table, exists)) {
+            walk.hide(
+                format!("the triggers of {table}"),
+                "SELECT, TRIGGER",
+                &table.database,
+            );
+        }
+        let logged = [Some(&self.since_start), longer].into_iter().flatten();
+        triggers.extend(logged.flat_map(|history| history.of(table)).cloned());
+        for trigger in triggers.iter().filter(|t| t.fired_by.overlaps(write.changes)) {
+            walk.add_all(&trigger.access, Some(&format!("trigger {}", trigger.name)));
+        }
+        Ok(())
+    }
+}
+
+/// A view calls its functions when it is read, and passes a write on to its tables.
+fn view_of(name: &TableName, view: Option<&Access>, write: Option<&Write>, walk: &mut Walk) {
+    let what = format!("view {name}");
+    let Some(view) = view else {
+        return walk.hide(what, "SELECT, SHOW VIEW", &name.database);
+    };
+    walk.add_all(view, Some(&what));
+    if let Some(&Write { changes, .. }) = write {
+        for table in view.reads.iter().cloned() {
+            walk.add(Use::Write(Write { table, changes }), Some(&what));
+        }
+    }
+}
+
+fn conclude(question: &Question, walk: Walk) -> Result<Effects, EventError> {
+    let mut effects = walk.effects;
+    let Some((what, grant)) = walk.hidden else {
+        return Ok(effects);
+    };
+    let why = format!("the account cannot see {what}");
+    let is_target = |database: &String| {
+        question
+            .access
+            .writes
+            .iter()
+            .any(|w| w.table.database == *database)
+    };
+    if question.opened.is_empty() || !question.opened.iter().all(is_target) {
+        return Err(EventError::of(
+            codes::src::LOG_FORMAT,
+            format!(
+                "a statement was logged as text, and it is unknown what it wrote: {why}. If it wrote no table of the \
+                 project, run `{grant} TO` the account at the source and resume"
+            ),
+        ));
+    }
+    // Whatever ran stayed within the databases that the statement names.
+    effects.databases = (question.opened.iter())
+        .map(|name| (name.clone(), why.clone()))
+        .collect();
+    Ok(effects)
+}
+
+/// The history from an older file up to where the log is read. Empty if that cannot be had in time.
+async fn longer_history(log: &LogStream) -> Result<TriggerHistory, Failure> {
+    let read = async {
+        let files = log.files_so_far().await?;
+        let mut bytes = 0;
+        let older = files.iter().skip(1).take_while(|(_, size)| {
+            bytes += size;
+            bytes <= HISTORY_BYTES
+        });
+        let first = older.last().map_or(&log.place().file, |(name, _)| name);
+        let mut stream = log.beside(first, FIRST_EVENT).await?;
+        let mut history = TriggerHistory::default();
+        while stream.place() < log.place() {
+            let record = stream.next().await?;
+            if let Some(logged) = logged(&record, &stream)? {
+                history.accept(&logged.database, logged.tokens.as_deref());
+            }
+        }
+        Ok::<_, Failure>(history)
+    };
+    match tokio::time::timeout(HISTORY_TIME, read).await {
+        Ok(Ok(history)) => return Ok(history),
+        Ok(Err(failure)) if failure.is_transient() => return Err(failure),
+        Ok(Err(failure)) => tracing::warn!("the source's log cannot be searched for triggers: {failure}"),
+        Err(_) => tracing::warn!("searching the source's log for triggers takes too long"),
+    }
+    Ok(TriggerHistory::default())
+}

@@ -1,0 +1,251 @@
+//! Withholding rows until it is known whether they were committed. Pure.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use oms_core::{BinlogPosition, CapturedRecord, RecordFlags};
+
+use super::{
+    error::EventError,
+    event_header::EventHeader,
+    event_kind::{self, Role},
+    query_event::{QueryEvent, begins_with, is_framing},
+    savepoints::Savepoints,
+    tokens::{ANSI_QUOTES, Lexer},
+};
+
+/// What a record in memory takes beside its bytes.
+const OVERHEAD: usize = 96;
+/// The flag of MariaDB's GTID event that stands for XA START, and where it is in the body.
+const MARIADB_PREPARED_XA: (usize, u8) = (12, 64);
+
+/// The withheld part of a transaction.
+#[derive(Debug)]
+pub(super) struct Withheld {
+    /// Where the transaction begins, and with which event.
+    pub(super) file: String,
+    pub(super) offset: u64,
+    pub(super) first: EventHeader,
+    /// The number of the first record that is withheld, counted from 0.
+    pub(super) from: u64,
+    /// The numbers of records that were rolled back, ascending.
+    pub(super) undone: Vec<Range<u64>>,
+    /// The events with their numbers. `None`: they take too much memory, and are read again.
+    pub(super) events: Option<Vec<(u64, Bytes)>>,
+    /// The memory that `events` take.
+    pub(super) bytes: usize,
+}
+
+impl Withheld {
+    pub(super) fn forget_events(&mut self) {
+        (self.events, self.bytes) = (None, 0);
+    }
+
+    /// Whether an event is given when the transaction is committed. Statements were given where they stood; `statements`
+    /// asks for them again. Those that were rolled back count, too: they may have written tables without transactions.
+    pub(super) fn gives(&self, number: u64, event: &[u8], statements: bool) -> bool {
+        let Ok((header, body)) = EventHeader::parse(event) else {
+            return false;
+        };
+        let at = self.undone.partition_point(|range| range.end <= number);
+        let undone = self.undone.get(at).is_some_and(|range| range.contains(&number));
+        number >= self.from
+            && match event_kind::role(header.kind) {
+                Role::Body => !undone || header.kind == event_kind::TABLE_MAP,
+                Role::Statement => {
+                    let word = QueryEvent::framing_word(&header, body).ok().flatten();
+                    statements && !word.is_some_and(is_framing)
+                }
+                _ => false,
+            }
+    }
+}
+
+/// What is to be done with a record.
+#[derive(Debug)]
+pub(super) enum Step {
+    /// It is given.
+    Pass,
+    /// It is not given, or later.
+    Withhold,
+    /// It commits a transaction: first this is given.
+    Release(Box<Withheld>),
+    /// It is given, and prepares the XA transaction of this id.
+    Prepare(String, Box<Withheld>),
+    /// It is the XA COMMIT of a transaction that was prepared before.
+    Commit(String),
+    /// It is given, and is the XA ROLLBACK of a transaction that was prepared before.
+    Rollback(String),
+}
+
+#[derive(Debug)]
+struct Open {
+    withheld: Withheld,
+    savepoints: Savepoints,
+    xid: Option<String>,
+}
+
+/// Follows records, and withholds the rows of an XA transaction and those after a savepoint.
+#[derive(Debug)]
+pub(super) struct Outcomes {
+    /// Bytes of one transaction that are kept in memory.
+    memory: usize,
+    /// The offset and the first event of the last transaction that began.
+    begin: Option<(u64, EventHeader)>,
+    number: u64,
+    open: Option<Box<Open>>,
+}
+
+/// Where the transaction begins whose first record has led to `place`.
+pub(super) fn beginning(first: &EventHeader, place: &BinlogPosition) -> u64 {
+    place.offset.saturating_sub(u64::from(first.size))
+}
+
+impl Outcomes {
+    pub(super) fn new(memory: usize) -> Self {
+        Self {
+            memory,
+            begin: None,
+            number: 0,
+            open: None,
+        }
+    }
+
+    /// Where the last transaction began in its file.
+    pub(super) fn offset(&self) -> u64 {
+        self.begin.map_or(0, |(offset, _)| offset)
+    }
+
+    /// Takes the next record. `place` is after it.
+    #[inline]
+    pub(super) fn accept(
+        &mut self,
+        record: &CapturedRecord,
+        place: &BinlogPosition,
+    ) -> Result<Step, EventError> {
+        let flags = record.flags;
+        if flags.has(RecordFlags::CONTEXT) || flags.has(RecordFlags::HEARTBEAT) {
+            return Ok(Step::Pass);
+        }
+        if flags.has(RecordFlags::TXN_ABORT) {
+            self.open = None;
+            return Ok(Step::Pass);
+        }
+        let (header, body) = EventHeader::parse(&record.payload)?;
+        self.number += 1;
+        if flags.has(RecordFlags::TXN_FIRST) {
+            (self.begin, self.number) = (Some((beginning(&header, place), header)), 0);
+            let (at, bit) = MARIADB_PREPARED_XA;
+            if header.kind == event_kind::MARIADB_GTID && body.get(at).is_some_and(|flags| flags & bit != 0) {
+                self.withhold(place)?;
+            }
+        }
+        let role = event_kind::role(header.kind);
+        if role == Role::Statement {
+            let text = QueryEvent::framing_word(&header, body)?.unwrap_or_default();
+            if let Some(step) = self.statement(text, place)? {
+                return Ok(step);
+            }
+        }
+        if flags.has(RecordFlags::TXN_LAST) {
+            let prepares = header.kind == event_kind::XA_PREPARE && body.first() == Some(&0);
+            return self.end(prepares);
+        }
+        let Some(open) = &mut self.open else {
+            return Ok(Step::Pass);
+        };
+        let withheld = &mut open.withheld;
+        if let (Role::Body | Role::Statement, Some(events)) = (role, &mut withheld.events) {
+            withheld.bytes += record.payload.len() + OVERHEAD;
+            if withheld.bytes <= self.memory {
+                // A copy: the record is part of a larger buffer, which nothing would count.
+                events.push((self.number, Bytes::copy_from_slice(&record.payload)));
+            } else {
+                withheld.forget_events();
+            }
+        }
+        Ok(if role == Role::Body {
+            Step::Withhold
+        } else {
+            Step::Pass
+        })
+    }
+
+    fn statement(&mut self, text: &[u8], place: &BinlogPosition) -> Result<Option<Step>, EventError> {
+        let after = |words: &str| {
+            let rest = text.get(words.len()..).filter(|_| begins_with(text, words))?;
+            Some(String::from_utf8_lossy(rest.trim_ascii()))
+        };
+        let number = self.number;
+        if let Some(name) = after("SAVEPOINT") {
+            self.withhold(place)?.savepoints.set(&unquoted(&name), number);
+        } else if let Some(name) = after("ROLLBACK TO") {
+            self.withhold(place)?
+                .savepoints
+                .roll_back(&unquoted(&name), number)?;
+            return Ok(Some(Step::Withhold));
+        } else if begins_with(text, "XA START") || begins_with(text, "XA BEGIN") {
+            self.withhold(place)?;
+        } else if let Some(xid) = after("XA END") {
+            self.withhold(place)?.xid = Some(xid.into_owned());
+        } else if let Some(xid) = after("XA COMMIT") {
+            if self.open.is_some() || number == 0 {
+                return Err(EventError::unknown(
+                    "an XA COMMIT that is not a transaction of its own",
+                ));
+            }
+            return Ok(Some(Step::Commit(xid.into_owned())));
+        } else if let Some(xid) = after("XA ROLLBACK") {
+            return Ok(Some(Step::Rollback(xid.into_owned())));
+        }
+        Ok(None)
+    }
+
+    /// Withholds from the current record on, unless that has begun already.
+    fn withhold(&mut self, place: &BinlogPosition) -> Result<&mut Open, EventError> {
+        let Some((offset, first)) = self.begin else {
+            return Err(EventError::corrupt("a record outside of a transaction"));
+        };
+        let from = self.number;
+        Ok(self.open.get_or_insert_with(|| {
+            Box::new(Open {
+                withheld: Withheld {
+                    file: place.file.clone(),
+                    offset,
+                    first,
+                    from,
+                    undone: Vec::new(),
+                    events: Some(Vec::new()),
+                    bytes: 0,
+                },
+                savepoints: Savepoints::default(),
+                xid: None,
+            })
+        }))
+    }
+
+    fn end(&mut self, prepares: bool) -> Result<Step, EventError> {
+        let without_id = || EventError::unknown("an XA PREPARE without XA START and XA END");
+        let Some(open) = self.open.take() else {
+            return if prepares {
+                Err(without_id())
+            } else {
+                Ok(Step::Pass)
+            };
+        };
+        let withheld = Box::new(Withheld {
+            undone: open.savepoints.into_undone(),
+            ..open.withheld
+        });
+        match prepares {
+            true => Ok(Step::Prepare(open.xid.ok_or_else(without_id)?, withheld)),
+            false => Ok(Step::Release(withheld)),
+        }
+    }
+}
+
+/// Servers write the name of a savepoint in UTF-8, whatever the client speaks.
+fn unquoted(text: &str) -> String {
+    let token = Lexer::new(text, ANSI_QUOTES).last();
+    token.as_ref().and_then(|t| t.name()).unwrap_or(text).to_owned()
+}

@@ -144,8 +144,12 @@ async fn switches_over_under_load(destination: ServerKind) {
         scenario.destination.oms_user()
     );
     there.query_drop(&all).await.unwrap();
-    grant(&scenario, &mut source, "TRIGGER").await;
     prepare_shop(&mut source).await;
+    // Only MariaDB takes this one.
+    source
+        .query_drop("CREATE PROCEDURE shop.own() EXECUTE IMMEDIATE 'SELECT 1'")
+        .await
+        .unwrap();
     let options = BankOptions {
         accounts: 1_000,
         connections: 4,
@@ -192,17 +196,27 @@ async fn switches_over_under_load(destination: ServerKind) {
     let switchover = last(&project).unwrap();
     assert!(switchover.forward_stopped);
     let items: Vec<&str> = switchover.items.iter().map(|i| i.name.as_str()).collect();
-    assert_eq!(items, ["trigger/shop.audit"]);
+    assert_eq!(items, ["procedure/shop.own", "trigger/shop.audit"]);
+    let (refused, created) = (&switchover.items[0], &switchover.items[1]);
+    assert!(created.automatic && created.completed_at_ms != 0, "{created:?}");
+    assert!(
+        refused.statement.contains("EXECUTE IMMEDIATE") && refused.error.contains("1064"),
+        "{refused:?}"
+    );
     let refused = decide(&scenario.node, decision(D::Cancel)).await.unwrap_err();
     assert!(refused.message().contains("stopped for good"), "{refused}");
-    let complete = ["project", "switchover", "complete", "test", "trigger/shop.audit"];
+    // A trigger that the switchover has not seen keeps the way back from starting.
+    source
+        .query_drop("CREATE TRIGGER shop.late BEFORE INSERT ON shop.orders FOR EACH ROW SET NEW.amount = 1")
+        .await
+        .unwrap();
+    let complete = ["project", "switchover", "complete", "test", "procedure/shop.own"];
     scenario.node.client(&complete).unwrap();
-    // The trigger was to be dropped at the source, too.
     let project = wait_at(&scenario, K::WayBack, S::Failed).await;
     let error = present(&project).unwrap().error.clone().unwrap();
     assert_eq!(error.code, "OMS-SWITCH-0005");
     assert!(error.message.contains("DB_TRIGGER"), "{}", error.message);
-    source.query_drop("DROP TRIGGER shop.audit").await.unwrap();
+    source.query_drop("DROP TRIGGER shop.late").await.unwrap();
     decide(&scenario.node, decision(D::Retry)).await.unwrap();
     let project = wait_state(&scenario, SwitchoverState::Done).await;
     assert_eq!(project.state(), ProjectState::Finished);
@@ -273,7 +287,6 @@ async fn a_switchover_is_gated_cancelled_and_survives_a_kill_at_each_sub_step() 
         .await
         .unwrap();
     let mut source = scenario.source.client().await.unwrap();
-    grant(&scenario, &mut source, "TRIGGER").await;
     prepare_shop(&mut source).await;
     launch(&scenario, &["shop"]).await;
 
@@ -362,15 +375,7 @@ async fn a_switchover_is_gated_cancelled_and_survives_a_kill_at_each_sub_step() 
         }
         let step = present(&project).unwrap().clone();
         assert_ne!(step.state(), S::Failed, "{step:?}");
-        if step.state() == S::NeedsUser {
-            let completed = DecideSwitchoverRequest {
-                item: "trigger/shop.audit".to_owned(),
-                ..decision(D::Complete)
-            };
-            decide(&scenario.node, completed).await.unwrap();
-            wait_state(&scenario, SwitchoverState::Done).await;
-            continue;
-        }
+        assert_ne!(step.state(), S::NeedsUser, "{:?}", last(&project));
         killed.push(step.kind());
         scenario.node.kill().unwrap();
         scenario.node.restart().await.unwrap();
@@ -386,4 +391,6 @@ async fn a_switchover_is_gated_cancelled_and_survives_a_kill_at_each_sub_step() 
     let mut there = scenario.destination.client().await.unwrap();
     let bad = "INSERT INTO shop.orders VALUES (3, 7, 1)";
     assert!(there.query_drop(bad).await.is_err());
+    let triggers = "SELECT COUNT(*) FROM information_schema.triggers WHERE trigger_schema = 'shop'";
+    assert_eq!(there.query_count(triggers).await.unwrap(), 1);
 }

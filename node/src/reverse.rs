@@ -18,8 +18,11 @@ use oms_proto::{
 };
 use oms_types::ProjectId;
 
+mod folding;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use folding::folds_names;
 
 /// Characters of a project's name.
 const NAME: usize = 128;
@@ -68,6 +71,8 @@ pub(crate) struct WantedReverse {
     pub(crate) incremental: Option<IncrementalOptions>,
     pub(crate) precheck: Option<PrecheckOptions>,
     pub(crate) start: ReverseStart,
+    /// The forward destination keeps names in lower case, whatever the project calls them (`lower_case_table_names` is 1).
+    pub(crate) lower_case: bool,
 }
 
 /// The record of the project that brings changes of `forward` back, not started.
@@ -94,7 +99,7 @@ pub(crate) fn reverse_record(
         problems.push(e.to_string());
     }
     ways_back(&spec, kinds, &wanted, &mut problems);
-    let selection = turned(forward);
+    let selection = turned(forward, wanted.lower_case);
     if selection.is_empty() {
         problems.push("the project has no table whose changes could come back".to_owned());
     }
@@ -226,7 +231,14 @@ fn ways_back(
 }
 
 /// The tables with their names exchanged.
-fn turned(forward: &ProjectRecord) -> Vec<SelectedObject> {
+fn turned(forward: &ProjectRecord, lower_case: bool) -> Vec<SelectedObject> {
+    let stored = |name: &QualifiedName| match lower_case {
+        true => QualifiedName {
+            database: name.database.to_lowercase(),
+            table: name.table.to_lowercase(),
+        },
+        false => name.clone(),
+    };
     let left_out = |name: &QualifiedName| {
         forward.objects.iter().any(|o| {
             o.state() == ObjectState::Removed
@@ -239,7 +251,7 @@ fn turned(forward: &ProjectRecord) -> Vec<SelectedObject> {
     tables
         .filter(|o| o.source.as_ref().is_some_and(|s| !left_out(s)))
         .map(|o| SelectedObject {
-            source: o.destination.clone(),
+            source: o.destination.as_ref().map(stored),
             destination: o.source.clone(),
             ..Default::default()
         })

@@ -82,7 +82,10 @@ fn argument(command: &mut Command, name: &str, value: Option<&str>) {
 /// Privileges of the account that the project itself uses.
 pub(crate) fn privileges(role: Role) -> &'static str {
     match role {
-        Role::Source => "SELECT, SHOW VIEW, REPLICATION SLAVE, REPLICATION CLIENT",
+        // Triggers and events are hidden without TRIGGER and EVENT, and a switchover must see them.
+        Role::Source => {
+            "SELECT, SHOW VIEW, TRIGGER, EVENT, LOCK TABLES, CREATE TEMPORARY TABLES, REPLICATION SLAVE, REPLICATION CLIENT"
+        }
         Role::Destination => "ALL PRIVILEGES",
     }
 }

@@ -71,9 +71,9 @@ pub(super) async fn logged(data: &Path, words: &[u8], bound: Duration) -> std::i
 /// Statements that set the passwords, to be run by `root` with an empty one; the last sets `root`'s.
 pub(crate) fn accounts(accounts: &Accounts<'_>) -> Vec<String> {
     let Accounts { password, role } = accounts;
-    // No binlog, hence no replication privileges to give.
+    // No binlog, hence no replication privileges to give. TRIGGER and EXECUTE show triggers and routines.
     let privileges = match role {
-        super::Role::Source => "SELECT",
+        super::Role::Source => "SELECT, TRIGGER, EXECUTE",
         super::Role::Destination => privileges(*role),
     };
     vec![

@@ -6,6 +6,7 @@ mod definitions;
 mod loops;
 mod merged_keys;
 mod precheck;
+mod programs;
 mod publishing;
 mod reconciling;
 mod rocketmq;
@@ -39,7 +40,7 @@ pub(crate) use precheck::precheck_items;
 pub(crate) use publishing::{creates_topics, options as message_options, plan as topic_plan, publication};
 pub(crate) use schema::{SchemaPlanning, shown, summary};
 pub(crate) use shared_topics::item as shared_topics;
-pub(crate) use switchover::{Ends, deferred, sub_step, way_back_missing};
+pub(crate) use switchover::{Ends, deferred, hidden_programs, sub_step, way_back_missing};
 
 use crate::{
     connectors::Connector,

@@ -4,8 +4,15 @@
 //! The records decide what is to be done ([`switchover_order`]); nothing is remembered here, so that the next owner goes on
 //! where this one ended.
 
+mod accounts;
+mod activation;
+mod counters;
+mod creation;
+mod inventory;
+mod items;
 mod look;
 mod precheck;
+mod server;
 mod source_writes;
 mod way_back;
 
@@ -17,23 +24,23 @@ use std::{
 use async_trait::async_trait;
 use oms_actors::{Behavior, Completion, Context};
 use oms_core::{ComponentId, ComponentKind, Failure, Position, TableName, codes};
-use oms_meta::{MetaCommand, MetaState, SwitchoverOrder, SwitchoverWork, switchover_order};
+use oms_meta::{MetaCommand, MetaState, SwitchoverOrder, SwitchoverWork, switched_over, switchover_order};
 use oms_mysql::binlog::OwnWrites;
 use oms_oceanbase::FollowedTables;
 use oms_proto::{
     meta::{ProjectRecord, ReportSwitchover, report_switchover::Outcome as Said},
     v1::{
         DataSourceKind, ErrorInfo, PartialRows, SwitchStep, SwitchStepKind, SwitchStepState,
-        Switchover as Present, SwitchoverItem,
+        Switchover as Present, SwitchoverAccount, SwitchoverItem,
     },
 };
 
-pub(crate) use precheck::deferred;
+pub(crate) use precheck::{deferred, hidden_programs};
 use way_back::WayBack;
 pub(crate) use way_back::missing as way_back_missing;
 
-use super::{chosen, followed, mappings, partial_rows, position, server_id};
-use crate::{connectors::Connector, metadata::Metadata, secrets::Vault};
+use super::{all_mappings, chosen, followed, mappings, partial_rows, position, server_id};
+use crate::{connectors::Connector, metadata::Metadata, reverse::folds_names, secrets::Vault};
 
 /// Between two looks at what is to be done, where nothing changes.
 const LOOK: Duration = Duration::from_secs(2);
@@ -54,6 +61,10 @@ pub(crate) struct Ends {
     source: Connector,
     destination: Connector,
     record: ProjectRecord,
+    /// Of a reverse project: the items of the switchover that ended the other direction, with the programs that it saved.
+    earlier: Vec<SwitchoverItem>,
+    /// Whether a project reads the destination's log already.
+    is_read_back: bool,
 }
 
 impl Ends {
@@ -63,7 +74,14 @@ impl Ends {
         let project = project.parse().map_err(|e| {
             Failure::new(codes::api::INTERNAL, format!("the project's id {project:?}")).with_source(e)
         })?;
+        let public = record.public.as_ref();
+        let forward = public.and_then(|p| state.project(&p.reverse_of)?.public.as_ref());
         Ok(Self {
+            earlier: forward
+                .and_then(switched_over)
+                .map(|s| s.items.clone())
+                .unwrap_or_default(),
+            is_read_back: public.is_some_and(|p| state.way_back(p).is_some()),
             id: ComponentId::new(project, ComponentKind::Switchover),
             source: Connector::of(state, vault, &record.source_id)?,
             destination: Connector::of(state, vault, &record.destination_id)?,
@@ -91,7 +109,12 @@ impl Ends {
 
     /// Where the destination's log ends, as its readers would begin there.
     async fn destination_end(&self) -> Result<Position, Failure> {
-        let tables = FollowedTables::these(mappings(&self.record).into_iter().map(|m| m.destination));
+        let folds = folds_names(&self.destination).await?;
+        let stored = |name: TableName| match folds {
+            true => TableName::new(name.database.to_lowercase(), name.table.to_lowercase()),
+            false => name,
+        };
+        let tables = FollowedTables::these(mappings(&self.record).into_iter().map(|m| stored(m.destination)));
         let number = server_id(&self.id.to_string());
         let log = self
             .destination
@@ -115,6 +138,16 @@ impl Ends {
         mappings(&self.record).into_iter().map(|m| m.source).collect()
     }
 
+    /// The tables with their destinations, each of those that are merged.
+    fn all_tables(&self) -> Vec<(TableName, TableName)> {
+        let all = all_mappings(&self.record).into_iter();
+        all.map(|m| (m.source, m.destination)).collect()
+    }
+
+    fn items(&self) -> &[SwitchoverItem] {
+        self.switchover().map_or(&[], |s| &s.items)
+    }
+
     fn incr_sync(&self) -> ComponentId {
         ComponentId::new(self.id.project().clone(), ComponentKind::IncrSync)
     }
@@ -124,6 +157,7 @@ impl Ends {
 struct Report {
     said: Said,
     items: Vec<SwitchoverItem>,
+    accounts: Vec<SwitchoverAccount>,
     /// Where the destination's log ends; empty: nobody asked, or it cannot be read.
     destination_end: String,
 }
@@ -133,6 +167,7 @@ impl From<Said> for Report {
         Self {
             said,
             items: Vec::new(),
+            accounts: Vec::new(),
             destination_end: String::new(),
         }
     }
@@ -165,7 +200,7 @@ impl Switchover {
         let report = match &order.work {
             SwitchoverWork::Precheck => {
                 self.can_come_back(ends).await?;
-                precheck::look(ends).await?
+                Box::pin(precheck::look(ends)).await?
             }
             SwitchoverWork::StopWrites {
                 set_read_only: true,
@@ -177,6 +212,8 @@ impl Switchover {
             }
             SwitchoverWork::StopWrites { set_read_only, .. } => {
                 if *set_read_only {
+                    // An event whose definer may write in spite of `read_only` would go on writing.
+                    activation::pause_events(ends).await?;
                     source_writes::forbid(&ends.source, ends.has_way_back()).await?;
                     context.log.info("the source is read-only");
                 }
@@ -205,6 +242,8 @@ impl Switchover {
                     ..report
                 }
             }
+            SwitchoverWork::CreatePrograms => Box::pin(creation::create(ends)).await?,
+            SwitchoverWork::ActivatePrograms => Box::pin(activation::activate(ends)).await?,
             SwitchoverWork::WayBack => {
                 let way_back = WayBack {
                     metadata: &self.metadata,
@@ -212,11 +251,12 @@ impl Switchover {
                     attempt: order.attempt,
                     resumed: &self.resumed,
                 };
-                return way_back.go_on().await;
+                return Box::pin(way_back.go_on()).await;
             }
             SwitchoverWork::Undo { before } => {
                 let set = source_writes::restore(&ends.source, before).await?;
-                let words = format!("at the source {set}");
+                let events = activation::resume_events(ends).await?;
+                let words = format!("at the source {set}{events}");
                 context.log.info(words.clone());
                 Said::Undone(words).into()
             }
@@ -275,6 +315,7 @@ impl Switchover {
             attempt: order.attempt,
             outcome: Some(report.said),
             items: report.items,
+            accounts: report.accounts,
             destination_end: report.destination_end,
         });
         match self.metadata.propose(body).await {

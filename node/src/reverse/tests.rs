@@ -50,6 +50,7 @@ fn wanted(start: ReverseStart) -> WantedReverse {
         incremental: None,
         precheck: None,
         start,
+        lower_case: false,
     }
 }
 
@@ -70,6 +71,25 @@ fn refused(record: &ProjectRecord, kinds: (DataSourceKind, DataSourceKind)) -> S
     reverse_record(record, kinds, wanted(ReverseStart::Now))
         .unwrap_err()
         .join("; ")
+}
+
+#[test]
+fn a_destination_that_folds_case_is_read_under_the_names_that_it_has() {
+    let record = forward(
+        ProjectSpec::default(),
+        vec![object(("Shop", "Album"), ("Store", "Album"))],
+    );
+    let folding = WantedReverse {
+        lower_case: true,
+        ..wanted(at())
+    };
+    let reverse = reverse_record(&record, KINDS, folding).unwrap();
+    assert_eq!(reverse.selection, [object(("store", "album"), ("Shop", "Album"))]);
+    let database = &reverse.public.unwrap().spec.unwrap().databases[0];
+    assert_eq!(
+        (database.name.as_str(), database.tables[0].name.as_str()),
+        ("store", "album")
+    );
 }
 
 #[test]

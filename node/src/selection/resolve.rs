@@ -22,6 +22,13 @@ pub(crate) struct Resolved {
 
 impl Resolved {
     fn select(&mut self, database: &str, object: &Object, to: (String, String)) {
+        if matches!(&object.object_type, ObjectType::Other(kind) if kind == "SEQUENCE") {
+            return self.leave(
+                database,
+                object,
+                "a sequence is created and advanced by the switchover",
+            );
+        }
         self.selected.push(SelectedObject {
             source: Some(QualifiedName {
                 database: database.to_owned(),

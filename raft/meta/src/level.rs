@@ -1,10 +1,13 @@
 //! What every node must be able to do before a command may be proposed.
 
 use oms_proto::{
-    meta::{DataSourceRecord, ProjectRecord, UpsertObjects, command::Body},
+    meta::{
+        DataSourceRecord, ProjectRecord, ReportSwitchover, UpsertObjects, command::Body,
+        report_switchover::Outcome as Said,
+    },
     v1::{
         DataSourceKind, DdlSynchronization, KafkaOptions, ObjectKind, OversizedMessages, ProjectSpec,
-        StepKind, TableSelection,
+        StepKind, SwitchoverItem, TableSelection,
     },
 };
 
@@ -127,6 +130,18 @@ fn records_conversions(c: &UpsertObjects) -> bool {
     })
 }
 
+/// Whether a switchover reports on programs or accounts that it moves.
+fn reports_programs(c: &ReportSwitchover) -> bool {
+    let detailed = |i: &SwitchoverItem| {
+        i.automatic || i.program.is_some() || !i.statement.is_empty() || !i.error.is_empty()
+    };
+    matches!(
+        c.outcome,
+        Some(Said::ProgramsCreated(_) | Said::ProgramsActivated(_))
+    ) || !c.accounts.is_empty()
+        || c.items.iter().any(detailed)
+}
+
 /// The feature level that every node needs before a command may be proposed.
 ///
 /// A node that does not know a command refuses it. So that all nodes do, the state machine refuses commands above
@@ -148,6 +163,8 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         Body::AssignComponent(a) if a.step() == StepKind::TransferAppSwitch => 5,
         Body::AssignComponent(a) if a.by_user || a.avoid_former || !a.waiting.is_empty() => 2,
         Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| f.shares_log) => 6,
+        Body::StartSwitchover(c) if c.moves_programs || c.move_accounts => 7,
+        Body::ReportSwitchover(c) if reports_programs(c) => 7,
         Body::StartSwitchover(c) if c.way_back.is_some() => 6,
         Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| !f.settled.is_empty()) => 4,
         Body::UpsertObjects(c) if records_conversions(c) => 4,

@@ -1,7 +1,7 @@
 //! Projects that bring changes back. The argument is in `node/docs/reverse-and-loops.md`.
 
 use oms_proto::{
-    meta::{ProjectRecord, SelectedObject},
+    meta::{ProjectRecord, QualifiedName, SelectedObject},
     v1::{Project, ProjectState, StepKind},
 };
 use oms_types::{ErrorCode, ProjectId, codes};
@@ -73,7 +73,13 @@ impl MetaState {
                 "a reverse project has its project's source and destination exchanged".to_owned(),
             );
         }
-        if !record.selection.iter().all(|o| turned(o, &forward.selection)) {
+        // Nodes below level 7 would refuse it.
+        let may_fold = self.feature_level() >= 7;
+        if !record
+            .selection
+            .iter()
+            .all(|o| turned(o, &forward.selection, may_fold))
+        {
             return invalid(
                 "a reverse project moves its project's tables, turned round, and no others".to_owned(),
             );
@@ -165,9 +171,17 @@ impl MetaState {
 }
 
 /// Whether it is one of the tables with its names exchanged.
-fn turned(object: &SelectedObject, tables: &[SelectedObject]) -> bool {
+fn turned(object: &SelectedObject, tables: &[SelectedObject], may_fold: bool) -> bool {
+    // A destination that folds case has the tables under their names in lower case.
+    let folded = |name: &QualifiedName| QualifiedName {
+        database: name.database.to_lowercase(),
+        table: name.table.to_lowercase(),
+    };
+    let is_read = |t: &SelectedObject| {
+        t.destination == object.source || (may_fold && t.destination.as_ref().map(folded) == object.source)
+    };
     !object.view
         && tables
             .iter()
-            .any(|t| !t.view && t.source == object.destination && t.destination == object.source)
+            .any(|t| !t.view && t.source == object.destination && is_read(t))
 }

@@ -322,7 +322,7 @@ fn report_switchover_of(outcome: report_switchover::Outcome) -> ReportSwitchover
         attempt: 4,
         outcome: Some(outcome),
         items: vec![switchover_item()],
-        destination_end: String::new(),
+        ..Default::default()
     }
 }
 
@@ -331,6 +331,31 @@ fn switchover_item() -> v1::SwitchoverItem {
         name: "trigger/a.b".into(),
         what: "create it".into(),
         completed_at_ms: 7,
+        ..Default::default()
+    }
+}
+
+/// An item with everything that came with level 7.
+fn program_item() -> v1::SwitchoverItem {
+    v1::SwitchoverItem {
+        automatic: true,
+        statement: "CREATE TRIGGER b".into(),
+        error: "1064".into(),
+        program: Some(v1::SavedProgram {
+            kind: "trigger".into(),
+            database: "a".into(),
+            name: "b".into(),
+            table: "t".into(),
+            statement: "CREATE TRIGGER b".into(),
+            sql_mode: "ANSI".into(),
+            collation: "latin1_bin".into(),
+            time_zone: "SYSTEM".into(),
+            definer: "u@%".into(),
+            order: 2,
+            enabled: true,
+            destination_database: "c".into(),
+        }),
+        ..switchover_item()
     }
 }
 
@@ -380,6 +405,7 @@ fn switchover() -> v1::Switchover {
             super_read_only: Some(true),
         }),
         reverse_from: "r".into(),
+        ..Default::default()
     }
 }
 
@@ -642,7 +668,7 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                 project: "p_1".into(),
                 set_read_only: true,
                 max_lag_seconds: 30,
-                way_back: None,
+                ..Default::default()
             }),
         ),
         (
@@ -1015,6 +1041,33 @@ fn later_shapes_read_as_they_were_written() {
                 }),
                 ..Default::default()
             }),
+        ),
+        (
+            "start_switchover_programs",
+            7,
+            command::Body::StartSwitchover(StartSwitchover {
+                project: "p_1".into(),
+                moves_programs: true,
+                move_accounts: true,
+                ..Default::default()
+            }),
+        ),
+        (
+            "report_switchover_programs_created",
+            7,
+            command::Body::ReportSwitchover(ReportSwitchover {
+                items: vec![program_item()],
+                accounts: vec![v1::SwitchoverAccount {
+                    name: "'app'@'%'".into(),
+                    grants: vec!["GRANT SELECT ON `a`.* TO 'app'@'%'".into()],
+                }],
+                ..report_switchover_of(Said::ProgramsCreated("c".into()))
+            }),
+        ),
+        (
+            "report_switchover_programs_activated",
+            7,
+            reported(Said::ProgramsActivated("a".into())),
         ),
         ("report_switchover_failed", 5, reported(Said::Failed(said()))),
         ("report_switchover_written", 5, reported(Said::Written(said()))),

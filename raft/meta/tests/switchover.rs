@@ -36,8 +36,7 @@ fn begin(c: &mut Cluster, set_read_only: bool) -> Result<u64, String> {
     c.propose(Body::StartSwitchover(StartSwitchover {
         project: "p".into(),
         set_read_only,
-        max_lag_seconds: 0,
-        way_back: None,
+        ..Default::default()
     }))
 }
 
@@ -102,8 +101,8 @@ fn report(order: &SwitchoverOrder, epoch: u64, said: Said) -> Body {
         step: order.step as i32,
         attempt: order.attempt,
         outcome: Some(said),
-        items: Vec::new(),
         destination_end: format!("{} ends", order.step.name()),
+        ..Default::default()
     })
 }
 
@@ -168,6 +167,81 @@ fn drained(c: &mut Cluster) {
     assert!(switchover_order(&record(c)).is_none(), "nothing is settled yet");
     settles(c, "6");
     c.settle();
+}
+
+/// The switchover's component says this, with items that it has done itself or leaves to the user.
+fn says_of_items(c: &mut Cluster, said: Said, items: &[(&str, bool)]) -> Body {
+    let order = switchover_order(&record(c)).expect("nothing is to be done");
+    let mut body = report(&order, c.component("p.switchover").epoch, said);
+    if let Body::ReportSwitchover(r) = &mut body {
+        r.items
+            .extend(items.iter().map(|(name, automatic)| SwitchoverItem {
+                name: (*name).into(),
+                automatic: *automatic,
+                ..Default::default()
+            }));
+    }
+    c.propose(body.clone()).unwrap();
+    c.settle();
+    body
+}
+
+#[test]
+fn programs_are_created_before_the_last_look_and_activated_after_it() {
+    let work = |c: &Cluster| switchover_order(&record(c)).map(|o| o.work);
+    let open = |c: &Cluster| -> Vec<String> {
+        let items = last(c).items.into_iter();
+        items.filter(|i| i.completed_at_ms == 0).map(|i| i.name).collect()
+    };
+    let mut c = running();
+    c.propose(Body::StartSwitchover(StartSwitchover {
+        project: "p".into(),
+        set_read_only: true,
+        moves_programs: true,
+        ..Default::default()
+    }))
+    .unwrap();
+    c.settle();
+    let listed = [("made", false), ("by hand", false), ("refused", false)];
+    says_of_items(&mut c, Said::Done("close".into()), &listed);
+    decide(&mut c, D::Complete, K::Unspecified, "by hand").unwrap();
+    says(&mut c, Said::Before(SourceWrites::default())).unwrap();
+    says(&mut c, Said::StoppedAt("5".into())).unwrap();
+    c.settle();
+    settles(&mut c, "6");
+    says(&mut c, Said::QuietUntil("7".into())).unwrap();
+    verifies(&mut c, true);
+    says(&mut c, Said::QuietUntil("8".into())).unwrap();
+    c.settle();
+    assert!(last(&c).forward_stopped);
+    assert_eq!(work(&c), Some(SwitchoverWork::CreatePrograms));
+    let created = [("made", true), ("by hand", false), ("refused", false)];
+    let late = says_of_items(&mut c, Said::ProgramsCreated("1".into()), &created);
+    assert_eq!((at(&c), work(&c)), ((K::Objects, S::NeedsUser), None));
+    assert_eq!(open(&c), ["refused"]);
+    // Tried again, and refused again.
+    decide(&mut c, D::Retry, K::Unspecified, "").unwrap();
+    assert!(c.propose(late).is_err());
+    assert_eq!(work(&c), Some(SwitchoverWork::CreatePrograms));
+    let twice = says_of_items(&mut c, Said::ProgramsCreated("2".into()), &created);
+    decide(&mut c, D::Complete, K::Unspecified, "refused").unwrap();
+    c.settle();
+    assert!(c.propose(twice).is_err());
+    assert!(matches!(work(&c), Some(SwitchoverWork::LookAtLog { .. })));
+    says(&mut c, Said::QuietUntil("9".into())).unwrap();
+    c.settle();
+    assert_eq!(work(&c), Some(SwitchoverWork::ActivatePrograms));
+    says_of_items(&mut c, Said::ProgramsActivated("3".into()), &[("drop", false)]);
+    assert_eq!(
+        (at(&c), open(&c)),
+        ((K::Objects, S::NeedsUser), vec!["drop".to_owned()])
+    );
+    // The source's triggers may be gone: they are not read again.
+    assert!(decide(&mut c, D::Retry, K::Unspecified, "").is_err());
+    decide(&mut c, D::Complete, K::Unspecified, "drop").unwrap();
+    c.settle();
+    assert_eq!(last(&c).state(), SwitchoverState::Done);
+    assert_eq!(last(&c).reverse_from, "objects ends");
 }
 
 #[test]
@@ -746,6 +820,8 @@ impl World {
                 stop if stop < self.log => Said::Written(error("OMS-SWITCH-0002")),
                 _ => Said::QuietUntil(self.log.to_string()),
             },
+            SwitchoverWork::CreatePrograms => Said::ProgramsCreated("created".into()),
+            SwitchoverWork::ActivatePrograms => Said::ProgramsActivated("activated".into()),
             SwitchoverWork::WayBack => Said::Done("changes come back".into()),
             SwitchoverWork::Undo { before } => {
                 self.read_only = before.read_only;

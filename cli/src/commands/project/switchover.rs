@@ -35,6 +35,9 @@ pub(crate) enum SwitchoverCommand {
         /// Make no project that brings changes of the destination back to the source afterwards. The reason is recorded for ever
         #[arg(long, value_name = "REASON", value_parser = clap::builder::NonEmptyStringValueParser::new())]
         without_way_back: Option<String>,
+        /// Create the accounts that have privileges on what moves at the destination, with their passwords and these privileges
+        #[arg(long)]
+        move_accounts: bool,
         /// Only show what would be done, what is missing, and how long writes would be stopped
         #[arg(long)]
         dry_run: bool,
@@ -61,7 +64,7 @@ pub(crate) enum SwitchoverCommand {
         #[arg(value_parser = step_parser())]
         step: SwitchStepKind,
     },
-    /// Try the sub-step that failed again
+    /// Try the sub-step that failed again, or the items that the destination has refused
     Retry {
         /// The project's name or id
         name: String,
@@ -129,6 +132,7 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
             set_read_only,
             max_lag,
             without_way_back,
+            move_accounts,
             dry_run,
             watch,
         } => {
@@ -138,6 +142,7 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
                 max_lag_seconds: max_lag,
                 dry_run,
                 without_way_back: without_way_back.unwrap_or_default(),
+                move_accounts,
             };
             return start(context, request, watch).await;
         }
@@ -287,7 +292,7 @@ fn wants(name: &str, switchover: &Switchover, step: &SwitchStep) -> String {
                 .map(|i| i.name.as_str())
                 .collect();
             format!(
-                ": do what is left and say so with `omsnode project switchover complete {name} ITEM`: {}",
+                ": do what is left (`show` has the statements) and say so with `omsnode project switchover complete {name} ITEM`: {}",
                 open.join(", ")
             )
         }
@@ -358,6 +363,24 @@ fn print(context: &Context, name: &str, switchover: &Switchover) -> Result<(), C
             table.row([item.name.clone(), completed, item.what.clone()]);
         }
         context.out.table(&table)?;
+    }
+    for item in switchover.items.iter().filter(|i| i.completed_at_ms == 0) {
+        if !item.error.is_empty() {
+            context.out.line(&format!("{}: {}", item.name, item.error))?;
+        }
+        for line in item.statement.lines() {
+            context.out.line(&format!("    {line}"))?;
+        }
+    }
+    for account in &switchover.accounts {
+        let how = match switchover.move_accounts {
+            true => "",
+            false => " (not moved; `start --move-accounts` moves accounts)",
+        };
+        context.out.line(&format!("account {}{how}", account.name))?;
+        for grant in &account.grants {
+            context.out.line(&format!("    {grant};"))?;
+        }
     }
     for skip in &switchover.skips {
         context.out.line(&format!(

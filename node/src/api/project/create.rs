@@ -22,7 +22,7 @@ use super::{Projects, ends::check_ends, find};
 use crate::{
     behaviors::{precheck_items, shared_topics, text_decoder},
     connectors::Connector,
-    reverse::{ReverseStart, WantedReverse, reverse_record},
+    reverse::{ReverseStart, WantedReverse, folds_names, reverse_record},
     selection::{Resolved, check_against, check_spec, databases, published, published_to_rocketmq, resolve},
 };
 
@@ -33,7 +33,7 @@ impl Projects {
         offline: bool,
     ) -> Result<ValidateProjectResponse, Failure> {
         let state = self.0.metadata.latest().await?;
-        let spec = &self.completed(&state, spec.clone())?.spec;
+        let spec = &self.completed(&state, spec.clone(), offline).await?.spec;
         check_spec(spec)?;
         let (source, destination) = self.ends(&state, spec)?;
         if offline {
@@ -56,7 +56,7 @@ impl Projects {
 
     pub(super) async fn create(&self, spec: ProjectSpec) -> Result<Project, Failure> {
         let state = self.0.metadata.latest().await?;
-        let Completed { mut spec, reverse } = self.completed(&state, spec)?;
+        let Completed { mut spec, reverse } = self.completed(&state, spec, false).await?;
         check_spec(&spec)?;
         if state.project(&spec.name).is_some() {
             return Err(Failure::new(
@@ -159,9 +159,18 @@ impl Projects {
     ///
     /// # Errors
     /// `OMS-API-0001` names all at once that a reverse project cannot bring back.
-    pub(super) fn completed(&self, state: &MetaState, mut spec: ProjectSpec) -> Result<Completed, Failure> {
+    pub(super) async fn completed(
+        &self,
+        state: &MetaState,
+        mut spec: ProjectSpec,
+        offline: bool,
+    ) -> Result<Completed, Failure> {
         if !spec.reverse_of.is_empty() {
-            let reverse = self.reverse(state, spec)?;
+            // What has no way back is said without asking a server.
+            let mut reverse = self.reverse(state, spec.clone(), false)?;
+            if !offline && folds_names(&Connector::of(state, &self.0.vault, &reverse.source_id)?).await? {
+                reverse = self.reverse(state, spec, true)?;
+            }
             let spec = reverse.public.as_ref().and_then(|p| p.spec.clone());
             let spec = spec.unwrap_or_default();
             return Ok(Completed {
@@ -181,7 +190,12 @@ impl Projects {
     }
 
     /// The project that a spec with `reverse_of` asks for.
-    fn reverse(&self, state: &MetaState, asked: ProjectSpec) -> Result<ProjectRecord, Failure> {
+    fn reverse(
+        &self,
+        state: &MetaState,
+        asked: ProjectSpec,
+        lower_case: bool,
+    ) -> Result<ProjectRecord, Failure> {
         let forward = find(state, &asked.reverse_of)?;
         let kind = |id: &str| {
             let connection = state.data_source(id)?.public.as_ref()?.connection.as_ref()?;
@@ -218,6 +232,7 @@ impl Projects {
             incremental: asked.incremental,
             precheck: asked.precheck,
             start,
+            lower_case,
         };
         match reverse_record(forward, kinds, wanted) {
             Ok(mut record) if problems.is_empty() => {

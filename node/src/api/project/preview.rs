@@ -27,7 +27,7 @@ impl Projects {
     /// not behind them.
     pub(super) async fn preview(&self, spec: ProjectSpec) -> Result<Streaming<PreviewItem>, Failure> {
         let state = self.0.metadata.latest().await?;
-        let spec = self.completed(&state, spec)?.spec;
+        let spec = self.completed(&state, spec, false).await?.spec;
         check_spec(&spec)?;
         if spec.publishes() {
             let items = self.preview_messages(&state, &spec).await?;
@@ -173,7 +173,7 @@ pub(super) fn stays(kind: &str, database: &str, name: &str, reason: &str) -> Uns
     }
 }
 
-/// The programs of the databases that move: none of them does.
+/// The programs of the databases that move: none of them does before the switchover.
 pub(super) async fn programs(
     source: &Connector,
     databases: impl Iterator<Item = &String>,
@@ -186,9 +186,9 @@ pub(super) async fn programs(
         for program in catalog.programs(database).await? {
             let reason = match program.kind.as_str() {
                 "trigger" => {
-                    "triggers are not created at the destination: what they wrote at the source arrives as rows"
+                    "triggers are not created at the destination before the switchover: what they wrote at the source arrives as rows"
                 }
-                _ => "programs in the server do not move; create it by hand if applications call it",
+                _ => "programs in the server do not move before the switchover, which creates them",
             };
             found.push(stays(&program.kind, database, &program.name, reason));
         }

@@ -11,10 +11,12 @@ use oms_proto::{
 };
 
 use super::{Projects, find, public};
-use crate::behaviors::{Ends, deferred, sub_step, way_back_missing};
+use crate::behaviors::{Ends, deferred, hidden_programs, sub_step, way_back_missing};
 
 /// What a restart of incremental synchronization takes.
 const RESTART_MS: u64 = 1_000;
+/// From this feature level on, a switchover raises counters and moves programs.
+const MOVES_PROGRAMS: u32 = 7;
 
 impl Projects {
     pub(super) async fn begin_switchover(
@@ -32,10 +34,21 @@ impl Projects {
             way_back: Some(WantedWayBack {
                 left_out: request.without_way_back.trim().to_owned(),
             }),
+            // While older nodes are in the cluster, programs are items for the user.
+            moves_programs: state.feature_level() >= MOVES_PROGRAMS || request.move_accounts,
+            move_accounts: request.move_accounts,
         };
         if request.dry_run {
             let mut missing = switchover_missing(&state, record, &wanted);
-            if missing.is_empty() && wanted.way_back.as_ref().is_some_and(|w| w.left_out.is_empty()) {
+            let can_begin = missing.is_empty();
+            if can_begin {
+                let ends = Ends::of(&state, &self.0.vault, record)?;
+                match hidden_programs(&ends).await {
+                    Ok(hidden) => missing.extend(hidden),
+                    Err(failure) => missing.push(failure.text()),
+                }
+            }
+            if can_begin && wanted.way_back.as_ref().is_some_and(|w| w.left_out.is_empty()) {
                 let ends = Ends::of(&state, &self.0.vault, record)?;
                 let now_us = self.0.metadata.now_ms().saturating_mul(1_000);
                 let of_way_back = way_back_missing(&state, &ends, now_us).await;

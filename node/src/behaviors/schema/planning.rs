@@ -228,9 +228,7 @@ fn never_created(trigger: &Trigger, definition: String, to: &QualifiedName) -> S
         part: trigger.name.clone(),
         state: v1::ObjectState::Skipped as i32,
         source_definition: definition,
-        notes: vec![format!(
-            "{what}: create it by hand when the project has switched over"
-        )],
+        notes: vec![format!("{what}: the switchover creates it")],
         conversions: vec![v1::Conversion {
             part,
             what: what.to_owned(),

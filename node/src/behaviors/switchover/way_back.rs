@@ -13,11 +13,11 @@ use super::{Ends, Report, server_id, source_writes};
 use crate::{
     behaviors::precheck_items,
     metadata::Metadata,
-    reverse::{ReverseStart, WantedReverse, reverse_record},
+    reverse::{ReverseStart, WantedReverse, folds_names, reverse_record},
     selection::check_spec,
 };
 
-/// The item about triggers on tables that are written. Those at the source are dropped when writes have stopped, not before.
+/// The item about triggers on tables that are written. Those at the source are guarded at the end of `objects`, not before.
 const TRIGGERS: &str = "DB_TRIGGER";
 /// Said of a server that is read-only and does not log what it replicates. One that a switchover has set read-only is no replica.
 const REPLICA: &str = "looks like a replica";
@@ -36,7 +36,7 @@ pub(crate) async fn missing(state: &MetaState, ends: &Ends, now_us: i64) -> Vec<
         Ok(position) => ReverseStart::At(position),
         Err(failure) => return vec![format!("the destination's log cannot be read: {failure}")],
     };
-    let record = match made(state, ends, 0, from) {
+    let record = match made(state, ends, 0, from).await {
         Ok(record) => record,
         Err(failure) => return vec![failure.text()],
     };
@@ -61,7 +61,12 @@ pub(crate) async fn missing(state: &MetaState, ends: &Ends, now_us: i64) -> Vec<
 }
 
 /// The record of the way back of a project's switchover.
-fn made(state: &MetaState, ends: &Ends, number: u32, start: ReverseStart) -> Result<ProjectRecord, Failure> {
+async fn made(
+    state: &MetaState,
+    ends: &Ends,
+    number: u32,
+    start: ReverseStart,
+) -> Result<ProjectRecord, Failure> {
     let project = ends.record.public.clone().unwrap_or_default();
     let spec = project.spec.unwrap_or_default();
     // The same after a crash: the metadata knows it then.
@@ -73,6 +78,7 @@ fn made(state: &MetaState, ends: &Ends, number: u32, start: ReverseStart) -> Res
         incremental: None,
         precheck: spec.precheck,
         start,
+        lower_case: folds_names(&ends.destination).await?,
     };
     let kinds = (ends.source.kind(), ends.destination.kind());
     let mut record = reverse_record(&ends.record, kinds, wanted)
@@ -128,7 +134,7 @@ impl WayBack<'_> {
             }
             let switchover = self.ends.switchover().cloned().unwrap_or_default();
             let start = ReverseStart::behind(&switchover)?;
-            let record = Some(made(&state, self.ends, switchover.number, start)?);
+            let record = Some(made(&state, self.ends, switchover.number, start).await?);
             let create = MetaCommand::CreateProject(CreateProject { record });
             self.metadata.propose(create).await?;
             return Ok(None);

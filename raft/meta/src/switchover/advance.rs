@@ -11,7 +11,7 @@ use oms_types::{ComponentKind, codes};
 
 use super::{
     end_own, fails, is_quiet, note,
-    order::{has_schema, items_are_complete, objects_are_made},
+    order::{activation_waits, has_schema, items_are_complete, objects_are_made, programs_wait},
     present, present_mut, shown, step_mut, under_way, under_way_mut, worker,
 };
 use crate::{
@@ -73,10 +73,11 @@ fn due(record: &ProjectRecord, now: i64) -> Option<Move> {
             if let Some(error) = failed {
                 return Some(Move::Fail(error));
             }
-            if !objects_are_made(record) {
+            if !objects_are_made(record) || programs_wait(switchover) {
                 return None;
             }
-            match (items_are_complete(switchover), is_quiet(switchover, step)) {
+            let over = is_quiet(switchover, step) && !activation_waits(switchover);
+            match (items_are_complete(switchover), over) {
                 (false, _) => Some(Move::AwaitItems),
                 (true, false) => None,
                 (true, true) => Some(Move::Done(made_words(record))),

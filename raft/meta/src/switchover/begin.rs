@@ -122,6 +122,8 @@ pub fn planned_switchover(wanted: &StartSwitchover) -> Switchover {
         number: 1,
         state: SwitchoverState::Running as i32,
         set_read_only: wanted.set_read_only,
+        moves_programs: wanted.moves_programs,
+        move_accounts: wanted.move_accounts,
         max_lag_seconds: match wanted.max_lag_seconds {
             0 => DEFAULT_MAX_LAG_SECONDS,
             n => n,

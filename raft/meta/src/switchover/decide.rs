@@ -3,8 +3,8 @@
 use oms_proto::{
     meta::{DecideSwitchover, ProjectRecord},
     v1::{
-        DecideSwitchoverRequest, ProjectState, StepKind, SwitchStepKind, SwitchStepState, Switchover,
-        SwitchoverDecision, SwitchoverSkip, SwitchoverState,
+        DecideSwitchoverRequest, ProjectState, StepKind, SwitchStep, SwitchStepKind, SwitchStepState,
+        Switchover, SwitchoverDecision, SwitchoverSkip, SwitchoverState,
     },
 };
 use oms_types::codes;
@@ -109,10 +109,21 @@ fn retry(record: &mut ProjectRecord, now: i64) -> Outcome {
     let Some(switchover) = under_way_mut(record) else {
         return wrong("no switchover is under way");
     };
-    let Some(step) = present(switchover).filter(|s| s.state() == SwitchStepState::Failed) else {
+    // What a server has refused may work now, for example after a GRANT.
+    let refused = |s: &SwitchStep| {
+        s.kind() == SwitchStepKind::Objects
+            && s.state() == SwitchStepState::NeedsUser
+            && switchover.moves_programs
+            && !switchover.programs_activated
+    };
+    let Some(step) = present(switchover).filter(|s| s.state() == SwitchStepState::Failed || refused(s))
+    else {
         return wrong("no sub-step has failed");
     };
     let kind = step.kind();
+    if refused(step) {
+        switchover.programs_created = false;
+    }
     note(switchover, now, format!("{}: tried again", shown(kind)));
     begin(record, now);
     Ok(0)

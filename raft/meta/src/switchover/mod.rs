@@ -17,6 +17,7 @@ use oms_types::ComponentKind;
 
 pub use begin::{DEFAULT_MAX_LAG_SECONDS, planned_switchover, switchover_missing};
 pub use order::{SwitchoverOrder, SwitchoverWork, switchover_order};
+pub use report::MAX_PROGRAM_ITEMS;
 
 pub(crate) use advance::{failed_component, next_switch};
 pub(crate) use decide::abandon;

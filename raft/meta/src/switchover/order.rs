@@ -29,6 +29,10 @@ pub enum SwitchoverWork {
         /// Where to begin; encoded.
         stop_position: String,
     },
+    /// Raise the destination's counters and create programs there, with events disabled. Changes nothing at the source.
+    CreatePrograms,
+    /// Guard triggers and disable events at the source, then enable events at the destination.
+    ActivatePrograms,
     /// See to it that a reverse project brings changes of the destination back.
     WayBack,
     /// Allow writes at the source as before.
@@ -81,7 +85,13 @@ pub fn switchover_order(record: &ProjectRecord) -> Option<SwitchoverOrder> {
         }),
         SwitchStepKind::Drained => looks(runs && settled(record).is_some()),
         SwitchStepKind::ForwardStopped => looks(runs && !switchover.forward_stopped),
-        SwitchStepKind::Objects => looks(runs && objects_are_made(record) && items_are_complete(switchover)),
+        SwitchStepKind::Objects if !runs || !objects_are_made(record) => None,
+        SwitchStepKind::Objects if programs_wait(switchover) => Some(SwitchoverWork::CreatePrograms),
+        SwitchStepKind::Objects if !items_are_complete(switchover) => None,
+        // After the look, which notes where the way back begins: what events write from now on comes back.
+        SwitchStepKind::Objects => {
+            looks(true).or_else(|| activation_waits(switchover).then_some(SwitchoverWork::ActivatePrograms))
+        }
         SwitchStepKind::WayBack => runs.then_some(SwitchoverWork::WayBack),
     }?;
     Some(order(switchover, step, work))
@@ -112,4 +122,14 @@ pub(super) fn objects_are_made(record: &ProjectRecord) -> bool {
 /// Whether the user has done everything that only the user can do.
 pub(super) fn items_are_complete(switchover: &Switchover) -> bool {
     switchover.items.iter().all(|i| i.completed_at_ms != 0)
+}
+
+/// Whether counters and programs are still to be brought to the destination.
+pub(super) fn programs_wait(switchover: &Switchover) -> bool {
+    switchover.moves_programs && !switchover.programs_created
+}
+
+/// Whether triggers and events are still to change sides.
+pub(super) fn activation_waits(switchover: &Switchover) -> bool {
+    switchover.moves_programs && !switchover.programs_activated
 }

@@ -18,6 +18,8 @@ use crate::{
 
 /// Items that a report may add.
 const MAX_ITEMS: usize = 1_000;
+/// Items and accounts that a report may add to a switchover that moves programs. Its component reports no more.
+pub const MAX_PROGRAM_ITEMS: usize = 5_000;
 
 impl MetaState {
     pub(crate) fn report_switchover(&mut self, now: i64, c: &ReportSwitchover) -> Outcome {
@@ -45,6 +47,27 @@ impl MetaState {
         }
         match (said, c.step()) {
             (Said::Failed(error), kind) => failed(switchover, now, kind, error),
+            (Said::Done(words), kind @ SwitchStepKind::Precheck) if switchover.moves_programs => {
+                record_items(switchover, now, c);
+                over(switchover, now, kind, words);
+            }
+            (Said::ProgramsCreated(words), SwitchStepKind::Objects) if switchover.moves_programs => {
+                // A report that comes twice must not reopen what was completed since.
+                if switchover.programs_created {
+                    return refuse(codes::api::CONFLICT, "programs have been created");
+                }
+                switchover.programs_created = true;
+                record_items(switchover, now, c);
+                note(switchover, now, format!("objects: {words}"));
+            }
+            (Said::ProgramsActivated(words), SwitchStepKind::Objects) if switchover.programs_created => {
+                if switchover.programs_activated {
+                    return refuse(codes::api::CONFLICT, "programs have been activated");
+                }
+                switchover.programs_activated = true;
+                record_items(switchover, now, c);
+                note(switchover, now, format!("objects: {words}"));
+            }
             (Said::Done(words), kind @ SwitchStepKind::Precheck) => {
                 for item in c.items.iter().take(MAX_ITEMS) {
                     if !switchover.items.iter().any(|i| i.name == item.name) {
@@ -96,6 +119,22 @@ impl MetaState {
             }
         }
         bump(record, now)
+    }
+}
+
+/// Takes the reported items in place of those of their names. What the user has completed stays completed.
+fn record_items(switchover: &mut Switchover, now: i64, c: &ReportSwitchover) {
+    for reported in c.items.iter().take(MAX_PROGRAM_ITEMS) {
+        let mut item = reported.clone();
+        item.completed_at_ms = if item.automatic { now } else { 0 };
+        match switchover.items.iter_mut().find(|i| i.name == item.name) {
+            Some(known) if known.completed_at_ms != 0 && !known.automatic => known.program = item.program,
+            Some(known) => *known = item,
+            None => switchover.items.push(item),
+        }
+    }
+    if !c.accounts.is_empty() {
+        switchover.accounts = c.accounts.iter().take(MAX_PROGRAM_ITEMS).cloned().collect();
     }
 }
 

@@ -12,7 +12,7 @@ mod tables;
 pub use definitions::ViewDefinition;
 pub use objects::{Database, ForeignKey, ForeignKeyRule, Object, ObjectType, Partitioning, Trigger};
 pub use outline::{Outline, OutlineIndex, outline};
-pub use programs::Program;
+pub use programs::{Program, ProgramDefinition, TRIGGER_GUARD};
 
 use mysql_async::{Conn, Params, Row, prelude::Queryable};
 use oms_core::Failure;

@@ -1,25 +1,155 @@
 //! What runs inside of the server: triggers, routines and events.
 
+use mysql_async::{Row, prelude::Queryable as _};
 use oms_core::{Failure, codes};
 
-use super::{Catalog, text};
+use super::{Catalog, Trigger, number, quoted, text};
+use crate::connection::{Side, failure};
+
+/// A trigger whose body begins so does nothing in the sessions that omsnode writes with: they set the variable.
+pub const TRIGGER_GUARD: &str = "IF @omsnode_writes IS NULL THEN ";
 
 /// A trigger, stored procedure, stored function or event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Program {
-    /// `trigger`, `procedure`, `function` or `event`.
+    /// `trigger`, `procedure`, `function` or `event`; at MariaDB also `package` and `package body`.
     pub kind: String,
     /// Its name in its database.
     pub name: String,
 }
 
+/// A program with the session settings that it was created under and runs with.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProgramDefinition {
+    /// As in [`Program`].
+    pub kind: String,
+    /// Its database.
+    pub database: String,
+    /// Its name.
+    pub name: String,
+    /// The table of a trigger.
+    pub table: String,
+    /// What `SHOW CREATE` prints. The texts in `information_schema` lose characters beyond U+FFFF.
+    pub statement: String,
+    /// Its `sql_mode`.
+    pub sql_mode: String,
+    /// Its `collation_connection`, which its literals have.
+    pub collation: String,
+    /// The time zone of an event.
+    pub time_zone: String,
+    /// `user@host`, without quotes.
+    pub definer: String,
+    /// The place of a trigger among those of the same table, timing and event.
+    pub order: u32,
+    /// Whether an event is enabled.
+    pub enabled: bool,
+}
+
 impl Catalog<'_> {
+    /// The triggers of a database that would fire for rows that omsnode writes, as far as the account sees them.
+    pub async fn firing_triggers(&mut self, database: &str) -> Result<Vec<Trigger>, Failure> {
+        let mut triggers = self.triggers(database).await?;
+        if !triggers.is_empty() {
+            let guarded = self.guarded_triggers(database).await?;
+            triggers.retain(|t| !guarded.contains(&t.name));
+        }
+        Ok(triggers)
+    }
+
+    /// The names of the triggers of a database whose bodies begin with [`TRIGGER_GUARD`].
+    pub async fn guarded_triggers(&mut self, database: &str) -> Result<Vec<String>, Failure> {
+        let query = "SELECT trigger_name AS a, action_statement AS b FROM information_schema.triggers \
+                     WHERE trigger_schema = ?";
+        let rows = self.rows(query, (database,)).await?;
+        let guarded = rows.iter().filter(|row| text(row, 1).starts_with(TRIGGER_GUARD));
+        Ok(guarded.map(|row| text(row, 0)).collect())
+    }
+
+    /// The definition of a program of this `kind` (see [`Program`]).
+    ///
+    /// # Errors
+    /// `OMS-SRC-0005`/`OMS-DST-0005` when the account may not read it.
+    pub async fn create_program(
+        &mut self,
+        database: &str,
+        kind: &str,
+        name: &str,
+    ) -> Result<ProgramDefinition, Failure> {
+        let side = self.side;
+        let full = format!("{}.{}", quoted(database), quoted(name));
+        let (keyword, details) = match kind {
+            "trigger" => (
+                "TRIGGER",
+                "SELECT trigger_name AS a, definer AS b, event_object_table AS c, action_order AS d \
+                 FROM information_schema.triggers WHERE trigger_schema = ? AND trigger_name = ?",
+            ),
+            "event" => (
+                "EVENT",
+                "SELECT event_name AS a, definer AS b, '' AS c, status AS d \
+                 FROM information_schema.events WHERE event_schema = ? AND event_name = ?",
+            ),
+            "function" => (
+                "FUNCTION",
+                "SELECT routine_name AS a, definer AS b FROM information_schema.routines \
+                 WHERE routine_schema = ? AND routine_name = ? AND routine_type = 'FUNCTION'",
+            ),
+            "procedure" => (
+                "PROCEDURE",
+                "SELECT routine_name AS a, definer AS b FROM information_schema.routines \
+                 WHERE routine_schema = ? AND routine_name = ? AND routine_type = 'PROCEDURE'",
+            ),
+            _ => {
+                let words = format!("{full} is a {kind}, which only MariaDB has");
+                return Err(Failure::new(codes::src::TYPE_NOT_SUPPORTED, words));
+            }
+        };
+        let show = format!("SHOW CREATE {keyword} {full}");
+        let shown = self.conn.query_first::<Row, _>(&show).await;
+        let shown = shown.map_err(|e| failure(e, side).context(&show))?;
+        let part = |i| shown.as_ref().map(|r| text(r, i)).unwrap_or_default();
+        // An event has its time zone before the statement.
+        let shift = usize::from(kind == "event");
+        let statement = part(2 + shift);
+        if statement.is_empty() {
+            let code = match side {
+                Side::Source => codes::src::PRIVILEGE_MISSING,
+                Side::Destination => codes::dst::PRIVILEGE_MISSING,
+            };
+            return Err(Failure::new(
+                code,
+                format!(
+                    "the body of the {kind} {full} is hidden from this account: GRANT SELECT ON mysql.proc (MariaDB, MySQL 5.7) or \
+                     GRANT SHOW_ROUTINE ON *.* (MySQL 8 and later)"
+                ),
+            ));
+        }
+        let rows = self.rows(details, (database, name)).await?;
+        // Names of triggers may differ in case alone.
+        let row = rows.iter().find(|r| text(r, 0) == name).or(rows.first());
+        let detail = |i| row.map(|r| text(r, i)).unwrap_or_default();
+        let order = row.and_then(|r| number(r, 3)).unwrap_or_default();
+        Ok(ProgramDefinition {
+            kind: kind.to_owned(),
+            database: database.to_owned(),
+            name: name.to_owned(),
+            table: detail(2),
+            statement,
+            sql_mode: part(1),
+            collation: part(4 + shift),
+            time_zone: if kind == "event" { part(2) } else { String::new() },
+            // OceanBase quotes both parts.
+            definer: detail(1).replace("'@'", "@").trim_matches('\'').to_owned(),
+            order: order.try_into().unwrap_or(u32::MAX),
+            enabled: detail(3) == "ENABLED",
+        })
+    }
+
     /// All programs of a database that the account sees, by kind and name.
     pub async fn programs(&mut self, database: &str) -> Result<Vec<Program>, Failure> {
         let query = "SELECT 'trigger' AS a, trigger_name AS b FROM information_schema.triggers \
                      WHERE trigger_schema = ? \
                      UNION ALL SELECT LOWER(routine_type), routine_name FROM information_schema.routines \
-                     WHERE routine_schema = ? AND routine_type IN ('PROCEDURE', 'FUNCTION')";
+                     WHERE routine_schema = ?";
         let mut rows = self.rows(query, (database, database)).await?;
         let query =
             "SELECT 'event' AS a, event_name AS b FROM information_schema.events WHERE event_schema = ?";

@@ -39,7 +39,8 @@ pub(crate) fn required_settings(side: Side) -> [String; 2] {
         Side::Source => "",
         // Unique checks stay on: replays rely on duplicate-key errors, and InnoDB may skip the check
         // for secondary indexes when it is told to.
-        Side::Destination => ", foreign_key_checks = 0, unique_checks = 1",
+        // The variable keeps triggers with `catalog::TRIGGER_GUARD` from firing.
+        Side::Destination => ", foreign_key_checks = 0, unique_checks = 1, @omsnode_writes = 1",
     };
     [
         "SET NAMES utf8mb4".to_owned(),

@@ -5,18 +5,77 @@ use std::collections::BTreeSet;
 use mysql_async::{Conn, Error, prelude::Queryable};
 use oms_core::TableName;
 
-/// On what a privilege was granted.
+/// On what a line of `SHOW GRANTS` grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Scope {
+pub enum GrantScope {
+    /// Everything.
     Global,
-    /// A database, as a pattern with `%`, `_` and backslash.
+    /// Databases, as a pattern with `%`, `_` and backslash.
     Database(String),
+    /// A table or view.
     Table(TableName),
+    /// A routine, with `PROCEDURE` or `FUNCTION`.
+    Routine(&'static str, TableName),
+}
+
+/// A line of `SHOW GRANTS` that grants or revokes privileges, without what it says of the account and its password.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GrantLine {
+    /// The privileges as they are written, with their columns.
+    pub privileges: String,
+    /// On what.
+    pub scope: GrantScope,
+    /// Whether it takes them away.
+    pub revoked: bool,
+    /// WITH GRANT OPTION.
+    pub grantable: bool,
+}
+
+impl GrantLine {
+    /// Reads a line; `None` for one about roles or proxies.
+    pub fn parse(line: &str) -> Option<Self> {
+        let (revoked, rest, ending) = match line.strip_prefix("GRANT ") {
+            Some(rest) => (false, rest, " TO "),
+            None => (true, line.strip_prefix("REVOKE ")?, " FROM "),
+        };
+        // Names may contain " ON " and the like, so the line is read from the left, quotes respected.
+        let on = find_unquoted(rest, " ON ")?;
+        let (list, rest) = (rest.get(..on)?, rest.get(on + 4..)?);
+        let scope = rest.get(..find_unquoted(rest, ending)?)?;
+        let scope = scope.strip_prefix("TABLE ").unwrap_or(scope).trim();
+        let routine = ["PROCEDURE", "FUNCTION"]
+            .into_iter()
+            .find_map(|kind| Some((kind, scope.strip_prefix(kind)?.strip_prefix(' ')?)));
+        let scope = routine.map_or(scope, |(_, name)| name);
+        let dot = find_unquoted(scope, ".").filter(|_| !list.starts_with("PROXY"))?;
+        let (database, name) = (scope.get(..dot)?, scope.get(dot + 1..)?);
+        let full = || TableName::new(unquote(database), unquote(name));
+        Some(Self {
+            privileges: list.to_owned(),
+            scope: match (routine, database, name) {
+                (Some((kind, _)), ..) => GrantScope::Routine(kind, full()),
+                (None, "*", _) => GrantScope::Global,
+                (None, _, "*") => GrantScope::Database(unquote(database)),
+                (None, ..) => GrantScope::Table(full()),
+            },
+            revoked,
+            grantable: find_unquoted(rest, " WITH GRANT OPTION").is_some(),
+        })
+    }
+
+    /// Whether it is about all of this database.
+    pub fn covers(&self, database: &str) -> bool {
+        match &self.scope {
+            GrantScope::Global => true,
+            GrantScope::Database(pattern) => like(pattern, database),
+            GrantScope::Table(_) | GrantScope::Routine(..) => false,
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
 struct Entry {
-    scope: Scope,
+    scope: GrantScope,
     privileges: BTreeSet<String>,
     revoked: bool,
 }
@@ -63,13 +122,13 @@ impl Grants {
     pub fn has_global(&self, privilege: &str) -> bool {
         self.entries
             .iter()
-            .any(|e| !e.revoked && e.scope == Scope::Global && holds(e, privilege))
+            .any(|e| !e.revoked && e.scope == GrantScope::Global && holds(e, privilege))
     }
 
     /// Whether the privilege holds in the whole database.
     pub fn has_on_database(&self, privilege: &str, database: &str) -> bool {
         let matches = |e: &&Entry| match &e.scope {
-            Scope::Database(pattern) => like(pattern, database) && holds(e, privilege),
+            GrantScope::Database(pattern) => like(pattern, database) && holds(e, privilege),
             _ => false,
         };
         let granted = self.entries.iter().filter(|e| !e.revoked).find(matches).is_some();
@@ -83,7 +142,7 @@ impl Grants {
             || self
                 .entries
                 .iter()
-                .any(|e| !e.revoked && e.scope == Scope::Table(name.clone()) && holds(e, privilege))
+                .any(|e| !e.revoked && e.scope == GrantScope::Table(name.clone()) && holds(e, privilege))
     }
 }
 
@@ -95,28 +154,12 @@ fn holds(entry: &Entry, privilege: &str) -> bool {
 }
 
 fn entry(line: &str) -> Option<Entry> {
-    let (revoked, rest, ending) = match line.strip_prefix("GRANT ") {
-        Some(rest) => (false, rest, " TO "),
-        None => (true, line.strip_prefix("REVOKE ")?, " FROM "),
-    };
-    // Names may contain " ON " and the like, so the line is read from the left, quotes respected.
-    let on = find_unquoted(rest, " ON ")?;
-    let (list, scope) = (rest.get(..on)?, rest.get(on + 4..)?);
-    let scope = scope.get(..find_unquoted(scope, ending)?)?;
-    let scope = scope.strip_prefix("TABLE ").unwrap_or(scope).trim();
-    let (database, table) = match find_unquoted(scope, ".") {
-        Some(dot) => (scope.get(..dot)?, scope.get(dot + 1..)?),
-        // A proxy or a routine's grant without a database.
-        None => return None,
-    };
-    if list.starts_with("PROXY") || scope.starts_with("PROCEDURE ") || scope.starts_with("FUNCTION ") {
-        return None;
-    }
-    let scope = match (database, table) {
-        ("*", _) => Scope::Global,
-        (database, "*") => Scope::Database(unquote(database)),
-        (database, table) => Scope::Table(TableName::new(unquote(database), unquote(table))),
-    };
+    let GrantLine {
+        privileges: list,
+        scope,
+        revoked,
+        ..
+    } = GrantLine::parse(line)?;
     let mut privileges = BTreeSet::new();
     let mut depth = 0u32;
     let mut word = String::new();

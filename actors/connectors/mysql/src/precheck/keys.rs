@@ -1,11 +1,12 @@
 //! The items that there are.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const KEYS: [&str; 44] = [
+pub const KEYS: [&str; 45] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
     "DB_ACCOUNT_INCR_READ_PRIVILEGE",
+    "DB_ACCOUNT_PROGRAM_PRIVILEGE",
     "DB_ACCOUNT_WRITER_PRIVILEGE",
     "DB_CHARSET",
     "DB_COLUMN_COUNT",

@@ -286,7 +286,7 @@ pub(super) async fn destination(
         for object in catalog.objects(database).await? {
             objects.insert(object.name.clone(), object);
         }
-        for trigger in catalog.triggers(database).await? {
+        for trigger in catalog.firing_triggers(database).await? {
             if destinations.contains(&folded(&trigger.table, fold)) {
                 triggers.push(format!("`{}` on {}", trigger.name, trigger.table));
             }

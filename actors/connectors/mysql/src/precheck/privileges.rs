@@ -244,7 +244,7 @@ async fn followed(
 }
 
 /// `user@host` as statements want it.
-fn account_name(current: &str) -> String {
+pub fn account_name(current: &str) -> String {
     let quote = |part: &str| format!("'{}'", part.replace('\\', "\\\\").replace('\'', "''"));
     match current.rsplit_once('@') {
         Some((user, host)) => format!("{}@{}", quote(user), quote(host)),

@@ -9,7 +9,7 @@ use super::{
     log, moments, objects,
     pair::{self, End},
     plan::PrecheckPlan,
-    privileges,
+    privileges, visibility,
 };
 use crate::{
     catalog::Catalog,
@@ -48,6 +48,10 @@ pub async fn run(source: &Endpoint, destination: &Endpoint, plan: &PrecheckPlan)
             Ok(objects) => found = objects,
             Err(e) => ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Source, &e),
         }
+        // Only a project that follows its source switches over.
+        if plan.steps.incr {
+            visibility::check(&mut conn, &end.info, plan, Side::Source, &mut ledger).await;
+        }
         ends.0 = Some(end);
         close(conn).await;
     } else {
@@ -61,6 +65,7 @@ pub async fn run(source: &Endpoint, destination: &Endpoint, plan: &PrecheckPlan)
         if let Err(e) = check_destination(&mut conn, &end.info, plan, &found, &mut ledger).await {
             ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Destination, &e);
         }
+        visibility::check(&mut conn, &end.info, plan, Side::Destination, &mut ledger).await;
         ends.1 = Some(end);
         close(conn).await;
     } else {

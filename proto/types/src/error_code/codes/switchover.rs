@@ -21,6 +21,15 @@ area! {
     NO_WAY_BACK = "OMS-SWITCH-0005", StopAndAsk, "changes of the destination cannot come back",
         "The project that brings changes of the destination back to the source cannot be made, or does not run. The message says what \
          keeps it.",
-        "Mend that and `omsnode project switchover retry`. Who needs no way back leaves it out by name: `skip PROJECT way-back`, or \
+        "Fix that and `omsnode project switchover retry`. Who needs no way back leaves it out by name: `skip PROJECT way-back`, or \
          before writes are stopped `cancel` and `start --without-way-back REASON`.";
+    PROGRAMS_HIDDEN = "OMS-SWITCH-0006", StopAndAsk, "triggers, routines or events may be hidden from the account",
+        "Servers show triggers, routines and events only to accounts with privileges on them. What is not seen would be missing at the \
+         destination, and an unseen trigger would change the rows that omsnode writes.",
+        "Run the GRANT in the message and `omsnode project switchover retry`. If you know that there are none, skip the precheck by \
+         name: `omsnode project switchover skip PROJECT precheck --reason WHY`.";
+    TOO_MANY_ITEMS = "OMS-SWITCH-0007", StopAndAsk, "the switchover has more items than it can record",
+        "Definitions of triggers and events, and of everything that the destination refuses, are kept with the project. There are too \
+         many of them, or they are too long.",
+        "Move some of them by hand and drop them at the source, then `omsnode project switchover retry`.";
 }

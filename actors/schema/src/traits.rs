@@ -83,22 +83,29 @@ impl DestinationTraits {
         self.default_collations.get(charset).map(String::as_str)
     }
 
+    /// Those of [`Self::session_statements`] that every server takes: character set and SQL mode.
+    pub fn settings(&self) -> [&'static str; 2] {
+        let mode = match self.flavor {
+            Flavor::OceanBase => "SET SESSION sql_mode = 'STRICT_ALL_TABLES'",
+            Flavor::MySql | Flavor::MariaDb => {
+                "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'"
+            }
+        };
+        ["SET NAMES utf8mb4", mode]
+    }
+
     /// Statements for the session that executes converted statements: it must be strict, so that
     /// nothing is cut short silently, and yet accept the zero dates of the source.
     pub fn session_statements(&self) -> Vec<&'static str> {
-        let mut list = vec!["SET NAMES utf8mb4"];
+        let mut list = self.settings().to_vec();
         match self.flavor {
-            Flavor::OceanBase => list.push("SET SESSION sql_mode = 'STRICT_ALL_TABLES'"),
+            Flavor::OceanBase => {}
             Flavor::MySql => list.extend([
-                "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'",
                 "SET SESSION restrict_fk_on_non_standard_key = OFF",
                 "SET SESSION sql_generate_invisible_primary_key = OFF",
                 "SET SESSION sql_require_primary_key = OFF",
             ]),
-            Flavor::MariaDb => list.extend([
-                "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'",
-                "SET SESSION explicit_defaults_for_timestamp = ON",
-            ]),
+            Flavor::MariaDb => list.push("SET SESSION explicit_defaults_for_timestamp = ON"),
         }
         list
     }

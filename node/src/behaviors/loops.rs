@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::{precheck::listed, server_id};
 use crate::connectors::Connector;
 
-const KEY: &str = "LOOP_TEST";
+pub(super) const KEY: &str = "LOOP_TEST";
 /// How long a mark may take to come out of the log.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -68,21 +68,40 @@ pub(super) async fn item(
             "Let the server log the database omsnode_meta: it must not be left out by binlog_ignore_db, binlog_do_db or, at a \
              replica, by replicate-ignore-db.",
         ),
-        Ok(Seen::Unmarked(tables)) => item(
-            PrecheckStatus::Failed,
-            Some(codes::schema::ENGINE_NOT_SUPPORTED),
-            format!(
-                "changes of tables without transactions bear no mark: {}",
-                listed(&tables)
-            ),
-            "Convert them to InnoDB, or remove them from the project before it is turned round.",
-        ),
+        Ok(Seen::Unmarked(tables)) => unmarked(side, &tables),
         Err(failure) => item(
             PrecheckStatus::Failed,
             Some(failure.code()),
             failure.text(),
             failure.code().action(),
         ),
+    }
+}
+
+/// The part of the test that writes nothing, so that a switchover can ask for it while the applications still write.
+pub(super) async fn engines(
+    end: &Connector,
+    side: PrecheckSide,
+    tables: &[TableName],
+) -> Option<PrecheckItem> {
+    // Other items say why tables cannot be read.
+    let plain = plain_tables(end, tables).await.ok()?;
+    (end.kind() != DataSourceKind::Oceanbase && !plain.is_empty()).then(|| unmarked(side, &plain))
+}
+
+fn unmarked(side: PrecheckSide, tables: &[String]) -> PrecheckItem {
+    PrecheckItem {
+        key: KEY,
+        side,
+        status: PrecheckStatus::Failed,
+        skippable: false,
+        code: Some(codes::schema::ENGINE_NOT_SUPPORTED),
+        message: format!(
+            "changes of tables without transactions bear no mark: {}",
+            listed(tables)
+        ),
+        action: "Convert them to InnoDB, remove them from the project, or switch over `--without-way-back`."
+            .to_owned(),
     }
 }
 

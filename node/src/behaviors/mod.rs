@@ -293,7 +293,10 @@ impl Behaviors {
         let began = position(Some(&store.store_start))?;
         let number = server_id(&id.to_string());
         let connection = source.connection();
-        let source = source.following(number, partial_rows(spec), followed(project), began.as_ref())?;
+        let source = match source.locking(number, partial_rows(spec)) {
+            Some(locking) if full.lock_keyless_tables => locking,
+            _ => source.following(number, partial_rows(spec), followed(project), began.as_ref())?,
+        };
         let (source, left_out) = chosen(source, project);
         let sink = self.sink(id, destination, (&source, &connection), project, spec)?;
         let import =

@@ -98,6 +98,10 @@ pub(crate) async fn precheck_items(
             items.extend(Box::pin(generated_columns::item(destination, &plan, reverse)).await);
         }
     }
+    if connected && !spec.reverse_of.is_empty() {
+        let tables: Vec<TableName> = plan.tables.iter().map(|(_, name)| name.clone()).collect();
+        items.extend(Box::pin(loops::engines(destination, PrecheckSide::Destination, &tables)).await);
+    }
     if plan.steps.schema && connected && !spec.publishes() {
         let planning = SchemaPlanning {
             source: source.clone(),
@@ -420,6 +424,7 @@ impl Behavior for Precheck {
         if !self.spec.reverse_of.is_empty() {
             let loops = self.loops(context).await;
             read_only_for_others(&mut items, &loops);
+            items.retain(|item| item.key != loops::KEY);
             items.extend(loops);
         }
         let state = self.metadata.latest().await?;

@@ -1,6 +1,7 @@
 //! Schema migration: databases, tables, foreign keys, views, and indexes after the rows.
 
 mod existing_view;
+mod functions;
 mod hindrance;
 mod planning;
 mod shown;
@@ -62,6 +63,9 @@ const EXISTS: [u16; 4] = [1007, 1050, 1061, 1826];
 
 /// `ER_SP_ALREADY_EXISTS`.
 const ROUTINE_EXISTS: u16 = 1304;
+
+/// `ER_CANT_DROP_FIELD_OR_KEY`.
+const NOTHING_TO_DROP: u16 = 1091;
 
 /// A key by which planned and recorded objects find each other: names at the source.
 type Key = (i32, String, String, String);
@@ -473,6 +477,8 @@ async fn execute(conn: &mut Conn, object: &SchemaObject) -> Result<(), Refusal> 
             Ok(()) => {}
             // Another view that calls the function came first.
             Err(Error::Server(e)) if e.code == ROUTINE_EXISTS && !object.edited => {}
+            // A run that was cut off has dropped the column that the next statement adds again.
+            Err(Error::Server(e)) if e.code == NOTHING_TO_DROP && !object.edited => {}
             Err(e) => {
                 let exists = matches!(&e, Error::Server(e) if EXISTS.contains(&e.code));
                 let failure = failure(e, Side::Destination).context(label(object));

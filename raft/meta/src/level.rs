@@ -49,6 +49,7 @@ fn of_spec(spec: &ProjectSpec) -> u32 {
     let schema = spec.schema.as_ref();
     let verify = spec.verify.unwrap_or_default();
     let needs = [
+        (7, spec.full.is_some_and(|full| full.lock_keyless_tables)),
         (6, spec.rocketmq.is_some() || spec.conflicts.is_some()),
         (6, spec.kafka.as_ref().is_some_and(newest_messages)),
         (6, follows && chooses),

@@ -1178,6 +1178,8 @@ fn comparing_where_changes_are_lost_and_verifying_again_need_level_6() {
     let mut bounded = plain.clone();
     bounded.full.get_or_insert_default().max_replica_lag_seconds = 5;
     assert_eq!(level_of(&set(&bounded)), 6);
+    bounded.full.get_or_insert_default().lock_keyless_tables = true;
+    assert_eq!(level_of(&set(&bounded)), 7);
     let choices: [fn(&mut v1::ProjectSpec); 4] = [
         |s| s.incremental.get_or_insert_default().lost_changes = v1::LostChanges::Reconcile as i32,
         |s| s.verify.get_or_insert_default().again_after_seconds = 60,

@@ -127,6 +127,7 @@ pub struct Converted {
     /// Indexes that wait until the rows are there ([`IndexPolicy::AfterData`]).
     pub deferred: Vec<Statement>,
     /// Indexes, checks and triggers that depend on the session's time zone, and therefore wait for the switchover.
+    /// The statements of one object follow each other.
     pub zone_dependent: Vec<Statement>,
     /// What was changed.
     pub notes: Vec<ConversionNote>,

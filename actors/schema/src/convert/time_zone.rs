@@ -14,7 +14,7 @@ use super::{
 use crate::{
     CheckDefinition, ColumnDefinition, DataType, DestinationTraits, Flavor, IndexDefinition, IndexKind,
     IndexPartKey, TableDefinition, TableName,
-    definition::{check_clause, index_clause},
+    definition::{check_clause, column_clause, index_clause},
     syntax::{self, Operand},
 };
 
@@ -166,10 +166,26 @@ impl Postponed {
             };
             list.push(Statement { object, sql });
         };
+        // OceanBase computes a virtual column in the time zone in which it was defined, which is UTC so far.
+        let in_utc = |c: &&ColumnDefinition| {
+            let at_source = work.table.column(&c.name);
+            work.destination.flavor == Flavor::OceanBase
+                && at_source.is_some_and(|c| column_depends(work.table, c, 0))
+        };
+        let mut in_utc: Vec<&ColumnDefinition> = converted.columns.iter().filter(in_utc).collect();
         for old in &self.indexes {
             if let Some(new) = index::convert(work, old, converted, report) {
                 let label = format!("key {}", syntax::identifier(&new.name));
                 report.changed(&label, WAITS, "with the table", "at the switchover");
+                let is_part = |c: &mut &ColumnDefinition| {
+                    let mut parts = new.parts.iter();
+                    parts.any(|p| matches!(&p.key, IndexPartKey::Column(name) if name.eq_ignore_ascii_case(&c.name)))
+                };
+                for column in in_utc.extract_if(.., is_part) {
+                    for sql in redefined(name, converted, column) {
+                        add(ObjectKind::Index, &new.name, sql);
+                    }
+                }
                 let clause = index_clause(&new, work.destination.flavor);
                 add(
                     ObjectKind::Index,
@@ -177,6 +193,15 @@ impl Postponed {
                     format!("ALTER TABLE {name} ADD {clause}"),
                 );
             }
+        }
+        for column in in_utc {
+            let label = format!("column {}", syntax::identifier(&column.name));
+            report.weakened(
+                &label,
+                "time zone in which it is computed",
+                "the session's",
+                "UTC",
+            );
         }
         let checks: Vec<_> = self
             .checks
@@ -206,11 +231,32 @@ impl Postponed {
                     TableName::new(&name.database, &trigger),
                     assignments.join(", ")
                 );
+                if work.destination.flavor == Flavor::OceanBase {
+                    // It wants a default database, even with all names in full.
+                    let database = syntax::identifier(&name.database);
+                    add(ObjectKind::Trigger, &trigger, format!("USE {database}"));
+                }
                 add(ObjectKind::Trigger, &trigger, sql);
             }
         }
         list
     }
+}
+
+/// Drops a virtual column of OceanBase and adds it in the same place. MODIFY would keep its time zone.
+fn redefined(name: &TableName, table: &TableDefinition, column: &ColumnDefinition) -> [String; 2] {
+    let before = table.columns.iter().take_while(|c| c.name != column.name).last();
+    let place = before.map_or("FIRST".to_owned(), |c| {
+        format!("AFTER {}", syntax::identifier(&c.name))
+    });
+    let clause = column_clause(column, Flavor::OceanBase);
+    [
+        format!(
+            "ALTER TABLE {name} DROP COLUMN {}",
+            syntax::identifier(&column.name)
+        ),
+        format!("ALTER TABLE {name} ADD COLUMN {clause} {place}"),
+    ]
 }
 
 /// A name of at most 64 characters that no other table's trigger has.

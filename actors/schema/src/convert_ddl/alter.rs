@@ -282,7 +282,7 @@ fn options(alter: &AlterTable, before: &TableDefinition, after: &TableDefinition
         let collation = new
             .collation
             .as_ref()
-            .map(|c| format!(" COLLATE={c}"))
+            .map(|c| format!(" COLLATE={}", crate::definition::collation_name(c)))
             .unwrap_or_default();
         add(format!("DEFAULT CHARACTER SET={charset}{collation}"));
     }

@@ -293,8 +293,10 @@ impl Builder<'_> {
                         ..planned(part, after)
                     });
                 }
-                for statement in &converted.zone_dependent {
-                    parts_of_it.checks.push(self.zone_dependent(&record, statement));
+                for statements in converted.zone_dependent.chunk_by(|a, b| a.object == b.object) {
+                    parts_of_it
+                        .checks
+                        .extend(self.zone_dependent(&record, statements));
                 }
                 self.tables.insert(name, wanted.clone());
             }
@@ -307,19 +309,17 @@ impl Builder<'_> {
 
     /// What waits for the switchover because it depends on the time zone. It is evaluated in the zone that the
     /// destination's applications get.
-    fn zone_dependent(&self, table: &ObjectRecord, statement: &Statement) -> PlannedObject {
-        let mut part = self.part(&table.source, &statement.object);
-        let statements = [
-            "SET time_zone = DEFAULT",
-            &statement.sql,
-            "SET time_zone = '+00:00'",
-        ];
-        part.ready(statements.map(str::to_owned).into(), Vec::new());
+    fn zone_dependent(&self, table: &ObjectRecord, statements: &[Statement]) -> Option<PlannedObject> {
+        let mut part = self.part(&table.source, &statements.first()?.object);
+        let mut list = vec!["SET time_zone = DEFAULT".to_owned()];
+        list.extend(statements.iter().map(|s| s.sql.clone()));
+        list.push("SET time_zone = '+00:00'".to_owned());
+        part.ready(list, Vec::new());
         self.complete_if_there(&mut part);
-        PlannedObject {
+        Some(PlannedObject {
             at_switchover: true,
             ..planned(part, vec![table.name.clone()])
-        }
+        })
     }
 
     fn part(&self, table: &ObjectName, name: &ObjectName) -> ObjectRecord {

@@ -60,3 +60,25 @@ fn the_destination_evaluates_nothing_of_it_before_the_switchover() {
         ]
     );
 }
+
+#[test]
+fn oceanbase_defines_an_indexed_virtual_column_again() {
+    let body = format!("{COLUMNS}, KEY `daily` (`v`){TAIL}");
+    let result = converted(MY, "seekdb", &body, &ConvertOptions::default());
+    let later: Vec<&str> = result.zone_dependent.iter().map(|s| s.sql.as_str()).collect();
+    assert_eq!(
+        later,
+        [
+            "ALTER TABLE `d`.`t` DROP COLUMN `v`",
+            "ALTER TABLE `d`.`t` ADD COLUMN `v` date GENERATED ALWAYS AS (cast(`a` as date)) VIRTUAL AFTER `d`",
+            "ALTER TABLE `d`.`t` ADD KEY `daily` (`v`)",
+        ]
+    );
+    let plain = converted(
+        MY,
+        "seekdb",
+        &format!("{COLUMNS}{TAIL}"),
+        &ConvertOptions::default(),
+    );
+    assert!(plain.notes.iter().any(|n| n.lossy && n.to == "UTC"));
+}

@@ -6,7 +6,8 @@ use oms_apply::{TableShape, added_column_type};
 use oms_core::{ColumnType, Failure, ObjectKind, ObjectName, TableName, TableSchema};
 use oms_mysql::{
     catalog::{Catalog, Trigger},
-    connection::{ServerInfo, Side, connect},
+    connection::{ServerInfo, Side, connect, failure},
+    precheck::Grants,
 };
 use oms_proto::{
     meta::{QualifiedName, SelectedObject},
@@ -17,7 +18,13 @@ use oms_schema::{
     IndexPolicy, IntegerKind, MigrationPlan, ObjectError, PlanRequest, Renames, SourceObject, plan,
 };
 
-use super::super::traits::{destination_traits, source_traits};
+use super::{
+    super::{
+        programs::Target,
+        traits::{destination_traits, source_traits},
+    },
+    functions::{self, Routines},
+};
 use crate::{connectors::Connector, selection::choices};
 
 /// Plans the objects of a spec. Reads both sides, changes neither.
@@ -153,7 +160,19 @@ impl SchemaPlanning {
             existing_tables: &existing_tables,
             existing_objects: &existing_objects,
         };
-        let plan = plan(request);
+        let mut plan = plan(request);
+        if functions::are_called(&plan) {
+            let grants = Grants::of(&mut destination).await;
+            let routines = Routines {
+                grants: grants.map_err(|e| failure(e, Side::Destination))?,
+                source: &mut Catalog::new(&mut source, info.flavor, Side::Source),
+                destination: &mut Catalog::new(&mut destination, to_info.flavor, Side::Destination),
+                target: Target::new(&options.renames, &info, &to_info),
+                databases,
+                restore: to.settings().map(str::to_owned).into(),
+            };
+            Box::pin(routines.add_to(&mut plan)).await?;
+        }
         for statement in to.session_statements() {
             tracing::debug!(statement, "session of schema migration");
         }

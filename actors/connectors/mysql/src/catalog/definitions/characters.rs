@@ -84,9 +84,18 @@ impl Catalog<'_> {
              SELECT {value} FROM m WHERE n = 1",
             without_rows(table)
         );
+        let (has, part) = match set {
+            true => (
+                format!("(v | 0) & {number}"),
+                format!(
+                    "SUBSTRING_INDEX(SUBSTRING_INDEX(v, ',', BIT_COUNT((v | 0) & ({number} - 1)) + 1), ',', -1)"
+                ),
+            ),
+            false => (format!("(v | 0) = {number}"), "v".to_owned()),
+        };
         let stored = format!(
-            "SELECT {value} FROM (SELECT {column} AS v FROM {table} LIMIT {SEARCHED_ROWS}) m \
-             WHERE CAST(v AS UNSIGNED) = {number} LIMIT 1"
+            "SELECT {} FROM (SELECT {column} AS v FROM {table} LIMIT {SEARCHED_ROWS}) m WHERE {has} LIMIT 1",
+            exact(&part)
         );
         let text = |bytes: Option<Vec<u8>>| String::from_utf8(bytes?).ok().filter(|t| is_shown_as(t, shown));
         for query in [made, stored] {

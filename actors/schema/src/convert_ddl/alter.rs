@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     AlterClause, AlterTable, ConversionNote, Converted, Flavor, Refusal, TableDefinition, TableOption,
-    syntax, track,
+    definition::collation_name, syntax, track,
 };
 
 pub(super) fn table(r: &DdlRequest<'_>, alter: &AlterTable) -> Part {
@@ -282,7 +282,7 @@ fn options(alter: &AlterTable, before: &TableDefinition, after: &TableDefinition
         let collation = new
             .collation
             .as_ref()
-            .map(|c| format!(" COLLATE={}", crate::definition::collation_name(c)))
+            .map(|c| format!(" COLLATE={}", collation_name(c)))
             .unwrap_or_default();
         add(format!("DEFAULT CHARACTER SET={charset}{collation}"));
     }

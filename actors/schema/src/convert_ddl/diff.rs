@@ -118,6 +118,7 @@ pub(super) fn columns(
             }
         }
     }
+    let mut recoded = Vec::new();
     for (at, column) in new.columns.iter().enumerate() {
         let before = at.checked_sub(1).and_then(|i| new.columns.get(i));
         let clause = column_clause(column, flavor);
@@ -163,6 +164,8 @@ pub(super) fn columns(
             }
             let words = format!("CHANGE COLUMN {} {clause}{place}", identifier(&from.name));
             list.push(Change::new(Rank::Column, words, facts));
+        } else if flavor == Flavor::OceanBase && place.is_empty() && only_changes_collation(from, column) {
+            recoded.push(format!("MODIFY COLUMN {clause}"));
         } else if !(same && place.is_empty()) {
             list.push(Change::new(
                 Rank::Column,
@@ -171,7 +174,16 @@ pub(super) fn columns(
             ));
         }
     }
+    // OceanBase rewrites the table for each statement that changes a collation, and takes these together.
+    if !recoded.is_empty() {
+        list.push(Change::new(Rank::Column, recoded.join(", "), Vec::new()));
+    }
     list
+}
+
+fn only_changes_collation(old: &ColumnDefinition, new: &ColumnDefinition) -> bool {
+    let is_plain = old.generated.is_none() && new.generated.is_none();
+    old.collation != new.collation && (&old.ty, old.nullable) == (&new.ty, new.nullable) && is_plain
 }
 
 /// FIRST or AFTER, if the column is not where it belongs; the order is as it will be then.

@@ -106,31 +106,31 @@ pub(super) fn offset(a: &Alteration<'_>, guards: &mut Vec<DdlStep>) -> Result<Op
 
 /// If the statement computes a column's values in the session's time zone: the columns whose times it converts.
 fn converted_columns(a: &Alteration<'_>, column: &AlteredColumn<'_>) -> Option<Vec<String>> {
-    let default = match column.source_new.and_then(|new| new.default.as_ref()) {
-        Some(DefaultValue::Expression(text)) if column.old.is_none() => Some(text.as_str()),
-        _ => None,
+    let timestamps = |expression: &str| {
+        let words = syntax::words(expression).into_iter();
+        let read = words.filter(|word| a.destination.before.column(word).is_some_and(is_timestamp));
+        read.collect::<Vec<_>>()
     };
-    let is_virtual = (column.new.generated.as_ref()).is_some_and(|g| g.kept == oms_core::Generated::Virtual);
-    let Some(expression) = column.computed_expression().filter(|_| !is_virtual).or(default) else {
-        let old = column
-            .old
-            .filter(|old| is_timestamp(old) != is_timestamp(column.new))?;
-        return Some(vec![old.name.clone()]);
+    if let Some(expression) = column.computed_expression() {
+        let depends = a
+            .source
+            .after
+            .zone_dependent_columns()
+            .contains(&column.source_new?);
+        return depends.then(|| timestamps(expression));
+    }
+    if let Some(old) = column.old {
+        return (is_timestamp(old) != is_timestamp(column.new)).then(|| vec![old.name.clone()]);
+    }
+    let Some(DefaultValue::Expression(default)) = &column.source_new?.default else {
+        return None;
     };
-    let read: Vec<String> = syntax::words(expression)
-        .into_iter()
-        .filter(|word| a.source.after.column(word).is_some_and(is_timestamp))
-        .collect();
-    let calls = |function| syntax::has_function(expression, function);
+    let calls = |function| syntax::has_function(default, function);
     // The current time is the same instant in every zone.
     let is_local = is_timestamp(column.new) && !calls("now") && !calls("current_timestamp");
-    let converts = calls("from_unixtime") || calls(UNIX_TIMESTAMP) && !syntax::words(expression).is_empty();
-    (is_local || converts || !read.is_empty()).then(|| {
-        let known = read.into_iter();
-        known
-            .filter(|name| a.destination.before.column(name).is_some())
-            .collect()
-    })
+    let converts = calls("from_unixtime") || calls(UNIX_TIMESTAMP) && !syntax::words(default).is_empty();
+    let read = timestamps(default);
+    (is_local || converts || !read.is_empty()).then_some(read)
 }
 
 /// A definition with the defaults of its TIMESTAMP columns as a session with this offset from UTC writes them.

@@ -12,3 +12,4 @@ mod conversion;
 mod property;
 mod reading;
 mod refusals;
+mod sessions;

@@ -130,7 +130,9 @@ impl Judge {
             concerned.extend(tables.keys().filter(|table| table.database == *name).cloned());
         }
         if !ddl.context.exact && !concerned.is_empty() {
-            let reason = "its text is not UTF-8, or it is not known to be".to_owned();
+            let reason = "its text cannot be read exactly: it has bytes that are no characters of the client's character set, \
+                          or a backslash or || under SET STATEMENT sql_mode"
+                .to_owned();
             return Judgement {
                 verdict: refuse(codes::schema::STATEMENT_NOT_UNDERSTOOD.as_str(), reason),
                 forgotten: Vec::new(),

@@ -7,7 +7,11 @@ use std::{
     sync::Arc,
 };
 
-use oms_core::{ColumnType, Failure, PrecheckSide, TableName, TablePair, TableSchema, codes};
+pub(super) use oms_core::table_rules::folded;
+use oms_core::{
+    ColumnType, Failure, PrecheckSide, TableName, TablePair, TableSchema, codes,
+    table_rules::{KeyProblem, key_problems, name_collisions},
+};
 
 use super::{
     foreign_keys,
@@ -106,20 +110,16 @@ fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: 
     let mut wide = Vec::new();
     let mut large = 0usize;
     for table in tables {
-        match table.row_key_columns() {
-            None => keyless.push(table.name.to_string()),
-            Some(columns) => {
-                let bad = |i: &usize| {
-                    let ty = table.columns.get(*i).map(|c| &c.ty);
-                    matches!(ty, Some(ColumnType::Float | ColumnType::Double))
-                };
-                if columns.iter().any(bad) {
-                    float.push(table.name.to_string());
-                }
-                let made = |i: &usize| table.columns.get(*i).is_some_and(|c| c.generated.is_some());
-                if columns.iter().any(made) {
-                    generated.push(table.name.to_string());
-                }
+        if table.row_key().is_none() {
+            keyless.push(table.name.to_string());
+        }
+        let problems = key_problems(table);
+        for (list, wanted) in [
+            (&mut float, KeyProblem::Float),
+            (&mut generated, KeyProblem::Generated),
+        ] {
+            if problems.iter().any(|(_, problem)| *problem == wanted) {
+                list.push(table.name.to_string());
             }
         }
         if table
@@ -351,15 +351,12 @@ pub(super) async fn destination(
 
 /// Two sources may not become one destination table, also not by the destination's folding, unless they are merged.
 fn collisions(plan: &PrecheckPlan, fold: bool, ledger: &mut Ledger) {
-    let mut seen: BTreeMap<TableName, &(TableName, TableName)> = BTreeMap::new();
     let mut same = Vec::new();
-    for pair in plan.tables.iter().chain(&plan.views) {
+    for (first, pair) in name_collisions(plan.tables.iter().chain(&plan.views), fold) {
         let (source, destination) = pair;
-        if let Some(first) = seen.insert(folded(destination, fold), pair) {
-            let merged = plan.merges && plan.tables.contains(first) && plan.tables.contains(pair);
-            if !(merged && first.1 == *destination) {
-                same.push(format!("{} and {source} become {destination}", first.0));
-            }
+        let merged = plan.merges && plan.tables.contains(first) && plan.tables.contains(pair);
+        if !(merged && first.1 == *destination) {
+            same.push(format!("{} and {source} become {destination}", first.0));
         }
     }
     ledger.none_of(
@@ -370,14 +367,6 @@ fn collisions(plan: &PrecheckPlan, fold: bool, ledger: &mut Ledger) {
         "objects that become one",
         "Rename one of them in the project.",
     );
-}
-
-pub(super) fn folded(name: &TableName, fold: bool) -> TableName {
-    if fold {
-        TableName::new(name.database.to_lowercase(), name.table.to_lowercase())
-    } else {
-        name.clone()
-    }
 }
 
 fn find<'o>(objects: &'o BTreeMap<TableName, Object>, name: &TableName, fold: bool) -> Option<&'o Object> {

@@ -1,0 +1,349 @@
+//! A statement means at the destination what it meant in its session, and leaves the same rows.
+
+use oms_schema::{
+    ConvertedDdl, DdlOutcome, DdlRequest, DdlStatement, Flavor, SchemaTracker, StatementContext, convert_ddl,
+};
+
+use crate::cells;
+
+const STRICT: u64 = 1 << 21;
+const PIPES_AS_CONCAT: u64 = 1 << 1;
+const ORACLE: u64 = 1 << 9 | PIPES_AS_CONCAT;
+
+/// Statements of one source, converted one after the other.
+struct Session {
+    tracker: SchemaTracker,
+    context: StatementContext,
+    destination: Flavor,
+}
+
+impl Session {
+    fn new(source: Flavor, destination: Flavor, tables: &[&str]) -> Self {
+        let mut tracker = cells::tracker_of(source);
+        for sql in tables {
+            cells::follow(&mut tracker, sql, source);
+        }
+        Self {
+            tracker,
+            context: cells::context_of(source),
+            destination,
+        }
+    }
+
+    fn with_mode(mut self, bits: u64) -> Self {
+        self.context = self.context.with_sql_mode(bits);
+        self
+    }
+
+    /// At UTC+8, where `2000-01-01` is known.
+    fn in_zone(mut self) -> Self {
+        self.context.time_zone = Some("+08:00".into());
+        self.context.offset_s = Some(8 * 3600);
+        self.context.instants = [("2000-01-01".to_owned(), 946_656_000_000_000)].into();
+        self
+    }
+
+    fn convert(&mut self, sql: &str) -> ConvertedDdl {
+        let statement = DdlStatement::parse(sql, &self.context).unwrap();
+        let before = self.tracker.clone();
+        self.tracker.apply(&statement, &self.context).unwrap();
+        convert_ddl(&DdlRequest {
+            statement: &statement,
+            context: &self.context,
+            before: &before,
+            after: &self.tracker,
+            source: &cells::source_of(self.context.flavor),
+            destination: &cells::destination(self.destination),
+            options: &cells::options(),
+            selection: &cells::Everything,
+        })
+    }
+
+    /// The steps without quotes and the usual character set.
+    fn steps(&mut self, sql: &str) -> Vec<String> {
+        let converted = self.convert(sql);
+        assert_eq!(converted.outcome, DdlOutcome::Converted, "{sql}");
+        let plain = |sql: &str| {
+            let sql = sql
+                .replace('`', "")
+                .replace("dest.", "")
+                .replace(" CHARACTER SET utf8mb4", "");
+            sql.replace(" COLLATE utf8mb4_general_ci", "")
+        };
+        converted.steps.iter().map(|step| plain(&step.sql)).collect()
+    }
+
+    fn refusal(&mut self, sql: &str) -> String {
+        match self.convert(sql).outcome {
+            DdlOutcome::Unsupported(refusal) => refusal.reason,
+            other => panic!("{sql}: {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn expressions_keep_their_meaning_without_their_mode() {
+    let oracle = "if(coalesce(a, b) is null, null, concat_ws('', a, b))";
+    for (mode, written, meant) in [
+        (0, "a || b", "a || b"),
+        (PIPES_AS_CONCAT, "a||'-'||b", "concat(a, '-', b)"),
+        (
+            PIPES_AS_CONCAT,
+            "1 + upper(a || b) || (b)",
+            "1 + concat(upper(concat(a, b)), (b))",
+        ),
+        (
+            PIPES_AS_CONCAT,
+            "a || _latin1'x' collate latin1_bin = b",
+            "concat(a, _latin1'x' collate latin1_bin) = b",
+        ),
+        (
+            PIPES_AS_CONCAT,
+            "case when a then b || a end || b",
+            "concat(case when a then concat(b, a) end, b)",
+        ),
+        (ORACLE, "a || b", oracle),
+        (ORACLE, "concat(a, b)", oracle),
+        (ORACLE, "length(a)", "char_length(a)"),
+        (
+            1 << 29,
+            "not a between 1 and 2 or b is not null",
+            "! a between 1 and 2 or b is not null",
+        ),
+    ] {
+        let context = cells::context_of(Flavor::MariaDb).with_sql_mode(mode);
+        let sql = format!("ALTER TABLE t ADD x int AS ({written})");
+        let read = DdlStatement::parse(&sql, &context).unwrap().to_string();
+        assert!(read.contains(&format!("AS ({meant})")), "{read}");
+    }
+    for (mode, written) in [(ORACLE, "a || b * 2"), (PIPES_AS_CONCAT, "-a || b")] {
+        let context = cells::context_of(Flavor::MariaDb).with_sql_mode(mode);
+        let sql = format!("ALTER TABLE t ADD x int AS ({written})");
+        assert!(DdlStatement::parse(&sql, &context).is_err(), "{written}");
+    }
+}
+
+#[test]
+fn oracle_mode_has_types_of_its_own() {
+    let mut session = Session::new(Flavor::MariaDb, Flavor::MariaDb, &[]).with_mode(ORACLE | STRICT);
+    for (written, meant) in [
+        ("DATE", "datetime"),
+        ("mariadb_schema.date", "date"),
+        ("NUMBER", "double"),
+        ("NUMBER(5,2)", "decimal(5,2)"),
+        ("VARCHAR2(9)", "varchar(9)"),
+        ("RAW(4)", "varbinary(4)"),
+        ("CLOB", "longtext"),
+        ("BLOB", "longblob"),
+    ] {
+        let steps = session.steps(&format!("ALTER TABLE t ADD x {written}"));
+        assert_eq!(
+            steps,
+            [format!("ALTER TABLE t ADD COLUMN x {meant} DEFAULT NULL")]
+        );
+        session.convert("ALTER TABLE t DROP x");
+    }
+}
+
+#[test]
+fn only_the_first_timestamp_of_the_table_gets_the_current_time() {
+    let mut session = Session::new(
+        Flavor::MariaDb,
+        Flavor::MariaDb,
+        &["CREATE TABLE w (id int PRIMARY KEY)"],
+    );
+    session.context.explicit_timestamps = false;
+    assert_eq!(
+        session.steps("ALTER TABLE w ADD a timestamp"),
+        [
+            "ALTER TABLE w ADD COLUMN a timestamp NOT NULL DEFAULT CURRENT_TIMESTAMP ON UPDATE CURRENT_TIMESTAMP"
+        ]
+    );
+    assert_eq!(
+        session.steps("ALTER TABLE w ADD b timestamp"),
+        ["ALTER TABLE w ADD COLUMN b timestamp NOT NULL DEFAULT '0000-00-00 00:00:00'"]
+    );
+}
+
+#[test]
+fn written_times_are_kept_in_utc() {
+    let mut session = Session::new(Flavor::MySql, Flavor::MySql, &[]).in_zone();
+    assert_eq!(
+        session.steps("ALTER TABLE t ADD at timestamp NOT NULL DEFAULT '2000-01-01'"),
+        ["ALTER TABLE t ADD COLUMN at timestamp NOT NULL DEFAULT '1999-12-31 16:00:00'"]
+    );
+    let create = "CREATE TABLE w (c int) PARTITION BY RANGE (c) (PARTITION p VALUES LESS THAN (UNIX_TIMESTAMP('2000-01-01')))";
+    assert!(session.steps(create).concat().contains("LESS THAN (946656000)"));
+    let computed = "ALTER TABLE w ADD PARTITION (PARTITION q VALUES LESS THAN (UNIX_TIMESTAMP('2000-01-01' + INTERVAL 1 DAY)))";
+    assert!(session.refusal(computed).contains("time zone +08:00"));
+    assert!(
+        session
+            .refusal("ALTER TABLE t ADD u timestamp DEFAULT '2001-01-01'")
+            .contains("time zone +08:00")
+    );
+}
+
+#[test]
+fn a_conversion_of_times_runs_in_the_zone_of_the_source() {
+    let change = "ALTER TABLE t MODIFY d timestamp NULL DEFAULT '2000-01-01'";
+    let session = || Session::new(Flavor::MySql, Flavor::MySql, &[]).in_zone();
+    let steps = session().convert(change).steps;
+    assert_eq!(steps.len(), 1);
+    assert!(
+        steps[0].sql.ends_with("DEFAULT '2000-01-01 00:00:00'"),
+        "{steps:?}"
+    );
+    assert!(
+        steps[0]
+            .session
+            .to_sql(Flavor::MySql)
+            .ends_with("time_zone = '+08:00'")
+    );
+    // The zone had daylight saving time once.
+    let mut once = session();
+    once.context.offset_since = Some(1993);
+    assert!(
+        once.convert(change).steps[0]
+            .guard
+            .as_ref()
+            .unwrap()
+            .contains("before 1993")
+    );
+    let mut seasonal = session();
+    seasonal.context.offset_s = None;
+    assert!(seasonal.refusal(change).contains("no known fixed offset"));
+}
+
+#[test]
+fn nulls_become_what_the_source_made_of_them() {
+    let table = "CREATE TABLE w (id int PRIMARY KEY, a int, at timestamp NULL, u datetime ON UPDATE CURRENT_TIMESTAMP)";
+    let session = |mode| Session::new(Flavor::MySql, Flavor::OceanBase, &[table]).with_mode(mode);
+    assert_eq!(
+        session(STRICT).steps("ALTER TABLE w MODIFY a int NOT NULL").len(),
+        1
+    );
+    assert_eq!(
+        session(0).steps("ALTER TABLE w CHANGE a b varchar(9) NOT NULL"),
+        [
+            "ALTER TABLE w MODIFY COLUMN a varchar(9)",
+            "UPDATE w SET a = '', u = u WHERE a IS NULL",
+            "ALTER TABLE w RENAME COLUMN a TO b",
+            "ALTER TABLE w MODIFY COLUMN b varchar(9) NOT NULL",
+        ]
+    );
+    assert_eq!(
+        session(STRICT).steps("ALTER TABLE w MODIFY at timestamp NOT NULL")[0],
+        "UPDATE w SET at = '2023-11-14 22:13:20', u = u WHERE at IS NULL"
+    );
+}
+
+#[test]
+fn values_are_cut_only_where_both_servers_cut_alike() {
+    let is_cut = |source, mode, sql| {
+        let converted = Session::new(source, Flavor::OceanBase, &[])
+            .with_mode(mode)
+            .convert(sql);
+        converted.steps.last().unwrap().session.non_strict
+    };
+    assert!(is_cut(Flavor::MariaDb, 0, "ALTER TABLE t MODIFY b varchar(3)"));
+    assert!(!is_cut(
+        Flavor::MariaDb,
+        STRICT,
+        "ALTER TABLE t MODIFY b varchar(3)"
+    ));
+    assert!(is_cut(Flavor::MySql, 0, "ALTER TABLE t MODIFY b int"));
+    assert!(!is_cut(Flavor::MariaDb, 0, "ALTER TABLE t MODIFY b int"));
+    // The destination keeps utf8mb4, and with it the characters that became `?`.
+    let mut session = Session::new(Flavor::MySql, Flavor::OceanBase, &[]).with_mode(0);
+    let steps = session
+        .convert("ALTER TABLE t MODIFY b varchar(20) CHARACTER SET latin1")
+        .steps;
+    assert!(steps[0].guard.is_some(), "{steps:?}");
+}
+
+#[test]
+fn a_default_that_is_left_out_still_fills_the_rows() {
+    let mut session = Session::new(Flavor::MySql, Flavor::OceanBase, &[]);
+    assert_eq!(
+        session.steps("ALTER TABLE t ADD j json NOT NULL DEFAULT (JSON_ARRAY())"),
+        [
+            "ALTER TABLE t ADD COLUMN j json NOT NULL",
+            "UPDATE t SET j = (JSON_ARRAY())"
+        ]
+    );
+    assert!(
+        session.convert("ALTER TABLE t ADD x text DEFAULT (now())").steps[0]
+            .guard
+            .is_some()
+    );
+    assert!(
+        session
+            .refusal("ALTER TABLE t ADD y text DEFAULT (uuid())")
+            .contains("uuid()")
+    );
+}
+
+#[test]
+fn rows_are_numbered_only_in_a_known_order() {
+    let first = |table, increment| {
+        let mut session = Session::new(Flavor::MySql, Flavor::OceanBase, &[table]);
+        session.context.auto_increment = increment;
+        session
+            .steps("ALTER TABLE w ADD n int AUTO_INCREMENT UNIQUE")
+            .remove(0)
+    };
+    let (guard, keyed) = ("SELECT 1 FROM w LIMIT 1", "CREATE TABLE w (a int PRIMARY KEY)");
+    assert_eq!(first(keyed, None), "ALTER TABLE w ADD COLUMN n int NOT NULL");
+    assert_eq!(first(keyed, Some((2, 1))), guard);
+    assert_eq!(first("CREATE TABLE w (a int)", None), guard);
+    assert_eq!(
+        first(
+            "CREATE TABLE w (a char(9) CHARACTER SET latin1 PRIMARY KEY)",
+            None
+        ),
+        guard
+    );
+}
+
+#[test]
+fn oceanbase_changes_a_column_without_what_depends_on_it() {
+    let table = "CREATE TABLE w (id int PRIMARY KEY, s varchar(500), KEY ks (s(191)), KEY kt (s(9)), CONSTRAINT cs CHECK (s <> ''))";
+    assert_eq!(
+        Session::new(Flavor::MySql, Flavor::OceanBase, &[table]).steps("ALTER TABLE w MODIFY s varchar(64)"),
+        [
+            "ALTER TABLE w DROP CONSTRAINT cs",
+            "ALTER TABLE w DROP INDEX ks",
+            "ALTER TABLE w DROP INDEX kt",
+            "ALTER TABLE w MODIFY COLUMN s varchar(64) DEFAULT NULL",
+            "ALTER TABLE w ADD KEY ks (s)",
+            "ALTER TABLE w ADD KEY kt (s(9))",
+            "ALTER TABLE w ADD CONSTRAINT cs CHECK (s <> '')",
+        ]
+    );
+}
+
+#[test]
+fn a_foreign_key_returns_when_both_sides_have_changed() {
+    let tables = [
+        "CREATE TABLE up (s char(9) PRIMARY KEY, x char(9))",
+        "CREATE TABLE down (s char(9) PRIMARY KEY, CONSTRAINT f FOREIGN KEY (s) REFERENCES up (s))",
+    ];
+    let mut session = Session::new(Flavor::MySql, Flavor::OceanBase, &tables);
+    let first = session.convert("ALTER TABLE down MODIFY s char(9) COLLATE utf8mb4_bin");
+    assert!(first.steps[0].sql.ends_with("DROP FOREIGN KEY `f`") && first.steps.len() == 2);
+    assert!(
+        first
+            .notes
+            .iter()
+            .any(|note| note.lossy && note.object.contains("`f`"))
+    );
+    assert_eq!(
+        session.steps("ALTER TABLE up CONVERT TO CHARACTER SET utf8mb4 COLLATE utf8mb4_bin"),
+        [
+            "ALTER TABLE down DROP FOREIGN KEY f",
+            "ALTER TABLE up MODIFY COLUMN s char(9) COLLATE utf8mb4_bin NOT NULL, MODIFY COLUMN x char(9) COLLATE utf8mb4_bin DEFAULT NULL",
+            "ALTER TABLE down ADD CONSTRAINT f FOREIGN KEY (s) REFERENCES up (s)",
+            "ALTER TABLE up DEFAULT CHARACTER SET=utf8mb4 COLLATE=utf8mb4_bin",
+        ]
+    );
+}

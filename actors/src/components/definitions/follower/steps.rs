@@ -1,0 +1,141 @@
+//! Executes the steps of an entry at the destination, each once.
+
+use std::collections::BTreeSet;
+
+use oms_core::{Announcement, Definer, DefinitionKind, Failure, TableName, codes};
+use oms_schema::{DdlSelection as _, DdlSession, DdlStatement};
+
+use super::{
+    super::{
+        entry::{DdlEntry, EntryState, EntryStep},
+        followed::without_phase,
+        judgement::{kind, shortened},
+        selection::TakenNames,
+    },
+    Follower,
+};
+
+impl Follower {
+    /// Tells of the steps that are left and closes the entry.
+    async fn announce(&self, mut entry: DdlEntry) -> Result<(), Failure> {
+        let claim = self.claim.lock().clone();
+        let concerned = self.judge_entry(&entry).concerned;
+        let tables = {
+            let state = self.state.lock();
+            let nothing = TakenNames::default();
+            let selection = state.selection(&self.parts.selection, &nothing);
+            let named = concerned.into_iter();
+            named
+                .filter_map(|from| selection.destination(&from).map(|to| (from, to)))
+                .collect()
+        };
+        let statement = DdlStatement::parse(without_phase(&entry.statement), &entry.context);
+        let mut announcement = Announcement {
+            number: (entry.number, 0),
+            kind: statement.as_ref().map_or(DefinitionKind::Other, kind),
+            statement: String::new(),
+            tables,
+            position: entry.position.clone(),
+            source_time_us: entry.source_time_us,
+        };
+        while let Some(step) = entry.steps.get(entry.done) {
+            announcement.number.1 = entry.done as u64;
+            without_phase(&step.sql).clone_into(&mut announcement.statement);
+            claim
+                .announce(&announcement)
+                .await
+                .map_err(|failure| failure.context(format!("statement {}", entry.number)))?;
+            entry.done += 1;
+        }
+        self.close(entry, EntryState::Done).await
+    }
+
+    /// Executes the steps that are left and closes the entry.
+    pub(super) async fn execute(&self, mut entry: DdlEntry) -> Result<(), Failure> {
+        if self.judge.announces {
+            // That a statement is under way is not noted: whether it was told is known to the destination.
+            return self.announce(entry).await;
+        }
+        let settings = self.judge.destination.session_statements();
+        let claim = self.claim.lock().clone();
+        // Under the component's lock from here on: whether a step ran is asked when no former owner's can run any more.
+        let mut definer = claim.definer(&settings).await?;
+        if entry.begun
+            && let Err(failure) = definer.settle(&self.parts.selection.destinations()).await
+        {
+            return Err(self.refused(entry, definer, "an interrupted step", failure).await);
+        }
+        // What the user set for the statements behind it, in a session that is gone.
+        let set = entry.steps.iter().take(entry.done).map(|step| &step.sql);
+        for sql in set.filter(|sql| EntryStep::is_setting(sql)) {
+            definer.execute(sql).await?;
+        }
+        let mut session = DdlSession::default();
+        while let Some(step) = entry.steps.get(entry.done).cloned() {
+            if let Some(reason) = step.guard {
+                match self.parts.ports.finds_row(&step.sql).await {
+                    Ok(false) => entry.done += 1,
+                    Ok(true) => {
+                        definer.close().await;
+                        let code = codes::schema::CONSTRUCT_NOT_SUPPORTED;
+                        return Err(self.wait(entry, code.as_str(), reason).await);
+                    }
+                    Err(failure) => return Err(self.refused(entry, definer, &step.sql, failure).await),
+                }
+                continue;
+            }
+            if !step.facts.is_empty() && !step.repeatable {
+                let tables: BTreeSet<TableName> = step.facts.iter().map(|f| f.table.clone()).collect();
+                let tables: Vec<TableName> = tables.into_iter().collect();
+                let found = self.parts.ports.look_up(&tables).await?;
+                if step
+                    .facts
+                    .iter()
+                    .all(|f| f.holds(&|name| found.get(name).cloned().flatten()))
+                {
+                    entry.done += 1;
+                    entry.begun = false;
+                    continue;
+                }
+            } else if entry.begun && !step.repeatable {
+                definer.close().await;
+                let reason = format!(
+                    "whether this was executed is not known, because its owner ended meanwhile: {}",
+                    shortened(&step.sql)
+                );
+                return Err(self
+                    .wait(entry, codes::apply::DDL_UNDECIDED.as_str(), reason)
+                    .await);
+            }
+            entry.begun = true;
+            self.keep(&entry).await?;
+            for sql in step.statements(&mut session, self.judge.destination.flavor) {
+                if let Err(failure) = definer.execute(&sql).await {
+                    // If the destination refused it, it did not run.
+                    entry.begun = false;
+                    return Err(self.refused(entry, definer, &sql, failure).await);
+                }
+            }
+            entry.done += 1;
+            entry.begun = false;
+        }
+        definer.close().await;
+        self.close(entry, EntryState::Done).await
+    }
+
+    /// A failure that passes leaves the entry as it was kept; any other stops the project in front of the statement.
+    async fn refused(
+        &self,
+        entry: DdlEntry,
+        definer: Box<dyn Definer>,
+        what: &str,
+        failure: Failure,
+    ) -> Failure {
+        if failure.is_transient() || failure.is_fenced() {
+            return failure.context(format!("statement {}", entry.number));
+        }
+        definer.close().await;
+        let reason = format!("{}: {}", shortened(what), failure.text());
+        self.wait(entry, failure.code().as_str(), reason).await
+    }
+}

@@ -295,7 +295,24 @@ async fn sequences_and_merged_counters_are_advanced_and_a_cancellation_enables_e
     assert_eq!(answer(&mut ends.new, EVENT).await, "");
 
     ends.new.query_drop("DELETE FROM d.a").await.unwrap();
-    assert_done(&ends.switch("start", "p", &options).await);
+    // Synchronization does not end while a transaction may still commit.
+    let mut xa = ends.scenario.source.client().await.unwrap();
+    let prepare = [
+        "XA START 'x'",
+        "INSERT INTO d.a VALUES (2)",
+        "XA END 'x'",
+        "XA PREPARE 'x'",
+    ];
+    xa.run_all(&prepare).await.unwrap();
+    let failed = ends.switch("start", "p", &options).await;
+    let errors: Vec<_> = failed
+        .steps
+        .iter()
+        .filter_map(|s| Some(&s.error.as_ref()?.code))
+        .collect();
+    assert_eq!(errors, ["OMS-SWITCH-0008"], "{failed:#?}");
+    xa.query_drop("XA ROLLBACK 'x'").await.unwrap();
+    assert_done(&ends.switch("retry", "p", &[]).await);
     ends.new
         .query_drop("INSERT INTO d.a VALUES (NULL)")
         .await

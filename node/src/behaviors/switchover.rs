@@ -224,6 +224,12 @@ impl Switchover {
             SwitchoverWork::LookAtLog { stop_position } => {
                 let stop = position(Some(stop_position))?
                     .ok_or_else(|| Failure::new(codes::api::INTERNAL, "the stop position is empty"))?;
+                // Before the look, which finds those that have committed since.
+                if order.step == SwitchStepKind::ForwardStopped
+                    && ends.source.kind() != DataSourceKind::Oceanbase
+                {
+                    Box::pin(refuse_prepared(context, &ends.source)).await?;
+                }
                 let report = self.look(context, ends, &stop).await?;
                 if order.step != SwitchStepKind::Objects {
                     return Ok(Some(report));
@@ -372,6 +378,23 @@ impl Behavior for Switchover {
     async fn remove(&self, _: &Context) -> Result<(), Failure> {
         // It keeps nothing anywhere.
         Ok(())
+    }
+}
+
+/// Refuses to end synchronization while XA transactions of the source may still commit.
+async fn refuse_prepared(context: &Context, source: &Connector) -> Result<(), Failure> {
+    let mut source = server::Server::open(source, oms_mysql::connection::Side::Source).await?;
+    match source.rows("XA RECOVER").await? {
+        Ok(prepared) if prepared.is_empty() => Ok(()),
+        Ok(prepared) => Err(Failure::new(
+            codes::switchover::XA_PREPARED,
+            format!("XA RECOVER lists {}", prepared.len()),
+        )),
+        Err(refusal) => {
+            let words = "whether the source has prepared XA transactions is not known; GRANT XA_RECOVER_ADMIN shows them";
+            context.log.warn(format!("{words} ({refusal})"));
+            Ok(())
+        }
     }
 }
 

@@ -32,4 +32,8 @@ area! {
         "Definitions of triggers and events, and of everything that the destination refuses, are kept with the project. There are too \
          many of them, or they are too long.",
         "Move some of them by hand and drop them at the source, then `omsnode project switchover retry`.";
+    XA_PREPARED = "OMS-SWITCH-0008", StopAndAsk, "the source has prepared XA transactions",
+        "The rows of an XA transaction move when it commits. One that commits after synchronization has ended never arrives.",
+        "Commit them or roll them back at the source (`XA RECOVER` lists them), then `omsnode project switchover retry`. If they change \
+         no table of the project, skip `forward-stopped` by name.";
 }

@@ -20,6 +20,7 @@ mod digest;
 mod engine;
 mod error;
 mod gtid;
+pub mod json;
 mod message_sink;
 mod name;
 mod position;

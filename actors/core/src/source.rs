@@ -323,6 +323,10 @@ pub trait SnapshotReader: Send {
         let _ = (room, permits);
     }
 
+    /// From now on values of SQL types inside JSON documents are marked as they are in the log ([`crate::json`]), which may take
+    /// further queries. Without it documents come as the server prints them.
+    fn mark_json_types(&mut self) {}
+
     /// Begins one consistent snapshot over the tables and returns the position it is at: for each
     /// of these tables, a change is in the snapshot if and only if its transaction ends at or
     /// before that position. Taken without locking tables. All reads until

@@ -39,7 +39,7 @@ pub enum Value<'a> {
     Text(&'a [u8]),
     /// Bytes. BINARY(n) carries all n of them, with trailing zeros.
     Bytes(&'a [u8]),
-    /// A JSON document, in the source's own text form, UTF-8.
+    /// A JSON document, in the source's own text form, UTF-8. Values of SQL types in it may be marked ([`crate::json`]).
     Json(&'a str),
     /// Number of an ENUM member; 0 is the invalid empty value.
     Enum(u16),

@@ -54,6 +54,10 @@ impl From<Failure> for Trouble {
 async fn open_reader(pass: &Pass) -> Result<Box<dyn SnapshotReader>, Failure> {
     let mut reader = pass.source.open_snapshot().await?;
     reader.share_room(pass.room.clone(), ROOM);
+    // Messages carry the text of a document and nothing else.
+    if !pass.sink.announces() {
+        reader.mark_json_types();
+    }
     Ok(reader)
 }
 

@@ -322,6 +322,10 @@ impl SnapshotReader for MergedReader {
         self.inner.share_room(room, permits);
     }
 
+    fn mark_json_types(&mut self) {
+        self.inner.mark_json_types();
+    }
+
     async fn begin_consistent(&mut self, tables: &[TableName]) -> Result<Position, Failure> {
         self.inner.begin_consistent(tables).await
     }

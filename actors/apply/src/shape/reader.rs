@@ -174,6 +174,10 @@ impl SnapshotReader for ShapedReader {
         self.inner.share_room(room, permits);
     }
 
+    fn mark_json_types(&mut self) {
+        self.inner.mark_json_types();
+    }
+
     async fn begin_consistent(&mut self, tables: &[TableName]) -> Result<Position, Failure> {
         self.inner.begin_consistent(tables).await
     }

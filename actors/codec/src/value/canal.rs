@@ -39,7 +39,7 @@ pub(crate) fn canal(
         Value::Year(v) => temporal::padded(u64::from(v), 4, out),
         Value::Decimal(v) => number::decimal(v, Notation::Plain, out),
         Value::Text(bytes) => characters(plan, column, bytes, true, out)?,
-        Value::Json(text) => json::escape(text, out),
+        Value::Json(text) => json::escape(&oms_core::json::unmarked(text), out),
         Value::Bytes(bytes) | Value::Geometry(bytes) => {
             for &byte in bytes {
                 json::escape(char::from(byte).encode_utf8(&mut [0; 2]), out);

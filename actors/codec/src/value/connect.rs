@@ -95,7 +95,7 @@ fn present(
             })?;
         }
         Value::Text(bytes) => pen.text_by(|escaped, out| characters(plan, column, bytes, escaped, out))?,
-        Value::Json(text) => pen.text(text),
+        Value::Json(text) => pen.text(&oms_core::json::unmarked(text)),
         Value::Enum(number) => pen.text(enum_member(plan, column, number)?),
         Value::Set(bits) => {
             let members = set_members(plan, column, bits)?;

@@ -68,7 +68,7 @@ pub(crate) fn debezium(
             characters(plan, column, bytes, true, out)?;
             out.push(b'"');
         }
-        Value::Json(text) => json::string(text, out),
+        Value::Json(text) => json::string(&oms_core::json::unmarked(text), out),
         Value::Enum(number) => json::string(enum_member(plan, column, number)?, out),
         Value::Set(bits) => {
             out.push(b'"');

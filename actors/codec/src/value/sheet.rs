@@ -97,7 +97,7 @@ pub(crate) fn sheet(
     };
     match value {
         Value::Text(bytes) => characters(plan, column, bytes, escaped, out)?,
-        Value::Json(text) => put(text, out),
+        Value::Json(text) => put(&oms_core::json::unmarked(text), out),
         Value::Enum(number) => put(enum_member(plan, column, number)?, out),
         Value::Set(bits) => {
             for (i, member) in set_members(plan, column, bits)?.enumerate() {

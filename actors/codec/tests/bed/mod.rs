@@ -212,7 +212,7 @@ pub(crate) fn ordinary() -> [Value<'static>; 30] {
         Value::Time(Duration(37_230_250_000)),
         due(),
         PAID_AT,
-        Value::Json("{\"k\": [1, 2.50]}"),
+        Value::Json("{\"k\": [1, \t2.50]}"),
         Value::Geometry(POINT),
         Value::Text(b"123e4567-e89b-12d3-a456-426614174000"),
     ]

@@ -99,6 +99,25 @@ const DOCUMENTS: &[&str] = &[
     "CONCAT('[1', REPEAT(',70000', 20000), ']')",
 ];
 
+/// The same rows without the marks of types, which a plain query does not give.
+fn as_printed(content: Content) -> Content {
+    let each = content.into_iter().map(|((table, bytes), count)| {
+        let row = oms_core::Row::from_bytes(bytes.into()).unwrap();
+        let mut builder = oms_core::RowBuilder::new();
+        builder.begin(u16::try_from(row.len()).unwrap());
+        for value in row.iter() {
+            match value {
+                oms_core::Value::Json(text) => {
+                    builder.push(oms_core::Value::Json(&oms_core::json::unmarked(text)))
+                }
+                other => builder.push(other),
+            }
+        }
+        ((table, builder.finish().unwrap().as_bytes().to_vec()), count)
+    });
+    each.collect()
+}
+
 #[tokio::test]
 async fn json_is_printed_as_the_server_prints_it() {
     let mut bed = Bed::start(ServerKind::Mysql97, ServerOptions::source()).await;
@@ -114,7 +133,7 @@ async fn json_is_printed_as_the_server_prints_it() {
     let mut logged = Content::new();
     apply(&mut logged, &bed.events(&tables, &start, &end).await);
     assert_eq!(logged.len(), DOCUMENTS.len());
-    assert_equal(&tables, &logged, &bed.content(&tables).await);
+    assert_equal(&tables, &as_printed(logged), &bed.content(&tables).await);
 }
 
 #[tokio::test]
@@ -148,7 +167,7 @@ async fn partial_json_updates_are_applied_to_the_value_before() {
     assert!(partial >= 6, "only {partial} partial updates were logged");
     let mut logged = Content::new();
     apply(&mut logged, &decode(&tables, &start, &records).unwrap());
-    assert_equal(&tables, &logged, &bed.content(&tables).await);
+    assert_equal(&tables, &as_printed(logged), &bed.content(&tables).await);
 
     // Two JSON columns, of which one is in no image: the change of the other cannot be applied.
     bed.run(&[

@@ -50,6 +50,7 @@ async fn by_log(source: &MysqlSource, tables: &Arc<TableMap>, from: &Position) -
 
 async fn by_query(source: &MysqlSource, tables: &TableMap) -> Vec<Multiset> {
     let mut reader = source.open_snapshot().await.unwrap();
+    reader.mark_json_types();
     let mut all = Vec::new();
     for table in tables.iter() {
         let mut rows = Multiset::new();

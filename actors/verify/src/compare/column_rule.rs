@@ -22,6 +22,8 @@ pub(crate) enum Form {
     Labels,
     /// JSON documents by content.
     Json,
+    /// Documents of two JSON columns: by content, and DECIMAL values with all their digits.
+    JsonDigits,
     /// DATE as midnight.
     Moment,
 }
@@ -62,7 +64,12 @@ impl ColumnRule {
     /// Whether the values of a row of each side are equal.
     pub(crate) fn equal(&self, source: &Row, destination: &Row, charsets: &dyn Charsets) -> bool {
         let (a, b) = (source.cell(self.source), destination.cell(self.destination));
-        if a == b && matches!(self.form, Form::Same | Form::Real | Form::Json | Form::Exact) {
+        if a == b
+            && matches!(
+                self.form,
+                Form::Same | Form::Real | Form::Json | Form::JsonDigits | Form::Exact
+            )
+        {
             return true;
         }
         if self.form == Form::Same {
@@ -127,7 +134,7 @@ pub(crate) fn form(a: &ColumnType, b: &ColumnType) -> Option<Form> {
             Form::Same
         }
         (Geometry { .. }, Geometry { .. }) => Form::Same,
-        (Json, Json) => Form::Json,
+        (Json, Json) => Form::JsonDigits,
         (Json, x) | (x, Json) if has_characters(x) => Form::Json,
         (Enum { members: x, .. }, Enum { members: y, .. }) => {
             if x == y {

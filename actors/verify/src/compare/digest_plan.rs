@@ -90,7 +90,7 @@ fn form(rule: &ColumnRule) -> Option<DigestForm> {
         (Form::Same, Char { .. } | VarChar { .. }, Char { .. } | VarChar { .. }) => DigestForm::Bytes,
         (Form::Same, Text { tier: a, .. }, Text { tier: b, .. }) => long(*a.max(b)),
         (Form::Same, Enum { .. }, Enum { .. }) | (Form::Same, Set { .. }, Set { .. }) => DigestForm::Member,
-        (Form::Json, Json, Json)
+        (Form::JsonDigits, Json, Json)
         | (Form::Same, Uuid, Uuid)
         | (Form::Same, Inet4, Inet4)
         | (Form::Same, Inet6, Inet6) => DigestForm::Characters,

@@ -9,9 +9,11 @@ use std::collections::BTreeMap;
 /// Deeper documents are no JSON to us; servers allow 32 to 100 levels.
 const MAX_DEPTH: usize = 256;
 
-/// The canonical form; `None` when the text is no JSON document.
-pub(super) fn canonical(text: &str) -> Option<Vec<u8>> {
+/// The canonical form; `None` when the text is no JSON document. With `scales`, `2.50` is not `2.5`: a JSON column prints such
+/// zeros only of a DECIMAL, and an application reads them.
+pub(super) fn canonical(text: &str, scales: bool) -> Option<Vec<u8>> {
     let mut parser = Parser {
+        scales,
         rest: text.as_bytes(),
     };
     let mut out = Vec::with_capacity(text.len());
@@ -22,6 +24,7 @@ pub(super) fn canonical(text: &str) -> Option<Vec<u8>> {
 
 struct Parser<'t> {
     rest: &'t [u8],
+    scales: bool,
 }
 
 impl Parser<'_> {
@@ -204,11 +207,14 @@ impl Parser<'_> {
             return None;
         }
         let mut exponent = i64::try_from(digits.len()).ok()?;
+        let mut scale = None;
         if self.take(b'.') {
             let fraction = self.digits();
             if fraction.is_empty() {
                 return None;
             }
+            // Servers differ in whether a whole double is `1.0` or `1`.
+            scale = (fraction.len() > 1 && fraction.ends_with(b"0")).then_some(fraction.len());
             digits.extend_from_slice(fraction);
         }
         if self.take(b'e') || self.take(b'E') {
@@ -232,6 +238,9 @@ impl Parser<'_> {
             out.push(b'e');
             out.extend_from_slice(exponent.to_string().as_bytes());
         }
+        if let Some(scale) = scale.filter(|_| self.scales) {
+            out.extend_from_slice(format!("s{scale}").as_bytes());
+        }
         out.push(b';');
         Some(())
     }
@@ -247,7 +256,17 @@ fn put_string(out: &mut Vec<u8>, text: &str) {
 mod tests {
     use proptest::prelude::*;
 
-    use super::*;
+    fn canonical(text: &str) -> Option<Vec<u8>> {
+        super::canonical(text, false)
+    }
+
+    #[test]
+    fn the_scale_of_a_decimal_counts_between_json_columns() {
+        let form = |text| super::canonical(text, true).unwrap();
+        assert_ne!(form("[19.90]"), form("[19.9]"));
+        assert_ne!(form("19.90"), form("19.900"));
+        assert_eq!(form("[\t19.90, 1.0]"), form("[19.90, 1]"));
+    }
 
     fn same(a: &str, b: &str) -> bool {
         let (a, b) = (canonical(a), canonical(b));

@@ -63,8 +63,8 @@ pub(super) fn push(
             }
             None => false,
         },
-        Form::Json => text(ty, value, charsets)
-            .and_then(|t| json::canonical(&t))
+        Form::Json | Form::JsonDigits => text(ty, value, charsets)
+            .and_then(|t| json::canonical(&t, form == Form::JsonDigits))
             .map(|c| put(out, &c))
             .is_some(),
         Form::Moment => moment(value)
@@ -201,7 +201,7 @@ pub(super) fn convert(
             (Value::Year(n), _) => Some(Value::UInt(u64::from(n))),
             (other, _) => Some(other),
         },
-        Form::Real | Form::Json => None,
+        Form::Real | Form::Json | Form::JsonDigits => None,
         Form::Text => {
             if let Value::Text(bytes) = value
                 && let (Some(a), Some(b)) = (from.charset(), to.charset())

@@ -2,9 +2,12 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use oms_core::{Failure, Row, SnapshotReader, TablePair};
+use oms_core::{Failure, Row, SnapshotReader, TablePair, Value, json};
 
-use super::{literal::literal, statement::Correction};
+use super::{
+    literal::{literal, quoted},
+    statement::Correction,
+};
 use crate::{
     Charsets, Difference, DifferenceKey, DifferenceKind, Side, Sides, VerifyError,
     compare::{ColumnRule, KeyRule, RowDigest, TableRule},
@@ -95,6 +98,8 @@ impl Inspector {
         let rule = TableRule::new(pair.clone(), self.charsets.clone(), false)?;
         let (mut source, mut destination) =
             futures::try_join!(self.sides.open(Side::Source), self.sides.open(Side::Destination))?;
+        source.mark_json_types();
+        destination.mark_json_types();
         let result = match &rule.key {
             Some(key) => {
                 let mut out = Vec::with_capacity(differences.len());
@@ -144,6 +149,9 @@ impl Inspector {
     fn shown(&self, column: &ColumnRule, side: Side, row: Option<&Row>) -> Option<String> {
         let ty = column.ty(side);
         let value = row?.get(column.index(side));
+        if let Value::Json(text) = value {
+            return Some(quoted(&json::unmarked(text)));
+        }
         Some(literal(ty, ty, value, self.charsets.as_ref()).unwrap_or_else(|why| format!("({why})")))
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use oms_core::{CivilDate, CivilDateTime, ColumnType, Value};
+use oms_core::{CivilDate, CivilDateTime, ColumnType, Value, json};
 
 use crate::compare::{Charsets, label, labels, text};
 
@@ -57,7 +57,11 @@ pub(super) fn literal(
                 format!("_{charset} {}", hexadecimal(bytes))
             }
         },
-        Value::Json(text) => quoted(text),
+        Value::Json(text) => {
+            let typed =
+                (*to == ColumnType::Json).then(|| json::expression(text, json::Parsing::default(), &quoted));
+            typed.flatten().unwrap_or_else(|| quoted(&json::unmarked(text)))
+        }
         // An empty text would be refused or be another member.
         Value::Enum(0) => "0".into(),
         Value::Enum(_) => quoted(label(from, value).ok_or("a number that is no member")?),
@@ -98,7 +102,7 @@ fn fraction(micros: u64) -> String {
 }
 
 /// `'…'`, or hexadecimal when a server's SQL mode or a terminal could change it.
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     if text.chars().any(|c| c == '\\' || c.is_control()) {
         return format!("_utf8mb4 {}", hexadecimal(text.as_bytes()));
     }

@@ -91,11 +91,30 @@ impl Correction<'_> {
             );
         }
         let part = |c: &&&ColumnRule| Ok(format!("{} = {}", name(&c.name), self.source_literal(c, source)?));
-        let parts: Result<Vec<String>, String> = written.iter().map(part).collect();
+        let mut parts = written
+            .iter()
+            .map(part)
+            .collect::<Result<Vec<String>, String>>()?;
+        // A column with ON UPDATE CURRENT_TIMESTAMP keeps its value only if the statement assigns it.
+        let kept = self
+            .rule
+            .pair
+            .destination
+            .columns
+            .iter()
+            .enumerate()
+            .filter(|(at, column)| {
+                matches!(
+                    column.ty,
+                    ColumnType::Timestamp { .. } | ColumnType::DateTime { .. }
+                ) && column.generated.is_none()
+                    && !written.iter().any(|c| c.destination == *at)
+            });
+        parts.extend(kept.map(|(_, column)| format!("{0} = {0}", name(&column.name))));
         Ok(format!(
             "UPDATE {} SET {} WHERE {};",
             self.table(),
-            parts?.join(", "),
+            parts.join(", "),
             self.by_key(destination)?
         ))
     }

@@ -7,7 +7,7 @@ use oms_core::{Applier, Failure, LaneState, Row, RowOp};
 
 use super::{
     batch::{self, Change, Step},
-    block, cascade,
+    block, cascade, collision,
     fence::{Fence, Opening},
     journal::Journal,
     packet::{Expect, Origin, Outlet, Packet},
@@ -161,7 +161,8 @@ impl MysqlApplier {
                     "the action of a foreign key where both ends are written",
                 ));
             }
-            return cascade::write(&mut self.session, &self.plans, ops).await;
+            let written = cascade::write(&mut self.session, &self.plans, ops).await;
+            return written.map_err(|failure| explained(&self.plans, failure));
         }
         let Some(resolver) = &mut self.resolver else {
             execute(&mut self.session, &self.plans, ops, None, Matching::Key).await?;
@@ -200,8 +201,18 @@ pub(crate) async fn execute(
     matching: Matching,
 ) -> Result<(), Failure> {
     let mut packet = Packet::new(session, opening);
-    add_all(session, &mut packet, plans, ops, matching).await?;
-    packet.send(session).await
+    let written = match add_all(session, &mut packet, plans, ops, matching).await {
+        Ok(()) => packet.send(session).await,
+        failed => failed,
+    };
+    written.map_err(|failure| explained(plans, failure))
+}
+
+/// Names the collations of a duplicate key where they may be its cause.
+fn explained(plans: &Plans, failure: Failure) -> Failure {
+    plans
+        .iter()
+        .fold(failure, |failure, plan| collision::explained(plan, failure))
 }
 
 pub(super) async fn add_all(
@@ -214,10 +225,13 @@ pub(super) async fn add_all(
     for table in batch::plan(ops, plans)? {
         let plan = plans.get(table.table)?;
         for step in table.steps {
+            let (before, after) = collision::around(plan, &step)?;
+            collision::add(session, packet, plan, before).await?;
             match matching {
                 Matching::Key => execute_step(session, packet, plan, step).await?,
                 Matching::WholeRow => execute_guarded(session, packet, plan, step).await?,
             }
+            collision::add(session, packet, plan, after).await?;
         }
     }
     Ok(())

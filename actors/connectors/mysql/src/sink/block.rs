@@ -39,7 +39,12 @@ impl Block {
 fn checked(sql: &mut Vec<u8>, statement: &[u8], expect: Expect) {
     sql.extend_from_slice(statement);
     sql.extend_from_slice(b";IF ");
-    if let Expect::Rows(rows) = expect {
+    let rows = match expect {
+        Expect::Rows(rows) => Some(rows),
+        Expect::NoCollision => Some(0),
+        Expect::Any => None,
+    };
+    if let Some(rows) = rows {
         sql.extend_from_slice(format!("ROW_COUNT()<>{rows} OR ").as_bytes());
     }
     sql.extend_from_slice(b"@@warning_count THEN SIGNAL SQLSTATE '45000';END IF;");

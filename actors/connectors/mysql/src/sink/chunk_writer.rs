@@ -7,6 +7,7 @@ use oms_core::{ChunkReceipt, ChunkWriter, ErrorCode, ExistingRows, Failure, Row,
 
 use super::{
     claim::WriterRow,
+    collision::{self, FoundBy},
     fence::{Fence, Holder},
     load,
     plan::{Plans, TablePlan},
@@ -157,9 +158,13 @@ impl MysqlChunkWriter {
                 Ok(_) => total.written += part.len() as u64,
                 Err(failure) if failure.code() == codes::apply::ROW_EXISTS => {
                     let outcome = match existing {
-                        ExistingRows::Replace if plan.key.is_some() => self.replace(plan, part).await?,
+                        ExistingRows::Replace
+                            if plan.key.is_some() && !collision::is_unguarded(plan, &failure) =>
+                        {
+                            self.replace(plan, part).await?
+                        }
                         // Rows of one consistent snapshot never collide with each other.
-                        ExistingRows::Replace => return Err(failure),
+                        ExistingRows::Replace => return Err(collision::explained(plan, failure)),
                         ExistingRows::Ignore => self.keep(plan, part).await?,
                     };
                     total.written += outcome.written;
@@ -195,16 +200,29 @@ impl MysqlChunkWriter {
     }
 
     async fn replace(&mut self, plan: &TablePlan, rows: &[Row]) -> Result<WriteOutcome, Failure> {
+        self.guard(plan, rows).await?;
         let mut rest = rows;
         while !rest.is_empty() {
             let (made, taken) = self.make(plan, InsertKind::Replace, rest)?;
             self.run(plan, &made).await?;
             rest = rest.get(taken.max(1)..).unwrap_or_default();
         }
+        self.guard(plan, rows).await?;
         Ok(WriteOutcome {
             written: rows.len() as u64,
             kept: 0,
         })
+    }
+
+    /// Refuses rows whose keys the destination takes for those of other rows.
+    async fn guard(&mut self, plan: &TablePlan, rows: &[Row]) -> Result<(), Failure> {
+        for (guard, key) in collision::guards(plan, rows.iter(), FoundBy::AnyKey)? {
+            let found = self.session.run(&guard.sql).await;
+            if found.map_err(|e| e.failure.context(&plan.name))?.affected > 0 {
+                return Err(collision::collided(&plan.name, &key.description));
+            }
+        }
+        Ok(())
     }
 
     /// Writes what is not there. INSERT IGNORE is no way to do it: it would also hide values that do

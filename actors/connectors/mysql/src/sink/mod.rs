@@ -18,6 +18,7 @@ mod cascade;
 pub mod charset;
 mod chunk_writer;
 mod claim;
+mod collision;
 mod connection;
 mod definer;
 mod dialect;

@@ -13,6 +13,8 @@ use super::{
 pub(crate) enum Expect {
     /// So many rows found.
     Rows(u64),
+    /// No row found by a guard ([`super::collision::guards`]), whose origin names table and key.
+    NoCollision,
     /// Anything.
     Any,
 }
@@ -250,6 +252,9 @@ fn verify(affected: u64, expect: Expect, origin: &Origin) -> Result<(), Failure>
                 origin.describe()
             ),
         )),
+        Expect::NoCollision if affected > 0 => {
+            Err(Failure::new(codes::import::KEYS_COLLIDE, origin.table.clone()))
+        }
         _ => Ok(()),
     }
 }

@@ -5,7 +5,14 @@ use std::sync::Arc;
 use oms_core::{Column, ColumnType, Failure, Row, RowBuilder, TableName, TablePair, Value, codes};
 use smallvec::SmallVec;
 
-use super::{bulk::BulkInsert, cascade::CascadePlan, charset::Decoder, dialect::Dialect, literal, load};
+use super::{
+    bulk::BulkInsert,
+    cascade::CascadePlan,
+    charset::Decoder,
+    collision::{self, CoarseKey},
+    dialect::Dialect,
+    literal, load,
+};
 use crate::connection::ServerInfo;
 
 /// The bytes that identify a row; most keys need no allocation.
@@ -25,6 +32,8 @@ pub(crate) struct TablePlan {
     pub(crate) other_unique_keys: bool,
     /// Indexes into `columns`: those of unique keys other than the key.
     pub(crate) unique_columns: Vec<usize>,
+    /// Unique keys under which values may be equal that differ at the source.
+    pub(crate) coarse_keys: Vec<CoarseKey>,
     /// Changes must be executed one after the other: a unique key depends on something that is not written here, so it is
     /// not known which changes touch it; or the destination has columns of its own, which a row that is deleted and inserted
     /// in place of an update would lose.
@@ -59,6 +68,8 @@ pub(crate) struct ColumnPlan {
     /// ENUM and SET to the same: for each source member the number of the destination's member.
     pub(crate) members: Option<Vec<Option<u32>>>,
     pub(crate) negative_zero: bool,
+    /// The server parses every double of a JSON text exactly.
+    pub(crate) exact_json_doubles: bool,
     /// All literals of its values are of one type, so that a CASE over them is of that type too.
     pub(crate) uniform: bool,
 }
@@ -146,6 +157,7 @@ impl TablePlan {
         Ok(Self {
             name,
             unique_columns,
+            coarse_keys: collision::coarse_keys(pair, server, is_the_key)?,
             keeps_order,
             exact_key: key_plans().all(ColumnPlan::is_exact),
             listed_key: pair.key.is_some() && key_plans().all(ColumnPlan::is_listed),
@@ -276,6 +288,7 @@ impl ColumnPlan {
             to: to.ty.clone(),
             text,
             negative_zero,
+            exact_json_doubles: super::value::parses_doubles_exactly(server),
         })
     }
 

@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 
-use oms_core::{CivilDate, CivilDateTime, ColumnType, Value};
+use oms_core::{CivilDate, CivilDateTime, ColumnType, Value, json};
 
 use super::{
     form::{Form, Literal},
     literal,
     plan::{ColumnPlan, TextPath},
 };
+use crate::connection::{Flavor, ServerInfo};
 
 /// Why a value cannot be written. Never holds the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,10 +90,12 @@ pub(crate) fn write_as<F: Form>(
             }
             F::moment(out, |out| literal::time(out, v, *fraction));
         }
+        (Value::Text(v), ColumnType::Json) => document::<F>(out, column, &as_utf8(column, v)?, true),
         (Value::Text(v), _) => text::<F>(out, column, v)?,
         (Value::Bytes(v), to) => binary::<F>(out, v, to)?,
-        (Value::Json(v), ColumnType::Json) => F::text(out, v.as_bytes()),
+        (Value::Json(v), ColumnType::Json) => document::<F>(out, column, v, false),
         (Value::Json(v), ColumnType::Text { tier, .. }) => {
+            let v = json::unmarked(v);
             fits_tier(v.len(), *tier)?;
             F::text(out, v.as_bytes());
         }
@@ -102,6 +105,30 @@ pub(crate) fn write_as<F: Form>(
         _ => return Err(KIND),
     }
     Ok(false)
+}
+
+/// Whether the server is known to parse every double of a JSON text exactly: MySQL 9.7 does, 5.7 and OceanBase do not.
+pub(crate) fn parses_doubles_exactly(server: &ServerInfo) -> bool {
+    let mut numbers = server.version.split('.').map(|n| n.parse::<u32>().unwrap_or(0));
+    server.flavor == Flavor::Mysql && (numbers.next(), numbers.next()) >= (Some(9), Some(7))
+}
+
+/// Appends a document for a JSON column: its text, or an expression where the server would lose digits or types of that. Tables with
+/// JSON columns are written by statements only.
+fn document<F: Form>(out: &mut Vec<u8>, column: &ColumnPlan, text: &str, plain_text: bool) {
+    let parsing = json::Parsing {
+        plain_text,
+        exact_doubles: column.exact_json_doubles,
+    };
+    let quote = |text: &str| {
+        let mut quoted = Vec::with_capacity(text.len() + 2);
+        literal::text(&mut quoted, text.as_bytes());
+        String::from_utf8_lossy(&quoted).into_owned()
+    };
+    match json::expression(text, parsing, &quote) {
+        Some(sql) => out.extend_from_slice(sql.as_bytes()),
+        None => F::text(out, text.as_bytes()),
+    }
 }
 
 /// Longer values go beside their statement: as they are, without a literal of twice their length.
@@ -284,7 +311,7 @@ fn is_utf8(charset: &str) -> bool {
 fn text<F: Form>(out: &mut Vec<u8>, column: &ColumnPlan, value: &[u8]) -> Result<(), Unfit> {
     match &column.to {
         ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. } => {}
-        ColumnType::Json | ColumnType::Uuid | ColumnType::Inet4 | ColumnType::Inet6 => {}
+        ColumnType::Uuid | ColumnType::Inet4 | ColumnType::Inet6 => {}
         ColumnType::Enum { members, .. } => {
             // The number of the member: a label would be compared by collation.
             let label = as_utf8(column, value)?;
@@ -523,9 +550,17 @@ pub(crate) fn identical(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>
         ColumnType::Json => {
             out.extend_from_slice(b"CAST(CAST(");
             out.extend_from_slice(name);
-            out.extend_from_slice(b" AS CHAR) AS BINARY)<=>CAST(CAST(CAST(");
+            out.extend_from_slice(b" AS CHAR) AS BINARY) IN(CAST(CAST(CAST(");
+            let start = out.len();
             write(out, column, value)?;
-            out.extend_from_slice(b" AS JSON) AS CHAR) AS BINARY)");
+            if let Value::Json(text) = value
+                && out.get(start) != Some(&b'\'')
+            {
+                // Earlier releases wrote the text, which the server may print otherwise.
+                out.extend_from_slice(b" AS JSON) AS CHAR) AS BINARY),CAST(CAST(CAST(");
+                literal::text(out, text.as_bytes());
+            }
+            out.extend_from_slice(b" AS JSON) AS CHAR) AS BINARY)) IS TRUE");
         }
         ColumnType::Geometry { .. } => {
             out.extend_from_slice(b"CAST(");

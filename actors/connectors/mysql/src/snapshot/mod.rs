@@ -9,6 +9,7 @@ mod digest;
 mod engine_list;
 mod gap;
 mod images;
+mod json_types;
 mod literal;
 mod reader;
 mod rounds;

@@ -15,7 +15,9 @@ use oms_core::{
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{
-    cell, consistent, digest, sql_condition,
+    cell, consistent, digest,
+    json_types::JsonTypes,
+    sql_condition,
     statement::{self, KeyEnd, View},
 };
 use crate::connection::{Endpoint, Flavor, Side, connect, failure};
@@ -50,6 +52,8 @@ pub struct MysqlSnapshotReader {
     only: BTreeMap<TableName, String>,
     /// The moment whose rows are read, where it is not now.
     as_of: Option<u64>,
+    /// Where the types in JSON documents are wanted.
+    json_types: Option<Box<JsonTypes>>,
 }
 
 /// What was started.
@@ -92,6 +96,7 @@ impl MysqlSnapshotReader {
             digested: None,
             only: BTreeMap::new(),
             as_of: None,
+            json_types: None,
         };
         reader.conn().await?;
         Ok(reader)
@@ -269,6 +274,83 @@ impl MysqlSnapshotReader {
         }
     }
 
+    /// The next rows as the server gives them.
+    async fn read_batch(&mut self, max_bytes: usize) -> Result<Option<RowBatch>, Failure> {
+        let mut batch = RowBatch::default();
+        let (side, view) = (self.side, self.view());
+        loop {
+            if let Some(reading) = &mut self.reading
+                && reading.running.is_none()
+                && reading.waiting.is_empty()
+                && !reading.large.is_empty()
+            {
+                if !batch.rows.is_empty() {
+                    return Ok(Some(batch));
+                }
+                if reading.room.is_none() {
+                    let largest = reading.large.iter().map(|(_, size)| *size).max();
+                    reading.room = take_room(self.room.as_ref(), largest.unwrap_or(0)).await;
+                }
+                batch.room.clone_from(&reading.room);
+                if let Some((key, _)) = reading.large.pop_front() {
+                    reading.waiting = statement::keys(&reading.table, &[key], view)?.into();
+                }
+            }
+            if !self.run_next().await? {
+                break;
+            }
+            let (Some(conn), Some(reading)) = (&mut self.conn, &mut self.reading) else {
+                break;
+            };
+            let table = &reading.table;
+            let mut result = QueryResult::<'_, '_, BinaryProtocol>::new(&mut *conn);
+            loop {
+                let wire = match result.next().await {
+                    Ok(wire) => wire,
+                    Err(e) => {
+                        let failed = failure(e, side).context(&table.name);
+                        // What is left of the result cannot be trusted.
+                        self.reading = None;
+                        self.conn = None;
+                        return Err(failed);
+                    }
+                };
+                let Some(mut wire) = wire else { break };
+                if reading.sized {
+                    let size = match wire.take::<mysql_async::Value, _>(table.columns.len()) {
+                        Some(mysql_async::Value::Int(n)) => u64::try_from(n).unwrap_or(u64::MAX),
+                        Some(mysql_async::Value::UInt(n)) => n,
+                        _ => {
+                            let text = "the size of a row is no number";
+                            return Err(
+                                Failure::new(codes::schema::DEFINITION_DIFFERS, text).context(&table.name)
+                            );
+                        }
+                    };
+                    if size > statement::LARGE {
+                        let key = key_of(&mut self.builder, table, &wire, side)
+                            .map_err(|e| e.context(&table.name))?;
+                        reading.large.push_back((key, size));
+                        continue;
+                    }
+                }
+                let behind = usize::from(reading.sized);
+                let row = build(&mut self.builder, table.columns.iter(), &wire, behind, side)
+                    .map_err(|e| e.context(&table.name))?;
+                batch.bytes += row.size() as u64;
+                batch.rows.push(row);
+                if batch.bytes >= max_bytes as u64 {
+                    return Ok(Some(batch));
+                }
+            }
+            reading.sized = false;
+            if let Some(done) = reading.running.take() {
+                conn.close(done).await.map_err(|e| failure(e, side))?;
+            }
+        }
+        Ok((!batch.rows.is_empty()).then_some(batch))
+    }
+
     fn build<'c>(
         &mut self,
         columns: impl ExactSizeIterator<Item = &'c Column>,
@@ -287,7 +369,7 @@ async fn first(conn: &mut Conn, sql: String) -> Result<Option<mysql_async::Row>,
 }
 
 /// Builds a row of these columns; the wire has `behind` more values.
-fn build<'c>(
+pub(super) fn build<'c>(
     builder: &mut RowBuilder,
     columns: impl ExactSizeIterator<Item = &'c Column>,
     wire: &mysql_async::Row,
@@ -600,79 +682,17 @@ impl SnapshotReader for MysqlSnapshotReader {
     }
 
     async fn next_batch(&mut self, max_bytes: usize) -> Result<Option<RowBatch>, Failure> {
-        let mut batch = RowBatch::default();
-        let (side, view) = (self.side, self.view());
-        loop {
-            if let Some(reading) = &mut self.reading
-                && reading.running.is_none()
-                && reading.waiting.is_empty()
-                && !reading.large.is_empty()
-            {
-                if !batch.rows.is_empty() {
-                    return Ok(Some(batch));
-                }
-                if reading.room.is_none() {
-                    let largest = reading.large.iter().map(|(_, size)| *size).max();
-                    reading.room = take_room(self.room.as_ref(), largest.unwrap_or(0)).await;
-                }
-                batch.room.clone_from(&reading.room);
-                if let Some((key, _)) = reading.large.pop_front() {
-                    reading.waiting = statement::keys(&reading.table, &[key], view)?.into();
-                }
-            }
-            if !self.run_next().await? {
-                break;
-            }
-            let (Some(conn), Some(reading)) = (&mut self.conn, &mut self.reading) else {
-                break;
-            };
-            let table = &reading.table;
-            let mut result = QueryResult::<'_, '_, BinaryProtocol>::new(&mut *conn);
-            loop {
-                let wire = match result.next().await {
-                    Ok(wire) => wire,
-                    Err(e) => {
-                        let failed = failure(e, side).context(&table.name);
-                        // What is left of the result cannot be trusted.
-                        self.reading = None;
-                        self.conn = None;
-                        return Err(failed);
-                    }
-                };
-                let Some(mut wire) = wire else { break };
-                if reading.sized {
-                    let size = match wire.take::<mysql_async::Value, _>(table.columns.len()) {
-                        Some(mysql_async::Value::Int(n)) => u64::try_from(n).unwrap_or(u64::MAX),
-                        Some(mysql_async::Value::UInt(n)) => n,
-                        _ => {
-                            let text = "the size of a row is no number";
-                            return Err(
-                                Failure::new(codes::schema::DEFINITION_DIFFERS, text).context(&table.name)
-                            );
-                        }
-                    };
-                    if size > statement::LARGE {
-                        let key = key_of(&mut self.builder, table, &wire, side)
-                            .map_err(|e| e.context(&table.name))?;
-                        reading.large.push_back((key, size));
-                        continue;
-                    }
-                }
-                let behind = usize::from(reading.sized);
-                let row = build(&mut self.builder, table.columns.iter(), &wire, behind, side)
-                    .map_err(|e| e.context(&table.name))?;
-                batch.bytes += row.size() as u64;
-                batch.rows.push(row);
-                if batch.bytes >= max_bytes as u64 {
-                    return Ok(Some(batch));
-                }
-            }
-            reading.sized = false;
-            if let Some(done) = reading.running.take() {
-                conn.close(done).await.map_err(|e| failure(e, side))?;
-            }
+        let mut batch = self.read_batch(max_bytes).await?;
+        let view = self.view();
+        if let (Some(types), Some(reading), Some(batch)) = (&mut self.json_types, &self.reading, &mut batch) {
+            let marked = types.mark(&reading.table, view, &mut batch.rows).await;
+            marked.map_err(|e| e.context(&reading.table.name))?;
         }
-        Ok((!batch.rows.is_empty()).then_some(batch))
+        Ok(batch)
+    }
+
+    fn mark_json_types(&mut self) {
+        self.json_types = Some(Box::new(JsonTypes::new(self.endpoint.clone(), self.side)));
     }
 
     async fn count(&mut self, table: &TableSchema) -> Result<u64, Failure> {

@@ -454,11 +454,20 @@ fn behind(
 
 /// Statements that read the rows with these keys.
 pub(super) fn keys(table: &TableSchema, wanted: &[Row], view: View) -> Result<Vec<String>, Failure> {
+    keys_with(table, wanted, view, &all_columns(table))
+}
+
+/// The same with another select list.
+pub(super) fn keys_with(
+    table: &TableSchema,
+    wanted: &[Row],
+    view: View,
+    list: &str,
+) -> Result<Vec<String>, Failure> {
     let key = key(table)?;
     let head = format!(
-        "{} {} FROM {} WHERE ",
+        "{} {list} FROM {} WHERE ",
         select(table, view),
-        all_columns(table),
         place(table, view)
     );
     let mut statements = Vec::new();

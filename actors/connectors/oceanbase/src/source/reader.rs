@@ -154,6 +154,10 @@ impl SnapshotReader for OceanBaseReader {
         self.inner.share_room(room, permits);
     }
 
+    fn mark_json_types(&mut self) {
+        self.inner.mark_json_types();
+    }
+
     async fn begin_consistent(&mut self, _: &[TableName]) -> Result<Position, Failure> {
         // Nothing of an earlier read is wanted in it.
         self.inner.end_consistent().await?;

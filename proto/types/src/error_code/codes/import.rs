@@ -13,4 +13,7 @@ area! {
     TOO_MANY_CONFLICTS = "OMS-IMPORT-0004", StopAndAsk, "too many rows conflict with existing rows",
         "The list of conflicting rows reached its limit.",
         "Empty the destination table, or raise `full.max_conflicts`.";
+    KEYS_COLLIDE = "OMS-IMPORT-0005", StopAndAsk, "keys that differ at the source are equal at the destination",
+        "The destination's collation does not tell two values of a unique key apart, so one row would replace the other. Nothing was replaced.",
+        "Give the column a collation that keeps the values apart, such as utf8mb4_bin (ALTER TABLE at the destination, or `schema.collations` in a new project), then resume. Values that differ only in trailing spaces need a NO PAD collation; without one, change one of them at the source and import the table again.";
 }

@@ -1,8 +1,9 @@
-//! Scalars as the server prints them.
+//! Scalars as the server prints them, those of SQL types after their mark.
 
 use std::fmt::Write;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use oms_core::json::TYPE_MARK;
 
 use crate::binlog::{bytes_reader::Reader, decimal, error::EventError, table_map::storage};
 
@@ -114,6 +115,7 @@ fn write_double(n: f64, out: &mut String) -> Result<(), EventError> {
 
 fn write_opaque(field_type: u8, bytes: &[u8], out: &mut String) -> Result<(), EventError> {
     let mut r = Reader::new(bytes);
+    out.push(TYPE_MARK);
     match field_type {
         storage::NEWDECIMAL => {
             let (precision, scale) = (r.u8()?, r.u8()?);

@@ -1,0 +1,382 @@
+//! Keys that differ at the source and are equal under the destination's collation.
+//!
+//! An INSERT of such a key is refused, but a REPLACE or a DELETE would take the other row for its own. So where a unique key has a text
+//! column whose collations are not known to be equivalent, these statements are guarded by one that finds such rows.
+
+use oms_core::{ColumnType, Failure, Key, Row, TablePair, codes};
+
+use super::{
+    batch::Step,
+    packet::{Expect, Origin, Outlet},
+    plan::{ColumnPlan, TablePlan},
+    session::Session,
+    statement::{self, Statement},
+    value::{self, Unfit},
+};
+use crate::connection::{Flavor, ServerInfo};
+
+/// Rows of one guard.
+const ROWS_PER_GUARD: usize = 64;
+/// Collations that were measured to tell the same characters apart at OceanBase as at MySQL.
+const ALIKE_AT_OCEANBASE: [&str; 2] = ["utf8mb4_general_ci", "utf8mb4_bin"];
+
+/// A unique key of the destination under which values may be equal that differ at the source.
+#[derive(Debug)]
+pub(crate) struct CoarseKey {
+    name: String,
+    /// Key, columns and collations, for messages.
+    pub(crate) description: String,
+    is_row_key: bool,
+    /// `None`: a part is an expression, or a column that the source does not have.
+    parts: Option<Vec<Part>>,
+}
+
+#[derive(Debug)]
+struct Part {
+    column: ColumnPlan,
+    prefix: Option<u32>,
+    /// The source's collation, where the destination's may be coarser.
+    finer: Option<String>,
+}
+
+/// Whether values that differ under the first collation may be equal under the second.
+fn may_collide(from: &str, to: &str, flavor: Flavor) -> bool {
+    // The collations of utf8mb3 and utf8mb4 of one name order the characters of utf8mb3 alike.
+    let wide = |name: &str| name.replace("utf8mb3_", "utf8mb4_").replace("utf8_", "utf8mb4_");
+    let (from, to) = (wide(from), wide(to));
+    if from == to && (flavor != Flavor::OceanBase || ALIKE_AT_OCEANBASE.contains(&to.as_str())) {
+        return false;
+    }
+    !to.ends_with("_bin") || is_no_pad(&from) && !is_no_pad(&to)
+}
+
+fn is_no_pad(collation: &str) -> bool {
+    collation.contains("nopad") || collation.contains("_0900_")
+}
+
+/// The collations of a pair of columns, if values may collide. Members of ENUM and SET are kept as numbers.
+fn collations<'c>(from: &'c ColumnType, to: &'c ColumnType, flavor: Flavor) -> Option<(&'c str, &'c str)> {
+    let is_text = matches!(
+        to,
+        ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. }
+    );
+    let both = from.collation().zip(to.collation());
+    both.filter(|(from, to)| is_text && may_collide(from, to, flavor))
+}
+
+/// The keys of a pair under which values may collide. `row_key`: whether a key is the one that identifies rows.
+///
+/// # Errors
+/// As [`ColumnPlan::new`].
+pub(crate) fn coarse_keys(
+    pair: &TablePair,
+    server: &ServerInfo,
+    row_key: impl Fn(&Key) -> bool,
+) -> Result<Vec<CoarseKey>, Failure> {
+    let (source, destination) = (&pair.source, &pair.destination);
+    let paired = |at: usize| {
+        let to = destination.columns.get(at)?;
+        let written = pair
+            .columns
+            .iter()
+            .find(|c| c.destination == at)
+            .map(|c| c.source);
+        let index = written.or_else(|| source.column_index(&to.name))?;
+        Some((index, source.columns.get(index)?, to))
+    };
+    let told = |at: usize| {
+        let (_, from, to) = paired(at)?;
+        let (before, after) = collations(&from.ty, &to.ty, server.flavor)?;
+        Some(match before == after {
+            true => format!(
+                "column `{}` has collation {after}, which OceanBase may apply otherwise than the source",
+                to.name
+            ),
+            false => format!(
+                "column `{}` has collation {after} at the destination and {before} at the source",
+                to.name
+            ),
+        })
+    };
+    let mut keys = Vec::new();
+    for key in &destination.keys {
+        // Which columns an expression reads is not known here.
+        let read: Option<Vec<usize>> = key.parts.iter().map(|part| part.column).collect();
+        let read = read.unwrap_or_else(|| (0..destination.columns.len()).collect());
+        let columns: Vec<String> = read.into_iter().filter_map(told).collect();
+        if columns.is_empty() {
+            continue;
+        }
+        let mut parts = Vec::new();
+        for part in &key.parts {
+            let Some((index, from, to)) = part.column.and_then(paired) else {
+                break;
+            };
+            parts.push(Part {
+                column: ColumnPlan::new(&destination.name, index, from, to, server, true)?,
+                prefix: part.prefix,
+                finer: collations(&from.ty, &to.ty, server.flavor).map(|(finer, _)| finer.to_owned()),
+            });
+        }
+        keys.push(CoarseKey {
+            name: key.name.clone(),
+            description: format!("key `{}`: {}", key.name, columns.join(", ")),
+            is_row_key: row_key(key),
+            parts: (parts.len() == key.parts.len()).then_some(parts),
+        });
+    }
+    Ok(keys)
+}
+
+impl CoarseKey {
+    /// Whether the server's refusal of a duplicate is about this key.
+    fn is_named_in(&self, failure: &Failure) -> bool {
+        let named = |before: char| failure.detail().contains(&format!("{before}{}'", self.name));
+        named('\'') || named('.')
+    }
+}
+
+impl Part {
+    /// Appends the indexed part of the column (`None`) or of a row's value.
+    fn indexed(&self, sql: &mut Vec<u8>, row: Option<&Row>) -> Result<(), Unfit> {
+        if self.prefix.is_some() {
+            sql.extend_from_slice(b"LEFT(");
+        }
+        match row {
+            Some(row) => value::key_literal(sql, &self.column, row.get(self.column.source))?,
+            None => sql.extend_from_slice(&self.column.name),
+        }
+        if let Some(length) = self.prefix {
+            sql.extend_from_slice(format!(",{length})").as_bytes());
+        }
+        Ok(())
+    }
+
+    /// The same as bytes, without the case and the trailing spaces that the source's collation ignores: a value may change in these
+    /// while rows are copied, and stay the same key.
+    fn folded(&self, sql: &mut Vec<u8>, collation: &str, row: Option<&Row>) -> Result<(), Unfit> {
+        let turkish = collation.contains("turkish") || collation.contains("_tr_");
+        let lower = if collation.ends_with("_ci") && !turkish {
+            "LOWER"
+        } else {
+            ""
+        };
+        let trim = if is_no_pad(collation) { "" } else { "RTRIM" };
+        sql.extend_from_slice(format!("CAST({lower}({trim}(CONVERT(").as_bytes());
+        self.indexed(sql, row)?;
+        sql.extend_from_slice(b" USING utf8mb4))) AS BINARY)");
+        Ok(())
+    }
+
+    /// Appends the condition that the destination takes the column for the row's value.
+    fn equal(&self, sql: &mut Vec<u8>, row: &Row) -> Result<(), Unfit> {
+        if let (Some(length), Some(_)) = (self.prefix, self.column.to.collation()) {
+            // The index finds values by their beginning, and not by a function of them.
+            sql.extend_from_slice(&self.column.name);
+            sql.extend_from_slice(b" LIKE CONCAT(REPLACE(REPLACE(REPLACE(RTRIM(LEFT(");
+            value::key_literal(sql, &self.column, row.get(self.column.source))?;
+            let rest = format!(",{length})),'|','||'),'%','|%'),'_','|_'),'%') ESCAPE '|' AND ");
+            sql.extend_from_slice(rest.as_bytes());
+        }
+        self.indexed(sql, None)?;
+        sql.push(b'=');
+        self.indexed(sql, Some(row))
+    }
+}
+
+/// Appends the condition for rows that the destination takes for this one and the source does not.
+fn colliding(sql: &mut Vec<u8>, parts: &[Part], row: &Row) -> Result<(), Unfit> {
+    for part in parts {
+        part.equal(sql, row)?;
+        sql.extend_from_slice(b" AND ");
+    }
+    let finer = parts
+        .iter()
+        .filter_map(|part| Some((part, part.finer.as_deref()?)));
+    for (n, (part, collation)) in finer.enumerate() {
+        sql.extend_from_slice(if n == 0 { b"(" } else { b" OR " });
+        part.folded(sql, collation, None)?;
+        sql.extend_from_slice(b"<>");
+        part.folded(sql, collation, Some(row))?;
+    }
+    sql.push(b')');
+    Ok(())
+}
+
+/// Guards, each with its key.
+pub(crate) type Guards<'p> = Vec<(Statement, &'p CoarseKey)>;
+
+/// Which keys a statement finds rows by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FoundBy {
+    /// UPDATE and DELETE.
+    RowKey,
+    /// REPLACE.
+    AnyKey,
+}
+
+/// Statements that change nothing and find the rows with which these collide, each with its key. Before a REPLACE they find the rows
+/// that it would remove; after it, those of its own rows that have removed another one.
+///
+/// # Errors
+/// `OMS-DST-0008`.
+pub(crate) fn guards<'p, 'r>(
+    plan: &'p TablePlan,
+    rows: impl Iterator<Item = &'r Row> + Clone,
+    by: FoundBy,
+) -> Result<Guards<'p>, Failure> {
+    let mut all = Vec::new();
+    for key in plan
+        .coarse_keys
+        .iter()
+        .filter(|key| by == FoundBy::AnyKey || key.is_row_key)
+    {
+        let (Some(parts), Some(any)) = (&key.parts, plan.columns.first()) else {
+            continue;
+        };
+        let has_key = |row: &&Row| {
+            let mut values = parts.iter().map(|part| row.get(part.column.source));
+            values.all(|value| !value.is_null() && !value.is_absent())
+        };
+        let rows: Vec<&Row> = rows.clone().filter(has_key).collect();
+        for rows in rows.chunks(ROWS_PER_GUARD) {
+            let mut sql = [
+                b"UPDATE ".as_slice(),
+                &plan.target,
+                b" SET ",
+                &any.name,
+                b"=",
+                &any.name,
+            ]
+            .concat();
+            for (n, row) in rows.iter().enumerate() {
+                sql.extend_from_slice(if n == 0 { b" WHERE (" } else { b" OR (" });
+                colliding(&mut sql, parts, row).map_err(|why| {
+                    let words = format!("{}: key `{}`: {}", plan.name, key.name, why.0);
+                    Failure::new(codes::dst::VALUE_NOT_REPRESENTABLE, words)
+                })?;
+                if !key.is_row_key && plan.key.is_some() {
+                    // An earlier or later value of the row itself is no collision.
+                    sql.extend_from_slice(b" AND NOT(");
+                    statement::condition(&mut sql, plan, row)?;
+                    sql.push(b')');
+                }
+                sql.push(b')');
+            }
+            let guard = Statement {
+                sql,
+                relaxed: false,
+                tail: Vec::new(),
+                values: Vec::new(),
+            };
+            all.push((guard, key));
+        }
+    }
+    Ok(all)
+}
+
+/// The guards before and after a step. Strict steps need none: there a collision is a duplicate that the server refuses.
+///
+/// # Errors
+/// `OMS-DST-0008`.
+pub(crate) fn around<'p>(plan: &'p TablePlan, step: &Step) -> Result<(Guards<'p>, Guards<'p>), Failure> {
+    let before = match step {
+        Step::Replace(rows) => {
+            let all = || guards(plan, rows.iter().map(|r| &r.1), FoundBy::AnyKey);
+            return Ok((all()?, if rows.len() > 1 { all()? } else { Vec::new() }));
+        }
+        Step::Delete { rows, strict: false } => guards(plan, rows.iter().map(|r| &r.1), FoundBy::RowKey)?,
+        Step::Update {
+            before,
+            strict: false,
+            ..
+        } => guards(plan, std::iter::once(before), FoundBy::RowKey)?,
+        _ => Vec::new(),
+    };
+    Ok((before, Vec::new()))
+}
+
+/// Adds guards to the statements of a transaction.
+pub(crate) async fn add(
+    session: &mut Session,
+    packet: &mut impl Outlet,
+    plan: &TablePlan,
+    guards: Guards<'_>,
+) -> Result<(), Failure> {
+    for (guard, key) in guards {
+        let origin = Origin {
+            what: "looking for colliding keys",
+            table: format!("{}: {}", plan.name, key.description),
+            first: 0,
+            last: 0,
+        };
+        packet.add(session, guard, Expect::NoCollision, origin).await?;
+    }
+    Ok(())
+}
+
+/// What a guard that found a row means.
+pub(crate) fn collided(table: impl std::fmt::Display, key: &str) -> Failure {
+    Failure::new(codes::import::KEYS_COLLIDE, format!("{table}: {key}"))
+}
+
+/// Whether a duplicate is one of a key that has no guard, so that no row may be replaced for it.
+pub(crate) fn is_unguarded(plan: &TablePlan, failure: &Failure) -> bool {
+    let mut unguarded = plan.coarse_keys.iter().filter(|key| key.parts.is_none());
+    unguarded.any(|key| key.is_named_in(failure))
+}
+
+/// Adds the collations to the server's refusal of a duplicate in this table, where they may be its cause.
+pub(crate) fn explained(plan: &TablePlan, failure: Failure) -> Failure {
+    let is_ours = |key: &&CoarseKey| {
+        failure.code() == codes::apply::ROW_EXISTS
+            && key.is_named_in(&failure)
+            && failure.detail().contains(&format!("{}:", plan.name))
+    };
+    let Some(key) = plan.coarse_keys.iter().find(is_ours) else {
+        return failure;
+    };
+    let words = format!(
+        "{}; {}, so values that differ at the source may be equal here: give the column a collation that keeps them apart, such as \
+         utf8mb4_bin (which still ignores trailing spaces), or change one of the values at the source",
+        failure.detail(),
+        key.description
+    );
+    Failure::new(failure.code(), words)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_equivalent_and_binary_collations_need_no_guard() {
+        for (from, to, flavor, collides) in [
+            ("utf8mb4_0900_ai_ci", "utf8mb4_0900_ai_ci", Flavor::Mysql, false),
+            (
+                "utf8mb4_0900_ai_ci",
+                "utf8mb4_0900_ai_ci",
+                Flavor::OceanBase,
+                true,
+            ),
+            ("utf8_general_ci", "utf8mb4_general_ci", Flavor::OceanBase, false),
+            (
+                "utf8mb4_unicode_520_ci",
+                "utf8mb4_general_ci",
+                Flavor::OceanBase,
+                true,
+            ),
+            (
+                "utf8mb4_0900_ai_ci",
+                "utf8mb4_uca1400_nopad_ai_ci",
+                Flavor::MariaDb,
+                true,
+            ),
+            ("latin1_swedish_ci", "utf8mb4_bin", Flavor::OceanBase, false),
+            ("utf8mb4_0900_bin", "utf8mb4_bin", Flavor::OceanBase, true),
+            ("utf8mb4_0900_bin", "utf8mb4_nopad_bin", Flavor::MariaDb, false),
+        ] {
+            assert_eq!(may_collide(from, to, flavor), collides, "{from} {to}");
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! The tokens and the structure of a JSON text, with every value as it is written.
+
+use std::ops::Range;
+
+/// Servers allow 100 levels.
+const MAX_DEPTH: usize = 128;
+/// Decimal digits that every double keeps.
+pub(super) const DOUBLE_DIGITS: usize = 15;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Token<'t> {
+    /// With its quotes and escapes.
+    String(&'t str),
+    Number(&'t str),
+    /// `true`, `false` or `null`, if the text is valid.
+    Word,
+    /// Any other byte.
+    Sign(u8),
+}
+
+/// The tokens of a text, each with where it begins.
+pub(super) struct Tokens<'t> {
+    text: &'t str,
+    at: usize,
+}
+
+impl<'t> Tokens<'t> {
+    pub(super) fn new(text: &'t str) -> Self {
+        Self { text, at: 0 }
+    }
+
+    fn pass(&mut self, wanted: impl Fn(u8) -> bool) {
+        let rest = self.text.as_bytes().get(self.at..).unwrap_or_default();
+        self.at += rest.iter().position(|b| !wanted(*b)).unwrap_or(rest.len());
+    }
+
+    /// Takes the next token if it is this sign.
+    fn take(&mut self, sign: u8) -> bool {
+        self.pass(|b| b.is_ascii_whitespace());
+        let is = self.text.as_bytes().get(self.at) == Some(&sign);
+        self.at += usize::from(is);
+        is
+    }
+}
+
+impl<'t> Iterator for Tokens<'t> {
+    type Item = (usize, Token<'t>);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.pass(|b| b.is_ascii_whitespace());
+        let (start, bytes) = (self.at, self.text.as_bytes());
+        let first = *bytes.get(start)?;
+        self.at += 1;
+        let token = match first {
+            b'"' => loop {
+                self.pass(|b| b != b'"' && b != b'\\');
+                if *bytes.get(self.at)? == b'"' {
+                    self.at += 1;
+                    break Token::String(self.text.get(start..self.at)?);
+                }
+                self.at += 2;
+            },
+            b'-' | b'0'..=b'9' => {
+                self.pass(|b| matches!(b, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'));
+                Token::Number(self.text.get(start..self.at)?)
+            }
+            b'a'..=b'z' => {
+                self.pass(|b| b.is_ascii_lowercase());
+                Token::Word
+            }
+            other => Token::Sign(other),
+        };
+        Some((start, token))
+    }
+}
+
+/// A value and where it stands in the text.
+pub(super) struct Node<'t> {
+    pub(super) span: Range<usize>,
+    pub(super) content: Content<'t>,
+}
+
+pub(super) enum Content<'t> {
+    Scalar(Token<'t>),
+    Array(Vec<Node<'t>>),
+    /// Names with their quotes and escapes.
+    Object(Vec<(&'t str, Node<'t>)>),
+}
+
+impl<'t> Node<'t> {
+    /// `None`: the text has not the structure of JSON.
+    pub(super) fn parse(text: &'t str) -> Option<Self> {
+        let mut tokens = Tokens::new(text);
+        let root = Self::read(&mut tokens, MAX_DEPTH)?;
+        tokens.pass(|b| b.is_ascii_whitespace());
+        (tokens.at == text.len()).then_some(root)
+    }
+
+    fn read(tokens: &mut Tokens<'t>, depth: usize) -> Option<Self> {
+        let depth = depth.checked_sub(1)?;
+        let (start, token) = tokens.next()?;
+        let content = match token {
+            Token::Sign(b'[') => Content::Array(list(tokens, b']', |tokens| Self::read(tokens, depth))?),
+            Token::Sign(b'{') => Content::Object(list(tokens, b'}', |tokens| {
+                let (_, Token::String(name)) = tokens.next()? else {
+                    return None;
+                };
+                tokens.take(b':').then_some(())?;
+                Some((name, Self::read(tokens, depth)?))
+            })?),
+            Token::Sign(_) => return None,
+            scalar => Content::Scalar(scalar),
+        };
+        Some(Self {
+            span: start..tokens.at,
+            content,
+        })
+    }
+}
+
+fn list<'t, T>(
+    tokens: &mut Tokens<'t>,
+    end: u8,
+    item: impl Fn(&mut Tokens<'t>) -> Option<T>,
+) -> Option<Vec<T>> {
+    let mut items = Vec::new();
+    while !tokens.take(end) {
+        if !items.is_empty() && !tokens.take(b',') {
+            return None;
+        }
+        items.push(item(tokens)?);
+    }
+    Some(items)
+}
+
+/// A number in its parts.
+pub(super) struct Number<'t> {
+    pub(super) text: &'t str,
+    pub(super) whole: &'t str,
+    pub(super) fraction: &'t str,
+    pub(super) exponent: Option<i32>,
+}
+
+impl<'t> Number<'t> {
+    pub(super) fn parse(text: &'t str) -> Option<Self> {
+        let unsigned = text.strip_prefix('-').unwrap_or(text);
+        let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
+            Some((mantissa, exponent)) => (mantissa, Some(exponent.parse().ok()?)),
+            None => (unsigned, None),
+        };
+        let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
+        let (whole, fraction) = match mantissa.split_once('.') {
+            Some((whole, fraction)) => (whole, is_digits(fraction).then_some(fraction)?),
+            None => (mantissa, ""),
+        };
+        is_digits(whole).then_some(Self {
+            text,
+            whole,
+            fraction,
+            exponent,
+        })
+    }
+
+    /// Its digits from the first that is not zero.
+    pub(super) fn digits(&self) -> impl Iterator<Item = u8> {
+        let all = self.whole.bytes().chain(self.fraction.bytes());
+        all.skip_while(|digit| *digit == b'0')
+    }
+
+    /// Whether it is written as neither an integer of 64 bits nor a double is printed.
+    pub(super) fn is_decimal(&self) -> bool {
+        if self.exponent.is_some() {
+            return false;
+        }
+        if self.fraction.is_empty() {
+            return self.text.parse::<i64>().is_err() && self.text.parse::<u64>().is_err();
+        }
+        if self.fraction.len() > 1 && self.fraction.ends_with('0') {
+            return true;
+        }
+        if self.digits().count() <= DOUBLE_DIGITS {
+            return false;
+        }
+        // Rust prints the shortest digits that give the double back, as the servers do.
+        let ours = self.text.strip_suffix(".0").unwrap_or(self.text);
+        !self
+            .text
+            .parse::<f64>()
+            .is_ok_and(|double| double.to_string() == ours)
+    }
+}
+
+/// What a string is if it is the text of an SQL value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Typed<'t> {
+    Date(&'t str),
+    DateTime(&'t str),
+    Time(&'t str),
+    /// VARBINARY in base 64, with escaped line breaks. SQL has no expression for the other binary types.
+    Binary(&'t str),
+}
+
+impl<'t> Typed<'t> {
+    /// Of a string with its quotes.
+    pub(super) fn of(quoted: &'t str) -> Option<Self> {
+        let text = quoted.strip_prefix('"')?.strip_suffix('"')?;
+        let like = |text: &str, pattern: &str| {
+            let fits = |(byte, wanted): (u8, u8)| byte == wanted || wanted == b'0' && byte.is_ascii_digit();
+            text.len() == pattern.len() && text.bytes().zip(pattern.bytes()).all(fits)
+        };
+        // A cast refuses a month or a day of zero.
+        let is_day = || text.get(5..7) != Some("00") && text.get(8..10) != Some("00");
+        let span = text.strip_prefix('-').unwrap_or(text);
+        if like(text, "0000-00-00") && is_day() {
+            Some(Self::Date(text))
+        } else if like(text, "0000-00-00 00:00:00.000000") && is_day() {
+            Some(Self::DateTime(text))
+        } else if like(span, "00:00:00.000000") || like(span, "000:00:00.000000") {
+            Some(Self::Time(text))
+        } else {
+            text.strip_prefix("base64:type15:").map(Self::Binary)
+        }
+    }
+}

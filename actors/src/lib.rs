@@ -31,6 +31,7 @@ pub use components::{
     OtherNodes, Reconciling, Settle, SharedStore, Shelf, ShelfGuard, ShelvedLog, SourceDefinitions,
     SourceFacts, Store, StoreSettings, StoreSite, ZoneFacts, load_pairs_each, log_consumer,
 };
+pub use components::{SchemaCheck, SchemaFindings};
 pub use context::Context;
 pub use host::{ComponentHost, HostError};
 pub use live::Live;

@@ -47,7 +47,7 @@ async fn what_others_write_at_the_destination_is_named() {
         .await
         .unwrap();
     let (run, summary) = run_from(&scenario, run + 1, true).await;
-    assert!(!summary.contains("others"), "{summary}");
+    assert!(!summary.contains("different now"), "{summary}");
 
     let mut there = scenario.destination.client().await.unwrap();
     let foreign = [
@@ -57,7 +57,7 @@ async fn what_others_write_at_the_destination_is_named() {
     there.run_all(&foreign).await.unwrap();
     let (run, summary) = run_from(&scenario, run + 1, false).await;
     assert!(
-        summary.contains("others have written to the destination: `shop`.`items`"),
+        summary.contains("equal in the run before, different now: `shop`.`items`"),
         "{summary}"
     );
 

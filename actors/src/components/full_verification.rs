@@ -3,14 +3,17 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_core::{ClaimToken, Failure, Sink, SinkOptions, Source, TableName, TablePair};
+use oms_core::{ClaimToken, Failure, Sink, SinkOptions, Source, TableName, TablePair, codes};
 use oms_types::{ComponentId, ComponentKind};
 use oms_verify::{
     Barrier, Charsets, Ended, Results, RunSummary, Scope, SourceAndSink, TableResult, TableStage,
     TableVerdict, Verification, Verifier, VerifyOptions, VerifyProgress,
 };
 
-use super::pairs::{Mapping, load_pairs_each};
+use super::{
+    SchemaCheck, SchemaFindings,
+    pairs::{Mapping, load_pairs_each},
+};
 use crate::{Behavior, Completion, Context, Facts};
 
 /// How often progress is published.
@@ -18,6 +21,8 @@ const TICK: Duration = Duration::from_millis(250);
 /// How often the destination is asked what was applied.
 const ASK_FIRST: Duration = Duration::from_millis(100);
 const ASK_AT_MOST: Duration = Duration::from_secs(1);
+/// How long DDL may take to be applied before a difference in definitions counts.
+const DDL_APPLIED_WITHIN: Duration = Duration::from_secs(60);
 
 /// What full verification compares, and how.
 #[derive(Clone)]
@@ -36,6 +41,8 @@ pub struct FullVerificationSettings {
     pub synchronized: bool,
     /// Tables that the source does not give in the order of their keys: several tables are seen as one.
     pub unordered: BTreeSet<TableName>,
+    /// Compares the set of tables and their definitions.
+    pub schema: Arc<dyn SchemaCheck>,
 }
 
 /// Compares all columns of all rows while both sides are written to. Differences are a result, not
@@ -70,7 +77,46 @@ impl FullVerification {
         Ok(equal.map(|t| t.source).collect())
     }
 
-    async fn plan(&self, context: &Context) -> Result<Verification, Failure> {
+    fn barrier(&self, context: &Context) -> Option<AppliedBarrier> {
+        self.settings.synchronized.then(|| AppliedBarrier {
+            source: self.source.clone(),
+            sink: self.sink.clone(),
+            incr_sync: ComponentId::new(context.id.project().clone(), ComponentKind::IncrSync),
+        })
+    }
+
+    /// How tables and definitions differ. Like a row, a definition that differs is read again after the barrier.
+    async fn compare_schemas(&self, context: &Context) -> Result<SchemaFindings, Failure> {
+        let first = self.settings.schema.compare().await?;
+        let Some(barrier) = self.barrier(context).filter(|_| first.differ()) else {
+            return Ok(first);
+        };
+        if let Ok(settled) = tokio::time::timeout(DDL_APPLIED_WITHIN, barrier.settled()).await {
+            settled?;
+        }
+        Ok(self.settings.schema.compare().await?.confirmed_by(&first))
+    }
+
+    /// The tables of the run that the project does not list. A run that is continued has those with which it began.
+    async fn further_tables(
+        &self,
+        results: &Results,
+        found: &SchemaFindings,
+    ) -> Result<Vec<Mapping>, Failure> {
+        let s = &self.settings;
+        if !results.runs().await?.contains(&s.run) {
+            return Ok(found.unlisted.iter().chain(&found.missing).cloned().collect());
+        }
+        let listed: BTreeSet<&TableName> = s.tables.iter().map(|m| &m.source).collect();
+        let begun = results.run(s.run).await?.tables().await?.into_iter();
+        let further = begun.filter(|t| !listed.contains(&t.source)).map(|t| Mapping {
+            source: t.source,
+            destination: t.destination,
+        });
+        Ok(further.collect())
+    }
+
+    async fn plan(&self, context: &Context, found: &SchemaFindings) -> Result<Verification, Failure> {
         let s = &self.settings;
         let results = Results::at(&*self.sink, &context.id)?;
         let token = ClaimToken {
@@ -86,7 +132,22 @@ impl FullVerification {
         let claim = self.sink.claim(token, options).await?;
         let mut tables: Vec<TablePair> = Vec::new();
         let mut unpaired = Vec::new();
-        for (mapping, pair) in load_pairs_each(&*self.source, &*self.sink, &s.tables).await? {
+        let mut pairs = load_pairs_each(&*self.source, &*self.sink, &s.tables).await?;
+        for mapping in self.further_tables(&results, found).await? {
+            if found.missing.contains(&mapping) {
+                let words = format!(
+                    "{} was created after the project and has not been moved",
+                    mapping.source
+                );
+                pairs.push((
+                    mapping,
+                    Err(Failure::new(codes::verify::TABLE_NOT_MIGRATED, words)),
+                ));
+            } else {
+                pairs.extend(load_pairs_each(&*self.source, &*self.sink, &[mapping]).await?);
+            }
+        }
+        for (mapping, pair) in pairs {
             match pair {
                 Ok(pair) => tables.push(pair),
                 Err(failure) => unpaired.push((mapping.source, mapping.destination, Arc::new(failure))),
@@ -102,12 +163,12 @@ impl FullVerification {
         plan.options = s.options.clone();
         plan.charsets = s.charsets.clone();
         plan.unordered = s.unordered.clone();
-        if s.synchronized {
-            plan.barrier = Some(Arc::new(AppliedBarrier {
-                source: self.source.clone(),
-                sink: self.sink.clone(),
-                incr_sync: ComponentId::new(context.id.project().clone(), ComponentKind::IncrSync),
-            }));
+        for (table, words) in &found.differing {
+            let failure = Failure::new(codes::verify::DEFINITION_DIFFERS, words.clone());
+            plan.misdefined.insert(table.clone(), Arc::new(failure));
+        }
+        if let Some(barrier) = self.barrier(context) {
+            plan.barrier = Some(Arc::new(barrier));
         }
         Ok(plan)
     }
@@ -191,9 +252,9 @@ fn words(summary: &RunSummary, tables: &[TableResult]) -> String {
     words
 }
 
-/// Tables whose rows others have changed at the destination, with how many. They were equal, what was applied since is the
-/// source's, and behind the barrier they differ from it.
-fn written_by_others<'t>(
+/// Tables that the run before found equal, with how many rows are proven to differ now. That does not show the cause: a write at the
+/// destination, a change that the source did not log, or a value that did not arrive as it was.
+fn newly_different<'t>(
     tables: &'t [TableResult],
     equal_before: &'t BTreeSet<TableName>,
 ) -> impl Iterator<Item = (&'t TableName, u64)> {
@@ -208,7 +269,14 @@ fn written_by_others<'t>(
 #[async_trait]
 impl Behavior for FullVerification {
     async fn run(&self, context: &Context) -> Result<Completion, Failure> {
-        let plan = self.plan(context).await?;
+        let found = tokio::select! {
+            found = self.compare_schemas(context) => found?,
+            () = context.cancel.cancelled() => return Ok(Completion::Stopped),
+        };
+        for remark in &found.remarks {
+            context.log.warn(remark.clone());
+        }
+        let plan = self.plan(context, &found).await?;
         let results = plan.results.clone();
         let equal_before = self.equal_before(&results).await?;
         context.log.info(format!(
@@ -228,13 +296,19 @@ impl Behavior for FullVerification {
                 let run = results.run(self.settings.run).await.map_err(Failure::from)?;
                 let tables = run.tables().await?;
                 let mut line = words(&summary, &tables);
-                let others: Vec<String> = written_by_others(&tables, &equal_before)
+                let changed: Vec<String> = newly_different(&tables, &equal_before)
                     .map(|(table, rows)| format!("{table} ({rows} rows)"))
                     .collect();
-                if !others.is_empty() {
-                    let words = format!("others have written to the destination: {}", others.join(", "));
+                if !changed.is_empty() {
+                    let words = format!("equal in the run before, different now: {}", changed.join(", "));
                     context.log.warn(words.clone());
                     line.push_str(&format!("; {words}"));
+                }
+                if let Some((first, more)) = found.remarks.split_first() {
+                    line.push_str(&format!("; note on definitions: {first}"));
+                    if !more.is_empty() {
+                        line.push_str(&format!(" (and {} more in the component's log)", more.len()));
+                    }
                 }
                 context
                     .reporter

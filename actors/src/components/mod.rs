@@ -11,6 +11,7 @@ mod pairs;
 mod preview;
 mod reconciled_log;
 mod recorder;
+mod schema_check;
 mod shared_store;
 mod shelf;
 mod store;
@@ -26,6 +27,7 @@ pub use incr_sync::{EchoCount, FollowSettings, IncrSync, IncrSyncSettings, Lanes
 pub use other_nodes::{Alone, LogConsumer, LogStart, LogStream, OtherNodes, StoreSite, log_consumer};
 pub use pairs::{Mapping, load_pairs_each};
 pub use reconciled_log::{AsOf, Reconciling};
+pub use schema_check::{SchemaCheck, SchemaFindings};
 pub use shared_store::SharedStore;
 pub use shelf::{Shelf, ShelfGuard, ShelvedLog};
 pub use store::{LogReaders, Store, StoreSettings};

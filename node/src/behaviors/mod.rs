@@ -11,6 +11,7 @@ mod publishing;
 mod reconciling;
 mod rocketmq;
 mod schema;
+mod schema_check;
 mod shared_log;
 mod shared_topics;
 mod switchover;
@@ -479,6 +480,12 @@ impl Behaviors {
             charsets: server_charsets(),
             synchronized,
             unordered: merged(project).iter().map(|(first, _)| first.clone()).collect(),
+            schema: Arc::new(schema_check::ProjectSchemaCheck::new(
+                source,
+                destination,
+                project,
+                spec,
+            )),
         };
         let source = source.source(server_id(&id.to_string()), partial_rows(spec))?;
         let (source, _) = chosen(source, project);

@@ -3,7 +3,10 @@
 mod engine;
 mod table_run;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use oms_core::{Failure, RecordWriter, TableName, TablePair};
 use tokio_util::sync::CancellationToken;
@@ -29,6 +32,8 @@ pub struct Verification {
     /// Tables of the project that could not even be paired, with the reason; they are reported as
     /// failed.
     pub unpaired: Vec<(TableName, TableName, Arc<Failure>)>,
+    /// Tables whose definitions differ, by their names at the source. Their rows are compared, and they are reported as failed.
+    pub misdefined: BTreeMap<TableName, Arc<Failure>>,
     /// Settings.
     pub options: VerifyOptions,
     /// The databases.
@@ -59,6 +64,7 @@ impl Verification {
             scope: Scope::All,
             tables,
             unpaired: Vec::new(),
+            misdefined: BTreeMap::new(),
             options: VerifyOptions::default(),
             sides,
             charsets: Arc::new(Utf8Charsets),

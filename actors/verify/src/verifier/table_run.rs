@@ -472,7 +472,8 @@ impl TableRun {
         } else {
             TableVerdict::Different
         };
-        if let Some(failure) = &inner.error {
+        let misdefined = self.plan.misdefined.get(&pair.source.name).map(Arc::as_ref);
+        if let Some(failure) = inner.error.as_ref().or(misdefined) {
             result = failed(result, failure);
         }
         (result, inner.found.values().cloned().collect())

@@ -16,4 +16,10 @@ area! {
     INTERNAL = "OMS-VERIFY-0005", Bug, "verification met an impossible state",
         "An invariant of verification was broken.",
         "Report it with the component's log.";
+    TABLE_NOT_MIGRATED = "OMS-VERIFY-0006", StopAndAsk, "a selected table is not at the destination",
+        "The selection covers a table that was created at the source after the project, and the project has not moved it.",
+        "Add it with `omsnode project objects add`, copy it by hand, or drop it at the source; then verify again. `incremental.ddl: follow` moves new tables by itself.";
+    DEFINITION_DIFFERS = "OMS-VERIFY-0007", StopAndAsk, "the table is defined otherwise at the destination",
+        "A column, a default, a unique key or a member of an ENUM or SET is not what the source's definition converts to.",
+        "Change the table at the destination with ALTER TABLE (`omsnode project preview` shows the converted definition), then verify again.";
 }

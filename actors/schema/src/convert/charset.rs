@@ -22,6 +22,8 @@ pub(super) struct Mapped {
     pub(super) collation: String,
     /// Whether strings that differ at the source may be equal at the destination.
     pub(super) coarser: bool,
+    /// Whether the same strings are equal at both sides.
+    pub(super) equivalent: bool,
 }
 
 /// What a collation tells apart.
@@ -100,7 +102,17 @@ impl CharsetRules {
         let loses_padding = is_no_pad(collation) && !is_no_pad(&new_collation);
         // All binary collations tell the same strings apart.
         let coarser = !same && (class(&new_collation) != Class::Binary || loses_padding);
+        let binary = class(collation) == Class::Binary && class(&new_collation) == Class::Binary;
+        // These sets share one table of weights.
+        let general = |name: &str| {
+            let charset = name.strip_suffix("_general_ci").unwrap_or_default();
+            charset.starts_with("utf") || ["ucs2", "ascii"].contains(&charset)
+        };
+        let equivalent = same
+            || binary && is_no_pad(collation) == is_no_pad(&new_collation)
+            || general(collation) && general(&new_collation);
         Mapped {
+            equivalent,
             charset: new_charset,
             collation: new_collation,
             coarser,
@@ -160,9 +172,21 @@ impl CharsetRules {
         let candidates: &[&str] = match (class(collation), no_pad, unicode) {
             (Class::Binary, true, _) => &["_0900_bin", "_nopad_bin", "_bin"],
             (Class::Binary, false, _) => &["_bin"],
-            (Class::CaseSensitive, true, _) => &["_0900_as_cs", "_uca1400_nopad_as_cs", "_bin"],
+            (Class::CaseSensitive, true, _) => &[
+                "_0900_as_cs",
+                "_uca1400_nopad_as_cs",
+                "_0900_bin",
+                "_nopad_bin",
+                "_bin",
+            ],
             (Class::CaseSensitive, false, _) => &["_uca1400_as_cs", "_0900_as_cs", "_bin"],
-            (Class::AccentSensitive, true, _) => &["_0900_as_ci", "_uca1400_nopad_as_ci", "_bin"],
+            (Class::AccentSensitive, true, _) => &[
+                "_0900_as_ci",
+                "_uca1400_nopad_as_ci",
+                "_0900_bin",
+                "_nopad_bin",
+                "_bin",
+            ],
             (Class::AccentSensitive, false, _) => &["_uca1400_as_ci", "_0900_as_ci", "_bin"],
             (Class::Insensitive, true, true) => &[
                 "_0900_ai_ci",
@@ -240,6 +264,24 @@ mod tests {
                 "{collation}"
             );
             assert_eq!(mapped.coarser, coarser, "{collation}");
+        }
+    }
+
+    #[test]
+    fn collations_are_equivalent_only_if_the_same_strings_are_equal() {
+        let small = traits(&["utf8mb4_general_ci", "utf8mb4_bin"]);
+        for (charset, collation, equivalent) in [
+            ("utf8", "utf8_general_ci", true),
+            ("utf16", "utf16_general_ci", true),
+            ("latin1", "latin1_bin", true),
+            ("latin1", "latin1_swedish_ci", false),
+            ("utf8mb4", "utf8mb4_0900_bin", false),
+            ("utf8mb4", "utf8mb4_0900_ai_ci", false),
+            ("utf8mb4", "utf8mb4_unicode_520_ci", false),
+            ("utf8mb4", "utf8mb4_uca1400_as_ci", false),
+        ] {
+            let mapped = CharsetRules::default().map(charset, collation, &small);
+            assert_eq!(mapped.equivalent, equivalent, "{collation}");
         }
     }
 

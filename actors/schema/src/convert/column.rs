@@ -138,8 +138,10 @@ fn note_charset(
         let what = "collation of a unique key; values that differ only in case, accents, trailing spaces or \
                     characters it does not weigh may collide";
         report.weakened(label, what, collation, &mapped.collation);
-    } else {
+    } else if mapped.equivalent {
         report.changed(label, "collation", collation, &mapped.collation);
+    } else {
+        report.weakened(label, "collation", collation, &mapped.collation);
     }
 }
 

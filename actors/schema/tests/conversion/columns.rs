@@ -237,7 +237,7 @@ fn columns_are_rewritten() {
             "`a` tinytext CHARACTER SET latin1, `b` text CHARACTER SET utf8mb3",
             "`a` text,`b` text)",
             "latin1",
-            Some(false),
+            Some(true),
         ),
         (
             MY,
@@ -253,7 +253,7 @@ fn columns_are_rewritten() {
             "`a` varchar(9) COLLATE utf8mb4_0900_ai_ci",
             "COLLATE utf8mb4_uca1400_nopad_ai_ci",
             "0900",
-            Some(false),
+            Some(true),
         ),
         (
             MY,

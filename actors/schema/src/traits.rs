@@ -166,6 +166,9 @@ pub struct Supports {
     pub database_comments: bool,
     /// System versioning and periods.
     pub periods: bool,
+    /// Defaults from sequences. For a caller to set that creates the sequences.
+    #[serde(default)]
+    pub sequences: bool,
 }
 
 impl Supports {
@@ -218,6 +221,7 @@ impl Supports {
             view_attributes: !oceanbase,
             database_comments: mariadb,
             periods: mariadb,
+            sequences: false,
         }
     }
 }

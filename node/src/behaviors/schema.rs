@@ -4,6 +4,7 @@ mod existing_view;
 mod functions;
 mod hindrance;
 mod planning;
+mod sequences;
 mod shown;
 mod tasks;
 

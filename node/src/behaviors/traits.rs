@@ -42,6 +42,7 @@ pub(super) async fn destination_traits(
     let defaults = default_collations(conn, side).await?;
     let mut traits = DestinationTraits::new(dialect(info.flavor), defaults, collations);
     traits.lower_case_names = info.lower_case_table_names == 1;
+    traits.supports.sequences = info.flavor == Flavor::MariaDb;
     Ok(traits)
 }
 

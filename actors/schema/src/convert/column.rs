@@ -282,6 +282,15 @@ fn expression_default(
     report: &mut Report,
 ) -> Option<DefaultValue> {
     let supports = &work.destination.supports;
+    if expression::uses_sequence(text) && supports.sequences {
+        let renamed = syntax::rename_sequences(text, work.database, &|name| work.options.renames.table(name));
+        report.remark(
+            label,
+            "default from a sequence, which the switchover advances",
+            &renamed,
+        );
+        return Some(DefaultValue::Expression(renamed));
+    }
     if expression::uses_sequence(text) {
         report.refuse_construct(format!("{label} takes its default from a sequence"));
         return None;

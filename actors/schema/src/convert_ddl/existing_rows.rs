@@ -27,6 +27,8 @@ const UNSTEADY: &[&str] = &[
     "system_user",
     "uuid_v4",
     "uuid_v7",
+    "nextval",
+    "lastval",
 ];
 
 /// What to do about a statement whose rows cannot get the source's values.

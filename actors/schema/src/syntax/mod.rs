@@ -10,6 +10,7 @@ mod index;
 mod options;
 mod partition;
 mod quote;
+mod sequence;
 mod table;
 mod text_call;
 mod time_zone;
@@ -24,5 +25,6 @@ pub(crate) use expression::{
     unwrap_parentheses, words,
 };
 pub(crate) use quote::{identifier, text};
+pub(crate) use sequence::rename_sequences;
 pub(crate) use text_call::{replace_text_calls, text_arguments};
 pub(crate) use time_zone::{Operand, uses_time_zone};

@@ -24,6 +24,7 @@ use super::{
         traits::{destination_traits, source_traits},
     },
     functions::{self, Routines},
+    sequences,
 };
 use crate::{connectors::Connector, selection::choices};
 
@@ -161,6 +162,14 @@ impl SchemaPlanning {
             existing_objects: &existing_objects,
         };
         let mut plan = plan(request);
+        let mut catalog = Catalog::new(&mut source, info.flavor, Side::Source);
+        Box::pin(sequences::add_to(
+            &mut plan,
+            &mut catalog,
+            &databases,
+            &options.renames,
+        ))
+        .await?;
         if functions::are_called(&plan) {
             let grants = Grants::of(&mut destination).await;
             let routines = Routines {

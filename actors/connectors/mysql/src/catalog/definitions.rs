@@ -69,6 +69,12 @@ impl Catalog<'_> {
         Ok(row.map(|r| text(&r, 2)).unwrap_or_default())
     }
 
+    /// The text of `SHOW CREATE SEQUENCE` (MariaDB).
+    pub async fn create_sequence(&mut self, name: &TableName) -> Result<String, Failure> {
+        let row = self.show(&format!("SHOW CREATE SEQUENCE {name}")).await?;
+        Ok(row.map(|r| text(&r, 1)).unwrap_or_default())
+    }
+
     /// The text of `SHOW CREATE DATABASE`.
     pub async fn create_database(&mut self, name: &str) -> Result<String, Failure> {
         let row = self

@@ -81,6 +81,8 @@ enum Writers {
     Bursts,
     /// By several connections, all the time.
     Constant,
+    /// The same in XA transactions.
+    Xa,
 }
 
 async fn write(mut client: Client, writer: usize, writers: Writers, stop: Arc<AtomicBool>) -> u64 {
@@ -93,6 +95,17 @@ async fn write(mut client: Client, writer: usize, writers: Writers, stop: Arc<At
             continue;
         }
         let insert = format!("INSERT INTO d.k VALUES ({}, 'x'), (1, 'same')", n % 50);
+        if writers == Writers::Xa {
+            let [start, end, prepare, commit] =
+                ["START", "END", "PREPARE", "COMMIT"].map(|verb| format!("XA {verb} '{writer}-{n}'"));
+            client
+                .run_all(&[start, insert, end, prepare, commit])
+                .await
+                .unwrap();
+            // Part of the load, not a wait: an application does something between its transactions.
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            continue;
+        }
         client.query_drop(&insert).await.unwrap();
         if n.is_multiple_of(3) {
             let delete = format!("DELETE FROM d.k WHERE a = {} LIMIT 1", n % 50);
@@ -139,7 +152,11 @@ async fn snapshot_equals_log(kind: ServerKind, options: ServerOptions, writers: 
         running.push(tokio::spawn(write(client, writer, writers, Arc::clone(&stop))));
     }
     let begun = Instant::now();
-    let snapshots = if writers == Writers::Constant { 12 } else { 4 };
+    let snapshots = match writers {
+        Writers::Bursts => 4,
+        Writers::Xa if kind == ServerKind::MariaDb => 40,
+        Writers::Constant | Writers::Xa => 12,
+    };
     for _ in 0..snapshots {
         let mut reader = source.open_snapshot().await.unwrap();
         let taken = Instant::now();
@@ -178,6 +195,16 @@ async fn snapshot_equals_log(kind: ServerKind, options: ServerOptions, writers: 
 async fn snapshots_of_mariadb_equal_its_log() {
     let options = ServerOptions::source();
     snapshot_equals_log(ServerKind::MariaDb, options, Writers::Bursts).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshots_of_mariadb_under_xa_transactions_equal_its_log() {
+    snapshot_equals_log(ServerKind::MariaDb, ServerOptions::source(), Writers::Xa).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshots_of_mysql_97_under_xa_transactions_equal_its_log() {
+    snapshot_equals_log(ServerKind::Mysql97, ServerOptions::source(), Writers::Xa).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

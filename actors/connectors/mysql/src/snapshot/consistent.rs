@@ -3,6 +3,7 @@
 //! The argument why the position is right is in `node/docs/snapshot-and-log.md`.
 
 mod locked;
+mod xa_commits;
 
 use std::sync::Arc;
 
@@ -40,7 +41,7 @@ pub(super) async fn begin(
     }
     run(conn, "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await?;
     match flavor {
-        Flavor::MariaDb => mariadb(conn, source).await,
+        Flavor::MariaDb => xa_commits::begin(conn, source, &gap(source, schemas)).await,
         Flavor::Mysql => mysql(conn, source, schemas).await,
         Flavor::OceanBase | Flavor::TiDb => Err(unknown(format!("{} tells no log position", flavor.name()))),
     }
@@ -58,6 +59,11 @@ pub(super) async fn run(conn: &mut Conn, statement: &str) -> Result<(), Failure>
     conn.query_drop(statement).await.map_err(at_source)
 }
 
+fn gap(source: &dyn Source, schemas: Vec<TableSchema>) -> Gap<'_> {
+    let tables = TableMap::new(schemas.into_iter().map(Arc::new).collect());
+    Gap::new(source, Arc::new(tables))
+}
+
 fn binlog(position: Position) -> Result<BinlogPosition, Failure> {
     match position {
         Position::Binlog(p) => Ok(Arc::unwrap_or_clone(p)),
@@ -67,9 +73,7 @@ fn binlog(position: Position) -> Result<BinlogPosition, Failure> {
 
 /// MariaDB takes the snapshot between two group commits and tells its position
 /// (<https://mariadb.com/kb/en/enhancements-for-start-transaction-with-consistent-snapshot/>).
-async fn mariadb(conn: &mut Conn, source: &dyn Source) -> Result<Position, Failure> {
-    let server = binlog(source.current_position().await?)?.server;
-    run(conn, "START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
+async fn mariadb_position(conn: &mut Conn, server: String) -> Result<Position, Failure> {
     let status: Vec<(String, String)> = conn
         .query("SHOW STATUS LIKE 'binlog_snapshot_%'")
         .await
@@ -105,8 +109,7 @@ async fn mariadb(conn: &mut Conn, source: &dyn Source) -> Result<Position, Failu
 /// MySQL does not tell the position of a snapshot; it is found out by what the server shows around it.
 async fn mysql(conn: &mut Conn, source: &dyn Source, schemas: Vec<TableSchema>) -> Result<Position, Failure> {
     let info = ServerInfo::probe(conn, Side::Source).await?;
-    let tables = Arc::new(TableMap::new(schemas.into_iter().map(Arc::new).collect()));
-    let gap = Gap::new(source, tables);
+    let gap = gap(source, schemas);
     let mode: Option<String> = conn
         .query_first("SELECT @@global.gtid_mode")
         .await

@@ -185,7 +185,9 @@ async fn sessions_of_all_kinds() {
 async fn the_precheck_finds_what_is_not_logged() {
     let (kind, filtered) = (
         ServerKind::MariaDb,
-        ServerOptions::source().set("binlog_do_db", "logged"),
+        ServerOptions::source()
+            .set("binlog_do_db", "logged")
+            .set("log_slave_updates", "0"),
     );
     let scenario = Scenario::start_with(kind, filtered, kind, ServerOptions::destination())
         .await

@@ -158,7 +158,10 @@ async fn what_cannot_be_reached_is_named(
     let error = decode(tables, &now, &bed.records(&now, &last).await).unwrap_err();
     assert_eq!(error.code(), codes::schema::DEFINITION_DIFFERS, "{error}");
     assert!(error.detail().contains("`d`.`t`"), "{error}");
+    // The table's creation is purged: without the privilege the capture would stop already.
+    let grant = format!("GRANT TRIGGER ON d.* TO '{}'@'%'", bed.server.oms_user());
     bed.run(&[
+        &grant,
         "SET SESSION binlog_format = 'STATEMENT'",
         "DELETE FROM t WHERE a = 50",
     ])

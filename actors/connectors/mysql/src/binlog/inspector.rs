@@ -175,7 +175,7 @@ impl Inspector {
                         }
                         Routine::Missing => {}
                         Routine::Hidden => {
-                            drop(walk.hidden.get_or_insert((what, "GRANT SELECT ON *.*".into())))
+                            walk.hidden.get_or_insert((what, "GRANT SELECT ON *.*".into()));
                         }
                     }
                 }
@@ -269,11 +269,13 @@ fn conclude(question: &Question, walk: Walk) -> Result<Effects, EventError> {
             .any(|w| w.table.database == *database)
     };
     if question.opened.is_empty() || !question.opened.iter().all(is_target) {
+        let named = question.access.writes.first();
+        let named = named.map_or(String::new(), |write| format!(" that writes {}", write.table));
         return Err(EventError::of(
             codes::src::LOG_FORMAT,
             format!(
-                "a statement was logged as text, and it is unknown what it wrote: {why}. If it wrote no table of the \
-                 project, run `{grant} TO` the account at the source and resume"
+                "a statement{named} was logged as text, and {why}. A change of the project's tables in this form \
+                 cannot be applied. If it made none, {grant} to the account at the source and resume"
             ),
         ));
     }

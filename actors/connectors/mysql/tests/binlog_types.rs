@@ -1,7 +1,7 @@
 //! Every type at its limits, by the log and by queries: equal bytes.
 #![allow(clippy::unwrap_used)]
 
-use super::binlog_bed::{Bed, Content, apply, assert_equal};
+use super::binlog_bed::{Bed, Content, apply, as_printed, assert_equal};
 use oms_cluster_tests::{Corpus, ServerKind, ServerOptions};
 
 /// Follows the corpus from its first row, and the content that the log tells must be the content
@@ -27,7 +27,7 @@ async fn corpus_is_equal(kind: ServerKind, options: ServerOptions) {
     apply(&mut logged, &events);
     let queried = bed.content(&tables).await;
     assert!(queried.len() > 50, "the corpus is empty");
-    assert_equal(&tables, &logged, &queried);
+    assert_equal(&tables, &as_printed(logged), &queried);
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! What servers can be set to log, and what clients can make them log.
 #![allow(clippy::unwrap_used)]
 
-use super::binlog_bed::{Bed, Content, apply, assert_equal, decode};
+use super::binlog_bed::{Bed, Content, apply, as_printed, assert_equal, decode};
 use oms_cluster_tests::{ServerKind, ServerOptions};
 use oms_core::{
     Capture, DecodeProgress, GtidState, LogDecoder, LogEvent, Position, RecordFlags, RowChange, Value, codes,
@@ -98,25 +98,6 @@ const DOCUMENTS: &[&str] = &[
     "CONCAT('[', REPEAT('[', 90), REPEAT(']', 90), ']')",
     "CONCAT('[1', REPEAT(',70000', 20000), ']')",
 ];
-
-/// The same rows without the marks of types, which a plain query does not give.
-fn as_printed(content: Content) -> Content {
-    let each = content.into_iter().map(|((table, bytes), count)| {
-        let row = oms_core::Row::from_bytes(bytes.into()).unwrap();
-        let mut builder = oms_core::RowBuilder::new();
-        builder.begin(u16::try_from(row.len()).unwrap());
-        for value in row.iter() {
-            match value {
-                oms_core::Value::Json(text) => {
-                    builder.push(oms_core::Value::Json(&oms_core::json::unmarked(text)))
-                }
-                other => builder.push(other),
-            }
-        }
-        ((table, builder.finish().unwrap().as_bytes().to_vec()), count)
-    });
-    each.collect()
-}
 
 #[tokio::test]
 async fn json_is_printed_as_the_server_prints_it() {

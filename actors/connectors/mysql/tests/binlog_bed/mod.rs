@@ -212,3 +212,22 @@ fn short(value: &Value<'_>) -> String {
     let text = format!("{value:?}");
     text.chars().take(300).collect()
 }
+
+/// The same rows without the marks of types, which a plain query does not give.
+pub fn as_printed(content: Content) -> Content {
+    let each = content.into_iter().map(|((table, bytes), count)| {
+        let row = oms_core::Row::from_bytes(bytes.into()).unwrap();
+        let mut builder = oms_core::RowBuilder::new();
+        builder.begin(u16::try_from(row.len()).unwrap());
+        for value in row.iter() {
+            match value {
+                oms_core::Value::Json(text) => {
+                    builder.push(oms_core::Value::Json(&oms_core::json::unmarked(text)))
+                }
+                other => builder.push(other),
+            }
+        }
+        ((table, builder.finish().unwrap().as_bytes().to_vec()), count)
+    });
+    each.collect()
+}

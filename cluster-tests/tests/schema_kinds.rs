@@ -115,7 +115,7 @@ async fn exact_values(scenario: &Scenario) {
         &[
             "CREATE TABLE fruit (id INT PRIMARY KEY, e ENUM('?', '🍎', '🍐') COLLATE utf8mb4_bin NOT NULL DEFAULT '🍐', \
              s SET('x', '🍋'), v VARCHAR(5) DEFAULT 'a🍒?', b VARBINARY(3) DEFAULT 0xFF3F80)",
-            "CREATE TABLE bytes (id INT PRIMARY KEY, e ENUM('p', 'q'), c CHAR(2)) DEFAULT CHARSET=binary",
+            "CREATE TABLE bytes (id INT PRIMARY KEY, e ENUM('p', 'q') DEFAULT 'p', c CHAR(2)) DEFAULT CHARSET=binary",
             "CREATE TABLE days (id INT PRIMARY KEY, at TIMESTAMP NULL, day DATE AS (DATE(at)) STORED, KEY (day))",
             "INSERT INTO fruit (id, e) VALUES (1, '🍎')",
             "INSERT INTO bytes VALUES (1, 'q', 0xFE)",

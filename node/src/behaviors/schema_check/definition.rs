@@ -195,6 +195,8 @@ fn literals_differ(ty: &ColumnType, a: &str, b: &str) -> bool {
             let whole = |text: &str| text.split('.').next().map(str::to_owned);
             whole(a) != whole(b)
         }
+        // Its members are bytes.
+        ColumnType::Enum { charset, .. } if charset == "binary" => false,
         ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Enum { .. } => {
             is_plain(a) && is_plain(b) && a.trim_end() != b.trim_end()
         }

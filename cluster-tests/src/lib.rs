@@ -10,6 +10,7 @@ mod checksum;
 mod client;
 mod cluster;
 mod corpus;
+pub mod differential;
 mod error;
 mod load;
 pub mod nemesis;

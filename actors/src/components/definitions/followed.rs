@@ -249,11 +249,13 @@ impl Followed {
             return Ok(None);
         };
         let mut shape = definition.to_schema(name.clone(), default_collation)?;
-        // With foreign_key_checks off a child is created before its parent, or outlives it.
-        let may_exist = |parent: &TableName| {
-            !tracker.follows_database(&parent.database) || tracker.table(parent).is_some()
-        };
-        shape.cascades.retain(|key| may_exist(&key.parent));
+        // With foreign_key_checks off a child is created before its parent, or outlives it; and after the swap of an online
+        // change it refers to the tool's old table, which nobody writes, until its key is rebuilt.
+        shape.cascades.retain(|key| {
+            let parent = &key.parent;
+            let may_exist = !tracker.follows_database(&parent.database) || tracker.table(parent).is_some();
+            may_exist && tracker.online_base(parent).is_none()
+        });
         Ok(Some(Arc::new(shape)))
     }
 

@@ -1,0 +1,73 @@
+//! `omsnode-differential`: runs random histories; `deploy/differential` builds and starts it.
+#![allow(clippy::print_stdout)]
+
+use std::process::ExitCode;
+
+use clap::Parser;
+use oms_cluster_tests::ServerKind;
+use oms_cluster_tests::differential::{self, Outcome, Tally};
+
+/// Runs random schemas, DDL and DML under random session settings, and compares both sides.
+#[derive(Parser)]
+#[command(name = "omsnode-differential", version)]
+struct Arguments {
+    /// How many histories; they are dealt out to the pairs of servers
+    #[arg(long, default_value_t = 18)]
+    seeds: u64,
+    /// The first seed
+    #[arg(long, default_value_t = 0)]
+    from: u64,
+    /// Sources
+    #[arg(long, value_delimiter = ',', value_parser = kind, default_value = "mariadb,mysql57,mysql97")]
+    source: Vec<ServerKind>,
+    /// Destinations
+    #[arg(long, value_delimiter = ',', value_parser = kind, default_value = "mariadb,mysql97,seekdb")]
+    destination: Vec<ServerKind>,
+    /// Histories that run at the same time
+    #[arg(long, default_value_t = 3)]
+    jobs: usize,
+}
+
+fn kind(name: &str) -> Result<ServerKind, String> {
+    ServerKind::from_name(name).ok_or_else(|| format!("unknown server {name:?}"))
+}
+
+#[tokio::main]
+async fn main() -> anyhow::Result<ExitCode> {
+    let a = Arguments::parse();
+    let pairs = a
+        .source
+        .iter()
+        .flat_map(|s| a.destination.iter().map(move |d| (*s, *d)));
+    let pairs: Vec<(ServerKind, ServerKind)> = pairs.collect();
+    let mut all = Tally::default();
+    for (number, &(source, destination)) in pairs.iter().enumerate() {
+        let seeds: Vec<u64> = (a.from..a.from.saturating_add(a.seeds))
+            .skip(number)
+            .step_by(pairs.len())
+            .collect();
+        if seeds.is_empty() {
+            continue;
+        }
+        let tell = |seed: u64, outcome: &Outcome| {
+            let again = format!("--source {source} --destination {destination} --from {seed} --seeds 1");
+            match outcome {
+                Outcome::Equal => println!("equal   {again}"),
+                Outcome::Stopped(words) => println!("stopped {again}: {words}"),
+                Outcome::Wrong(words) => println!("WRONG   {again}: {words}\n"),
+            }
+        };
+        let tally = Box::pin(differential::run(
+            (source, destination),
+            seeds.into_iter(),
+            a.jobs,
+            tell,
+        ))
+        .await?;
+        all.equal += tally.equal;
+        all.stopped += tally.stopped;
+        all.wrong.extend(tally.wrong);
+    }
+    println!("{all}");
+    Ok(ExitCode::from(u8::from(!all.wrong.is_empty())))
+}

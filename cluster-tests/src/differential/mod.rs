@@ -1,0 +1,13 @@
+//! Random histories against real servers: `node/docs/fuzzing.md`.
+//!
+//! A seed gives a schema, rows, DDL and session settings. Each history must end with both sides equal by the testbed's own
+//! judge, or with a stop that names its cause.
+
+mod catalog;
+mod ddl;
+mod dml;
+mod history;
+mod run;
+mod types;
+
+pub use run::{Outcome, Tally, run};

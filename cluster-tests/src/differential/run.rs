@@ -1,0 +1,194 @@
+//! Running histories through a project each, and judging how they end.
+
+use std::{collections::BTreeSet, fmt, time::Duration};
+
+use anyhow::{Context, bail, ensure};
+use futures::StreamExt;
+use oms_proto::v1::{
+    DdlState, DdlSynchronization, IncrementalOptions, ListDdlRequest, ProjectSpec, ProjectState, StepKind,
+    StepState, VerifyOptions,
+};
+
+use super::{catalog, history::History};
+use crate::{ProjectClient, Scenario, ServerKind};
+
+/// DDL statements of a history.
+const DDL_STATEMENTS: u32 = 8;
+const PATIENCE: Duration = Duration::from_secs(240);
+
+/// Stops that are right if they name a table: a definition, a value or a key that the destination cannot have.
+const NAMED_STOPS: [&str; 2] = ["OMS-PRECHECK-0001", "OMS-DST-0008"];
+
+/// How a history ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// Both sides are equal, by the testbed's judge and by the project's verification.
+    Equal,
+    /// The project stopped and named the statement, or the table whose definition or value it cannot move.
+    Stopped(String),
+    /// Anything else: what is wrong, and the history.
+    Wrong(String),
+}
+
+/// Outcomes, counted.
+#[derive(Clone, Debug, Default)]
+pub struct Tally {
+    /// Histories that ended equal.
+    pub equal: u64,
+    /// Histories that ended with a stop that names its cause.
+    pub stopped: u64,
+    /// The seeds of the others.
+    pub wrong: Vec<u64>,
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} equal, {} stopped by name, {} wrong {:?}",
+            self.equal,
+            self.stopped,
+            self.wrong.len(),
+            self.wrong
+        )
+    }
+}
+
+/// Runs the histories of the seeds between two new servers, so many at a time, and tells each outcome.
+pub async fn run(
+    (source, destination): (ServerKind, ServerKind),
+    seeds: impl Iterator<Item = u64>,
+    at_once: usize,
+    mut tell: impl FnMut(u64, &Outcome),
+) -> anyhow::Result<Tally> {
+    let scenario = Scenario::start(source, destination).await?;
+    let scenario = &scenario;
+    let mut ends = futures::stream::iter(seeds)
+        .map(|seed| async move { (seed, Box::pin(one(scenario, seed)).await) })
+        .buffer_unordered(at_once.max(1));
+    let mut tally = Tally::default();
+    while let Some((seed, outcome)) = ends.next().await {
+        let outcome = outcome.with_context(|| format!("seed {seed}"))?;
+        tell(seed, &outcome);
+        match outcome {
+            Outcome::Equal => tally.equal += 1,
+            Outcome::Stopped(_) => tally.stopped += 1,
+            Outcome::Wrong(_) => tally.wrong.push(seed),
+        }
+    }
+    Ok(tally)
+}
+
+async fn one(scenario: &Scenario, seed: u64) -> anyhow::Result<Outcome> {
+    let mut history = History::begin(&scenario.source, seed).await?;
+    let project = ProjectClient {
+        name: history.database.clone(),
+    };
+    let node = &scenario.node;
+    let outcome = match Box::pin(follow(scenario, &project, &mut history)).await {
+        Ok(()) => Outcome::Equal,
+        Err(error) => match named_stop(scenario, &project).await {
+            Ok(Some(stop)) => Outcome::Stopped(stop),
+            Ok(None) => Outcome::Wrong(format!("{error:#}\n{}", history.statements.join("\n"))),
+            Err(error) => Outcome::Wrong(format!("{error:#}\n{}", history.statements.join("\n"))),
+        },
+    };
+    // Either may be refused: the project has failed, or was never created.
+    project.pause(node).await?.ok();
+    project.force_release(node).await?.ok();
+    Ok(outcome)
+}
+
+/// Runs the history under a project; `Ok` if both sides are equal in the end.
+async fn follow(scenario: &Scenario, project: &ProjectClient, history: &mut History) -> anyhow::Result<()> {
+    let node = &scenario.node;
+    let database = history.database.clone();
+    let spec = ProjectSpec {
+        incremental: Some(IncrementalOptions {
+            ddl: DdlSynchronization::Follow as i32,
+            lanes: 2,
+            ..Default::default()
+        }),
+        verify: Some(VerifyOptions {
+            recheck_rounds: 2,
+            ..Default::default()
+        }),
+        ..project.spec(&[&database])
+    };
+    scenario.launch(spec).await?;
+    let begun = [StepState::Running, StepState::Finished];
+    project.wait_step(node, StepKind::FullTransfer, &begun).await?;
+    history.change_rows(8).await?;
+    project
+        .wait_step(node, StepKind::FullVerifier, &[StepState::Finished])
+        .await?;
+    for _ in 0..DDL_STATEMENTS {
+        history.change_schema().await?;
+        history.change_rows(4).await?;
+    }
+    project.wait_caught_up_within(node, PATIENCE).await?;
+
+    let mut there = scenario.destination.client().await?;
+    let arrived = catalog::tables(&mut there, &database).await?;
+    let arrived: BTreeSet<String> = arrived.iter().map(|t| t.name.to_lowercase()).collect();
+    let tables: Vec<&str> = history.tables().collect();
+    let wanted: BTreeSet<String> = tables.iter().map(|name| name.to_lowercase()).collect();
+    ensure!(
+        arrived == wanted,
+        "the destination has {arrived:?}, the source {wanted:?}"
+    );
+    scenario.assert_equal(&database, &tables).await?;
+    if !project.verify(node).await?.consistent {
+        let mut tables = project.verified_tables(node).await?;
+        tables.retain(|t| t.error.is_some() || t.source_only + t.destination_only + t.mismatched > 0);
+        bail!("the rows are equal, and verification says otherwise: {tables:?}");
+    }
+    Ok(())
+}
+
+/// The project's error, if it has failed with one that names its cause.
+///
+/// # Errors
+/// When it has failed with another.
+async fn named_stop(scenario: &Scenario, project: &ProjectClient) -> anyhow::Result<Option<String>> {
+    let node = &scenario.node;
+    let Some(now) = project
+        .get(node)
+        .await
+        .ok()
+        .filter(|p| p.state() == ProjectState::Failed)
+    else {
+        return Ok(None);
+    };
+    let error = now.error.unwrap_or_default();
+    let mut words = format!("{} {}", error.code, error.message);
+    if error.code == "OMS-APPLY-0011" {
+        let request = ListDdlRequest {
+            project: project.name.clone(),
+            ..Default::default()
+        };
+        let listed = node.projects().await?.list_ddl(request).await?.into_inner();
+        ensure!(
+            listed.statements.iter().any(|s| s.state() == DdlState::Waiting),
+            "no statement waits: {words}"
+        );
+        return Ok(Some(words));
+    }
+    if error.code == "OMS-PRECHECK-0001" {
+        let items = project.precheck_items(node).await?;
+        let failed = items
+            .iter()
+            .filter(|i| i.status() == oms_proto::v1::PrecheckStatus::Failed);
+        words.extend(failed.map(|item| format!("; {}", item.message)));
+    }
+    let in_schema = now
+        .steps
+        .iter()
+        .any(|s| s.kind() == StepKind::StructTransfer && s.state() == StepState::Failed);
+    let is_named = words.contains(&project.name) && (in_schema || NAMED_STOPS.contains(&error.code.as_str()));
+    ensure!(
+        is_named,
+        "the project stopped without naming a statement: {words}"
+    );
+    Ok(Some(words))
+}

@@ -26,6 +26,9 @@ struct Arguments {
     /// Histories that run at the same time
     #[arg(long, default_value_t = 3)]
     jobs: usize,
+    /// Print the statements of histories that stop, too
+    #[arg(long)]
+    verbose: bool,
 }
 
 fn kind(name: &str) -> Result<ServerKind, String> {
@@ -53,7 +56,8 @@ async fn main() -> anyhow::Result<ExitCode> {
             let again = format!("--source {source} --destination {destination} --from {seed} --seeds 1");
             match outcome {
                 Outcome::Equal => println!("equal   {again}"),
-                Outcome::Stopped(words) => println!("stopped {again}: {words}"),
+                Outcome::Stopped(words) if a.verbose => println!("stopped {again}: {words}\n"),
+ Outcome::Stopped(words) => println!("stopped {again}: {}", words.lines().next().unwrap_or_default()),
                 Outcome::Wrong(words) => println!("WRONG   {again}: {words}\n"),
             }
         };

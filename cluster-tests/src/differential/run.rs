@@ -24,7 +24,7 @@ const NAMED_STOPS: [&str; 2] = ["OMS-PRECHECK-0001", "OMS-DST-0008"];
 pub enum Outcome {
     /// Both sides are equal, by the testbed's judge and by the project's verification.
     Equal,
-    /// The project stopped and named the statement, or the table whose definition or value it cannot move.
+    /// The project stopped and named the statement, or the table whose definition or value it cannot move: its error, and the history.
     Stopped(String),
     /// Anything else: what is wrong, and the history.
     Wrong(String),
@@ -88,7 +88,7 @@ async fn one(scenario: &Scenario, seed: u64) -> anyhow::Result<Outcome> {
     let outcome = match Box::pin(follow(scenario, &project, &mut history)).await {
         Ok(()) => Outcome::Equal,
         Err(error) => match named_stop(scenario, &project).await {
-            Ok(Some(stop)) => Outcome::Stopped(stop),
+            Ok(Some(stop)) => Outcome::Stopped(format!("{stop}\n{}", history.statements.join("\n"))),
             Ok(None) => Outcome::Wrong(format!("{error:#}\n{}", history.statements.join("\n"))),
             Err(error) => Outcome::Wrong(format!("{error:#}\n{}", history.statements.join("\n"))),
         },

@@ -101,7 +101,7 @@ pub(super) fn value(random: &mut StdRng, ty: &str) -> &'static str {
             "'b '",
             "'12'",
             "'é'",
-            "'中文'",
+            "'数据'",
             "'🍣'",
             "'it''s'",
             r"'a\\b'",
@@ -152,6 +152,6 @@ pub(super) fn definition(random: &mut StdRng, like: Option<&str>) -> String {
         0..5 => format!(" DEFAULT {}", value(random, &ty)),
         _ => String::new(),
     };
-    let comment = pick(random, &["", "", "", "", " COMMENT 'größe'", " COMMENT '中文'"]);
+    let comment = pick(random, &["", "", "", "", " COMMENT 'größe'", " COMMENT '数据'"]);
     format!("{ty}{null}{default}{comment}")
 }

@@ -4,13 +4,16 @@ use oms_apply::{CascadeScope, MergedTables};
 use oms_core::{Failure, PrecheckItem, PrecheckSide, PrecheckStatus, TableName, codes};
 use oms_proto::{
     meta::SelectedObject,
-    v1::{PartialRows, ProjectSpec},
+    v1::{self, PartialRows, ProjectSpec},
 };
 
 use super::{both_ways, table_name};
 use crate::{connectors::Connector, selection::choices};
 
 const KEY: &str = "DB_NO_FOREIGN_KEY";
+const REPRODUCED: &str = "foreign keys with CASCADE or SET NULL, whose actions are reproduced at the destination";
+/// The feature level from which nodes reproduce actions.
+const LEVEL: u32 = 7;
 
 /// Which keys the project can reproduce.
 pub(super) fn scope(spec: &ProjectSpec, selection: &[SelectedObject]) -> CascadeScope {
@@ -64,9 +67,7 @@ pub(super) async fn item(scope: &CascadeScope, source: &Connector, tables: &[Tab
         Ok(None) => "changes made by foreign keys are logged by this source".to_owned(),
         Ok(Some((0, _))) => "no foreign key changes rows by itself".to_owned(),
         Ok(Some((keys, refused))) if refused.is_empty() => {
-            format!(
-                "foreign keys with CASCADE or SET NULL, whose actions are reproduced at the destination: {keys}"
-            )
+            format!("{REPRODUCED}: {keys}")
         }
         Ok(Some((_, refused))) => {
             let code = codes::dst::CASCADE_NOT_REPRODUCIBLE;
@@ -84,4 +85,22 @@ pub(super) async fn item(scope: &CascadeScope, source: &Connector, tables: &[Tab
         }
     };
     item
+}
+
+/// Fails the item while the project's components may run on a node that would leave the actions out.
+pub(super) fn require_level(items: &mut [v1::PrecheckItem], level: u32, scope: &CascadeScope) {
+    let relies = |item: &&mut v1::PrecheckItem| item.key == KEY && item.message.starts_with(REPRODUCED);
+    if let Some(item) = items.iter_mut().find(relies).filter(|_| level < LEVEL && !scope.accepted) {
+        let code = codes::cluster::FEATURE_LEVEL;
+        let failed = PrecheckItem {
+            key: KEY,
+            side: PrecheckSide::Source,
+            status: PrecheckStatus::Failed,
+            skippable: true,
+            code: Some(code),
+            message: format!("the actions of foreign keys are reproduced from feature level {LEVEL} on, and the cluster has {level}"),
+            action: code.action().to_owned(),
+        };
+        *item = super::precheck::shown(&failed, &[]);
+    }
 }

@@ -421,6 +421,8 @@ impl Behavior for Precheck {
             now_us,
         )
         .await;
+        let level = self.metadata.state()?.feature_level();
+        cascades::require_level(&mut items, level, &cascades::scope(&self.spec, &self.selection));
         if !self.spec.reverse_of.is_empty() {
             let loops = self.loops(context).await;
             read_only_for_others(&mut items, &loops);

@@ -15,6 +15,9 @@ pub(super) fn is_needed(a: &Alteration<'_>, guards: &mut Vec<DdlStep>) -> bool {
     }
     guards.extend(a.columns.iter().filter_map(|column| guard(a, column)));
     let flavors = (a.r.source.flavor, a.r.destination.flavor);
+    if flavors.0 != flavors.1 {
+        guards.extend(a.columns.iter().filter_map(|column| time_guard(a, column)));
+    }
     let changed = || {
         a.columns
             .iter()
@@ -75,6 +78,25 @@ fn guard(a: &Alteration<'_>, column: &AlteredColumn<'_>) -> Option<DdlStep> {
         column.new.name
     );
     (!conditions.is_empty()).then(|| DdlStep::guard(a.to, Some(&conditions.join(" OR ")), reason))
+}
+
+/// Stops at numbers that become times. Servers disagree on which of them are dates, so the source may have made the zero date of
+/// one that the destination accepts.
+fn time_guard(a: &Alteration<'_>, column: &AlteredColumn<'_>) -> Option<DdlStep> {
+    use DataType as T;
+    let old = column.old?;
+    let is_number = matches!(
+        old.ty,
+        T::Integer { .. } | T::Decimal { .. } | T::Real { .. } | T::Bit(_) | T::Year
+    );
+    let is_time = matches!(column.new.ty, T::Date | T::DateTime(_) | T::Timestamp(_) | T::Time(_));
+    let reason = format!(
+        "a session without strict mode turned the numbers of column {:?} into times, which the destination does in another way; \
+         {COPY_AGAIN}",
+        column.new.name
+    );
+    let condition = format!("{} <> 0", syntax::identifier(&old.name));
+    (is_number && is_time).then(|| DdlStep::guard(a.to, Some(&condition), reason))
 }
 
 fn is_all_of_unicode(charset: &str) -> bool {

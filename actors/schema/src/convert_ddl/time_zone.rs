@@ -1,7 +1,5 @@
 //! What a statement owes to the time zone of its session. The destination's sessions are in UTC.
 
-use oms_core::{CivilDate, CivilDateTime};
-
 use super::{
     DdlStep,
     alteration::{Alteration, AlteredColumn},
@@ -10,7 +8,7 @@ use super::{
 use crate::{
     ColumnDefinition, DataType, DefaultValue, PartitionDefinition, Refusal, StatementContext,
     TableDefinition,
-    statement::{UNIX_TIMESTAMP, time_text, written_time},
+    statement::{UNIX_TIMESTAMP, instant, time_text, written_time},
     syntax,
 };
 
@@ -30,7 +28,7 @@ pub(super) fn known_default(
         && let DataType::Timestamp(digits) = new.ty
         && let Some(text) = new.default.as_ref().and_then(written_time)
         && old.is_none_or(|old| old.default != new.default)
-        && !(context.instants.values()).any(|at| time_text(*at, digits).as_deref() == Some(text))
+        && !(context.instants.values()).any(|at| time_text(context.with_digits(*at, digits), digits).as_deref() == Some(text))
     {
         return refuse(format!(
             "the default of column {:?} is a time in the time zone {zone}, and the destination's sessions are in UTC; \
@@ -145,27 +143,4 @@ pub(super) fn localized(table: &TableDefinition, offset_s: Option<i32>) -> Table
         }
     }
     table
-}
-
-/// Microseconds since the epoch of `2001-02-03`, `2001-02-03 04:05:06.789` or `20010203040506` in UTC.
-fn instant(text: &str) -> Option<i64> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let mut parts: Vec<&str> = whole.split(|c: char| !c.is_ascii_digit()).collect();
-    if parts.len() == 1 {
-        let places = [0..4, 4..6, 6..8, 8..10, 10..12, 12..14];
-        parts = places.into_iter().filter_map(|at| whole.get(at)).collect();
-    }
-    let part = |at: usize| parts.get(at).map_or(Some(0), |part| part.parse::<u8>().ok());
-    CivilDateTime {
-        date: CivilDate {
-            year: parts.first()?.parse().ok()?,
-            month: part(1)?,
-            day: part(2)?,
-        },
-        hour: part(3)?,
-        minute: part(4)?,
-        second: part(5)?,
-        micros: format!("{fraction:0<6}").get(..6)?.parse().ok()?,
-    }
-    .to_epoch_micros()
 }

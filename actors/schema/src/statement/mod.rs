@@ -4,6 +4,7 @@ mod alter;
 mod column;
 mod context;
 mod create;
+mod default;
 mod other;
 mod print;
 mod print_alter;
@@ -18,7 +19,7 @@ pub(crate) use context::SqlMode;
 pub use context::StatementContext;
 pub use create::{CreateTable, CreateTableLike, CreateView, DatabaseOptions, TableElement, TableOption};
 pub use other::{OtherKind, OtherStatement, Trigger};
-pub(crate) use time_zone::{UNIX_TIMESTAMP, time_text, written_time};
+pub(crate) use time_zone::{UNIX_TIMESTAMP, instant, time_text, written_time};
 
 use crate::IndexDefinition;
 

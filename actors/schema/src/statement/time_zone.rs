@@ -1,6 +1,6 @@
 //! Times that a statement writes out in the time zone of its session.
 
-use oms_core::{CivilDateTime, format_fraction};
+use oms_core::{CivilDate, CivilDateTime, format_fraction};
 
 use super::{AlterClause, ColumnSpec, DdlStatement, StatementContext, TableElement};
 use crate::{ColumnDefinition, DataType, DefaultValue, PartitionDefinition, PartitionValues, syntax};
@@ -92,12 +92,35 @@ pub(crate) fn time_text(micros: i64, digits: u8) -> Option<String> {
     Some(text)
 }
 
+/// Microseconds since the epoch of `2001-02-03`, `2001-02-03 04:05:06.789` or `20010203040506` in UTC.
+pub(crate) fn instant(text: &str) -> Option<i64> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let mut parts: Vec<&str> = whole.split(|c: char| !c.is_ascii_digit()).collect();
+    if parts.len() == 1 {
+        let places = [0..4, 4..6, 6..8, 8..10, 10..12, 12..14];
+        parts = places.into_iter().filter_map(|at| whole.get(at)).collect();
+    }
+    let part = |at: usize| parts.get(at).map_or(Some(0), |part| part.parse::<u8>().ok());
+    CivilDateTime {
+        date: CivilDate {
+            year: parts.first()?.parse().ok()?,
+            month: part(1)?,
+            day: part(2)?,
+        },
+        hour: part(3)?,
+        minute: part(4)?,
+        second: part(5)?,
+        micros: format!("{fraction:0<6}").get(..6)?.parse().ok()?,
+    }
+    .to_epoch_micros()
+}
+
 impl StatementContext {
     /// Rewrites the default that the statement gives a TIMESTAMP column in UTC, in which definitions are kept.
-    pub(crate) fn default_in_utc(&self, column: &mut ColumnDefinition) {
+    pub(super) fn default_in_utc(&self, column: &mut ColumnDefinition) {
         if let DataType::Timestamp(digits) = column.ty
             && let Some(text) = column.default.as_ref().and_then(written_time)
-            && let Some(utc) = self.instants.get(text).and_then(|at| time_text(*at, digits))
+            && let Some(utc) = self.instants.get(text).and_then(|at| time_text(self.with_digits(*at, digits), digits))
         {
             column.default = Some(DefaultValue::Text(utc));
         }

@@ -37,7 +37,7 @@ impl SchemaTracker {
                     .iter_mut()
                     .find(|c| same(&c.name, column))
             {
-                context.default_in_utc(column);
+                context.default_as_stored(column);
             }
         }
         self.keys(name, &mut table, &clauses)?;

@@ -8,15 +8,15 @@ use crate::{
     StatementContext, TableDefinition, syntax,
 };
 
-/// Fills in what the session decides of TIMESTAMP columns. A written default is in its time zone. Without
-/// `explicit_defaults_for_timestamp` one that does not say NULL is NOT NULL, and `first`, the table's first one, gets the
+/// Fills in what the session decides of columns: how a written default is stored, and without
+/// `explicit_defaults_for_timestamp` a TIMESTAMP that does not say NULL is NOT NULL, and `first`, the table's first one, gets the
 /// current time.
 pub(super) fn timestamps(columns: &mut [ColumnSpec], first: Option<&str>, context: &StatementContext) {
     for spec in columns {
+        context.default_as_stored(&mut spec.column);
         let DataType::Timestamp(fraction) = spec.column.ty else {
             continue;
         };
-        context.default_in_utc(&mut spec.column);
         if context.explicit_timestamps {
             continue;
         }

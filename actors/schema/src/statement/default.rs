@@ -1,0 +1,55 @@
+//! What a server keeps of a literal default. Servers differ in it, so the destination is given what the source kept.
+
+use super::{StatementContext, instant, time_text};
+use crate::{ColumnDefinition, DataType, DefaultValue, Flavor};
+
+const SECOND: i64 = 1_000_000;
+
+impl StatementContext {
+    /// Rewrites the default that the statement gives a column as the source stores it: in UTC, and with no more digits of a second
+    /// than the type has.
+    pub(crate) fn default_as_stored(&self, column: &mut ColumnDefinition) {
+        self.default_in_utc(column);
+        let Some(DefaultValue::Text(text)) = &column.default else {
+            return;
+        };
+        let written = text.rsplit_once('.').map_or(0, |(_, fraction)| fraction.len());
+        let stored = match column.ty {
+            // Outside of strict mode MySQL takes an empty default of such a column, and drops it.
+            _ if self.flavor == Flavor::MySql && column.ty.is_large() && text.is_empty() => {
+                column.default = None;
+                return;
+            }
+            DataType::DateTime(digits) | DataType::Timestamp(digits) if written > digits.into() => {
+                instant(text).and_then(|at| time_text(self.with_digits(at, digits), digits))
+            }
+            DataType::Time(digits) if written > digits.into() => self.duration(text, digits),
+            _ => None,
+        };
+        if let Some(stored) = stored {
+            column.default = Some(DefaultValue::Text(stored));
+        }
+    }
+
+    /// Microseconds with so many digits of a second, rounded or cut off as the session does.
+    pub(crate) fn with_digits(&self, micros: i64, digits: u8) -> i64 {
+        let unit = 10_i64.pow(6_u32.saturating_sub(digits.into()));
+        let half = if self.cuts_fractions() { 0 } else { unit / 2 };
+        micros.saturating_add(half).div_euclid(unit).saturating_mul(unit)
+    }
+
+    /// `-12:34:56.789` with so many digits.
+    fn duration(&self, text: &str, digits: u8) -> Option<String> {
+        let (sign, text) = text.strip_prefix('-').map_or(("", text), |rest| ("-", rest));
+        let (whole, fraction) = text.split_once('.')?;
+        let parts: Vec<u16> = whole.split(':').map(|part| part.parse().ok()).collect::<Option<_>>()?;
+        let [hours, minutes, seconds] = <[u16; 3]>::try_from(parts).ok()?.map(i64::from);
+        let fraction: u32 = format!("{fraction:0<6}").get(..6)?.parse().ok()?;
+        let micros = ((hours * 60 + minutes) * 60 + seconds) * SECOND + i64::from(fraction);
+        let micros = self.with_digits(micros, digits);
+        let seconds = micros / SECOND;
+        let mut text = format!("{sign}{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
+        oms_core::format_fraction(&mut text, u32::try_from(micros % SECOND).ok()?, digits);
+        Some(text)
+    }
+}

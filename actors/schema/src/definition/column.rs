@@ -44,6 +44,19 @@ pub struct ColumnDefinition {
 }
 
 impl ColumnDefinition {
+    /// The type that it has if its characters are of the character set `binary`, which makes them bytes.
+    pub(crate) fn binary_type(&self) -> Option<DataType> {
+        if self.charset.as_deref() != Some("binary") {
+            return None;
+        }
+        Some(match self.ty {
+            DataType::Char(n) => DataType::Binary(n),
+            DataType::VarChar(n) => DataType::VarBinary(n),
+            DataType::Text(tier) => DataType::Blob(tier),
+            _ => return None,
+        })
+    }
+
     /// A nullable column without anything else.
     pub fn new(name: impl Into<String>, ty: DataType) -> Self {
         Self {

@@ -112,16 +112,8 @@ impl TrackerRules {
             (column.charset, column.collation) = (None, None);
         }
         // In a table or database whose character set is binary.
-        if column.charset.as_deref() == Some("binary") {
-            let bytes = match column.ty {
-                DataType::Char(n) => Some(DataType::Binary(n)),
-                DataType::VarChar(n) => Some(DataType::VarBinary(n)),
-                DataType::Text(tier) => Some(DataType::Blob(tier)),
-                _ => None,
-            };
-            if let Some(bytes) = bytes {
-                (column.ty, column.charset, column.collation) = (bytes, None, None);
-            }
+        if let Some(bytes) = column.binary_type() {
+            (column.ty, column.charset, column.collation) = (bytes, None, None);
         }
         if let DataType::VarBinary(n @ 65_536..) = column.ty {
             column.ty = DataType::Blob(tier_of(u64::from(n)));

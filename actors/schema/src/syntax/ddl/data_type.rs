@@ -350,7 +350,7 @@ impl Reader<'_> {
             } else {
                 return Ok(());
             }
-            if let Some(ty) = as_bytes(&spec.column) {
+            if let Some(ty) = spec.column.binary_type() {
                 spec.column.ty = ty;
                 spec.column.charset = None;
                 spec.column.collation = None;
@@ -396,19 +396,6 @@ fn set_sign(ty: &mut DataType, fill: bool) {
         }
         _ => {}
     }
-}
-
-/// Characters of the character set `binary` are bytes.
-fn as_bytes(column: &ColumnDefinition) -> Option<DataType> {
-    if column.charset.as_deref() != Some("binary") {
-        return None;
-    }
-    Some(match column.ty {
-        DataType::Char(n) => DataType::Binary(n),
-        DataType::VarChar(n) => DataType::VarBinary(n),
-        DataType::Text(tier) => DataType::Blob(tier),
-        _ => return None,
-    })
 }
 
 /// The smallest of TINYTEXT to LONGTEXT that holds so many bytes.

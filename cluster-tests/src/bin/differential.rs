@@ -57,7 +57,9 @@ async fn main() -> anyhow::Result<ExitCode> {
             match outcome {
                 Outcome::Equal => println!("equal   {again}"),
                 Outcome::Stopped(words) if a.verbose => println!("stopped {again}: {words}\n"),
- Outcome::Stopped(words) => println!("stopped {again}: {}", words.lines().next().unwrap_or_default()),
+                Outcome::Stopped(words) => {
+                    println!("stopped {again}: {}", words.lines().next().unwrap_or_default())
+                }
                 Outcome::Wrong(words) => println!("WRONG   {again}: {words}\n"),
             }
         };

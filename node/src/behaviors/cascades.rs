@@ -11,7 +11,8 @@ use super::{both_ways, table_name};
 use crate::{connectors::Connector, selection::choices};
 
 const KEY: &str = "DB_NO_FOREIGN_KEY";
-const REPRODUCED: &str = "foreign keys with CASCADE or SET NULL, whose actions are reproduced at the destination";
+const REPRODUCED: &str =
+    "foreign keys with CASCADE or SET NULL, whose actions are reproduced at the destination";
 /// The feature level from which nodes reproduce actions.
 const LEVEL: u32 = 7;
 
@@ -90,7 +91,11 @@ pub(super) async fn item(scope: &CascadeScope, source: &Connector, tables: &[Tab
 /// Fails the item while the project's components may run on a node that would leave the actions out.
 pub(super) fn require_level(items: &mut [v1::PrecheckItem], level: u32, scope: &CascadeScope) {
     let relies = |item: &&mut v1::PrecheckItem| item.key == KEY && item.message.starts_with(REPRODUCED);
-    if let Some(item) = items.iter_mut().find(relies).filter(|_| level < LEVEL && !scope.accepted) {
+    if let Some(item) = items
+        .iter_mut()
+        .find(relies)
+        .filter(|_| level < LEVEL && !scope.accepted)
+    {
         let code = codes::cluster::FEATURE_LEVEL;
         let failed = PrecheckItem {
             key: KEY,
@@ -98,7 +103,9 @@ pub(super) fn require_level(items: &mut [v1::PrecheckItem], level: u32, scope: &
             status: PrecheckStatus::Failed,
             skippable: true,
             code: Some(code),
-            message: format!("the actions of foreign keys are reproduced from feature level {LEVEL} on, and the cluster has {level}"),
+            message: format!(
+                "the actions of foreign keys are reproduced from feature level {LEVEL} on, and the cluster has {level}"
+            ),
             action: code.action().to_owned(),
         };
         *item = super::precheck::shown(&failed, &[]);

@@ -119,7 +119,7 @@ fn steps(
             values::same_result(r.context.cuts_fractions(), flavor, old, column.new)?;
         }
     }
-    let mut guards = Vec::new();
+    let mut guards = existing_rows::of_padded_columns(a);
     let offset_s = time_zone::offset(a, &mut guards)?;
     let mut session = DdlSession {
         offset_s: offset_s.unwrap_or(0),

@@ -9,8 +9,10 @@ use super::{
     refuse,
 };
 use crate::{
-    ColumnDefinition, DataType, DefaultValue, Flavor, Refusal, TableDefinition, definition::column_clause,
-    statement::time_text, syntax,
+    ColumnDefinition, DataType, DefaultValue, Flavor, Refusal, TableDefinition,
+    definition::column_clause,
+    statement::{SqlMode, time_text},
+    syntax,
 };
 
 /// Functions that give another value each time: rows that are there already would differ.
@@ -161,6 +163,30 @@ pub(super) fn of_nulls(
         list.push(update);
     }
     list
+}
+
+/// Guards for values that the source made of a CHAR with its trailing spaces, which the destination reads without them.
+pub(super) fn of_padded_columns(a: &Alteration<'_>) -> Vec<DdlStep> {
+    if !a.r.context.has(SqlMode::PadCharToFullLength) {
+        return Vec::new();
+    }
+    let is_char = |column: &ColumnDefinition| matches!(column.ty, DataType::Char(_));
+    let reads_char = |expression: &str| {
+        let mut words = syntax::words(expression).into_iter();
+        words.any(|word| a.source.after.column(&word).is_some_and(is_char))
+    };
+    let padded = a.columns.iter().filter(|column| {
+        (column.old.is_some_and(is_char) && !is_char(column.new))
+            || column.computed_expression().is_some_and(reads_char)
+    });
+    let guard = |column: &AlteredColumn<'_>| {
+        let reason = format!(
+            "under PAD_CHAR_TO_FULL_LENGTH column {:?} got trailing spaces that the destination would not add; {COPY_AGAIN}",
+            column.new.name
+        );
+        DdlStep::guard(a.to, None, reason)
+    };
+    padded.map(guard).collect()
 }
 
 /// What a NOT NULL column of this type holds when it is given nothing, as a literal.

@@ -89,7 +89,10 @@ fn time_guard(a: &Alteration<'_>, column: &AlteredColumn<'_>) -> Option<DdlStep>
         old.ty,
         T::Integer { .. } | T::Decimal { .. } | T::Real { .. } | T::Bit(_) | T::Year
     );
-    let is_time = matches!(column.new.ty, T::Date | T::DateTime(_) | T::Timestamp(_) | T::Time(_));
+    let is_time = matches!(
+        column.new.ty,
+        T::Date | T::DateTime(_) | T::Timestamp(_) | T::Time(_)
+    );
     let reason = format!(
         "a session without strict mode turned the numbers of column {:?} into times, which the destination does in another way; \
          {COPY_AGAIN}",

@@ -28,7 +28,8 @@ pub(super) fn known_default(
         && let DataType::Timestamp(digits) = new.ty
         && let Some(text) = new.default.as_ref().and_then(written_time)
         && old.is_none_or(|old| old.default != new.default)
-        && !(context.instants.values()).any(|at| time_text(context.with_digits(*at, digits), digits).as_deref() == Some(text))
+        && !(context.instants.values())
+            .any(|at| time_text(context.with_digits(*at, digits), digits).as_deref() == Some(text))
     {
         return refuse(format!(
             "the default of column {:?} is a time in the time zone {zone}, and the destination's sessions are in UTC; \

@@ -66,6 +66,7 @@ pub(crate) enum SqlMode {
     NoAutoValueOnZero,
     HighNotPrecedence,
     EmptyStringIsNull,
+    PadCharToFullLength,
 }
 
 impl StatementContext {
@@ -119,6 +120,7 @@ impl StatementContext {
             SqlMode::MaxDb => 12,
             SqlMode::NoAutoValueOnZero => 19,
             SqlMode::HighNotPrecedence => 29,
+            SqlMode::PadCharToFullLength => 31,
             SqlMode::EmptyStringIsNull if is_mariadb => 32,
             SqlMode::Oracle | SqlMode::EmptyStringIsNull => return false,
         };

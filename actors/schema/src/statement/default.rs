@@ -42,13 +42,21 @@ impl StatementContext {
     fn duration(&self, text: &str, digits: u8) -> Option<String> {
         let (sign, text) = text.strip_prefix('-').map_or(("", text), |rest| ("-", rest));
         let (whole, fraction) = text.split_once('.')?;
-        let parts: Vec<u16> = whole.split(':').map(|part| part.parse().ok()).collect::<Option<_>>()?;
+        let parts: Vec<u16> = whole
+            .split(':')
+            .map(|part| part.parse().ok())
+            .collect::<Option<_>>()?;
         let [hours, minutes, seconds] = <[u16; 3]>::try_from(parts).ok()?.map(i64::from);
         let fraction: u32 = format!("{fraction:0<6}").get(..6)?.parse().ok()?;
         let micros = ((hours * 60 + minutes) * 60 + seconds) * SECOND + i64::from(fraction);
         let micros = self.with_digits(micros, digits);
         let seconds = micros / SECOND;
-        let mut text = format!("{sign}{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
+        let mut text = format!(
+            "{sign}{:02}:{:02}:{:02}",
+            seconds / 3600,
+            seconds / 60 % 60,
+            seconds % 60
+        );
         oms_core::format_fraction(&mut text, u32::try_from(micros % SECOND).ok()?, digits);
         Some(text)
     }

@@ -120,7 +120,10 @@ impl StatementContext {
     pub(super) fn default_in_utc(&self, column: &mut ColumnDefinition) {
         if let DataType::Timestamp(digits) = column.ty
             && let Some(text) = column.default.as_ref().and_then(written_time)
-            && let Some(utc) = self.instants.get(text).and_then(|at| time_text(self.with_digits(*at, digits), digits))
+            && let Some(utc) = self
+                .instants
+                .get(text)
+                .and_then(|at| time_text(self.with_digits(*at, digits), digits))
         {
             column.default = Some(DefaultValue::Text(utc));
         }

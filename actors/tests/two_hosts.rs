@@ -25,6 +25,7 @@ async fn write(source: MemorySource, stop: Arc<AtomicBool>) -> i64 {
                 table: 0,
                 before: Some(row(n - 5, 0)),
                 after: Some(row(n - 5, n)),
+                cascades: false,
             });
         }
         let wanted = changes.len();

@@ -25,6 +25,7 @@ use crate::MetaCommand;
 /// 6: projects to RocketMQ; rules for conflicts; dialects and further options of messages; connections between nodes under TLS; following
 /// statements about tables of which rows or columns are chosen; a start time, shared change logs, comparing where changes are lost, verifying again and again, and projects to one
 /// Kafka cluster that have tables of one name; switchovers that make the way back, and those of OceanBase; a bound for the lag of replicas.
+/// 7: actions of foreign keys; locks of tables without a key; switchovers that move counters, programs and accounts.
 pub const FEATURE_LEVEL: u32 = 7;
 
 /// Whether a project chooses rows, columns or changes of its tables, and does not move all of them as they are.

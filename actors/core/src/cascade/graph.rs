@@ -164,8 +164,11 @@ mod tests {
         *,
     };
 
+    /// Child, its column, parent, action on delete and on update.
+    type Key = (u32, usize, u32, Option<CascadeAction>, Option<CascadeAction>);
+
     /// Column 0 of each table is its key.
-    fn graph(keys: &[(u32, usize, u32, Option<CascadeAction>, Option<CascadeAction>)]) -> CascadeGraph {
+    fn graph(keys: &[Key]) -> CascadeGraph {
         let mut graph = CascadeGraph::default();
         for &(child, column, parent, on_delete, on_update) in keys {
             graph.edges.entry(parent).or_default().push(CascadeEdge {

@@ -55,6 +55,7 @@ impl SchemaTracker {
             }
         }
         self.add_keys(name, &mut table, keys)?;
+        super::column::fit_prefixes(&mut table.definition, self.rules.flavor);
         table.definition.partitioning = create.partitioning.clone().map(super::partition::counted);
         if let Some(partitioning) = &mut table.definition.partitioning {
             context.evaluate_bounds(&mut partitioning.definitions);

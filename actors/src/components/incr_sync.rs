@@ -309,11 +309,12 @@ impl IncrSync {
     /// Where it stands, if it has settled there.
     ///
     /// The checkpoint is that of a claim, so no earlier owner adds to it; without transactions above the watermark it is
-    /// one position of the log.
-    fn settled<'c>(settle: &Settle, checkpoint: &'c ApplyCheckpoint) -> Option<&'c Position> {
+    /// one position of the log. Before the end of full import the copied rows are ahead of it, so it is not where they stand.
+    fn settled<'c>(&self, settle: &Settle, checkpoint: &'c ApplyCheckpoint) -> Option<&'c Position> {
         let at = &checkpoint.watermark.position;
         let far_enough = settle.behind.as_ref().is_none_or(|behind| at >= behind);
-        (checkpoint.above.is_empty() && far_enough).then_some(at)
+        let replays = self.settings.safe_until.as_ref().is_some_and(|end| at < end);
+        (checkpoint.above.is_empty() && far_enough && !replays).then_some(at)
     }
 
     fn plan(&self, pairs: Arc<Vec<TablePair>>, stop_at: Option<Position>) -> SyncPlan {
@@ -522,7 +523,7 @@ impl Behavior for IncrSync {
             let stop_at = match &settings.settle {
                 None => None,
                 Some(settle) => {
-                    if let Some(at) = Self::settled(settle, &round.checkpoint) {
+                    if let Some(at) = self.settled(settle, &round.checkpoint) {
                         context.log.info(format!("settled at {at}"));
                         context.reporter.facts(Facts::Settled(at.clone())).await?;
                         context.cancel.cancelled().await;

@@ -566,7 +566,7 @@ impl Owner {
             claim: None,
             tables: tables.collect(),
             settle: record.settle,
-            behind: number(&record.settle_behind),
+            behind: number(&record.settle_behind).max(import),
             start: number(&fact("store").store_start),
             goal: None,
             settled: None,

@@ -112,6 +112,27 @@ impl KafkaSink {
         }
     }
 
+    /// The oldest offset of a topic's first partition. The topic exists, but a broker may not know of it yet, and the client may
+    /// remember that it was missing.
+    async fn first_offset(&self, topic: &str, doing: &str) -> Result<i64, Failure> {
+        let end = Instant::now() + LOOK_BOUND;
+        loop {
+            let (admin, name, doing) = (self.admin()?, topic.to_owned(), doing.to_owned());
+            let marks = blocking(move || {
+                let client = admin.inner();
+                let known = client.fetch_metadata(Some(&name), CALL_BOUND);
+                let marks = known.and_then(|_| client.fetch_watermarks(&name, 0, CALL_BOUND));
+                marks.map_err(|e| failure(&doing, e))
+            });
+            match marks.await {
+                Err(failure) if failure.code() == codes::message::TOPIC_MISSING && Instant::now() < end => {
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+                marks => return marks.map(|(first, _)| first),
+            }
+        }
+    }
+
     /// Makes sure that a positions topic which exists already does not lose records by age. One that somebody else
     /// created gets our settings, unless it has lost records already.
     async fn ensure_compacted(&self, plan: &TopicPlan) -> Result<(), Failure> {
@@ -126,12 +147,7 @@ impl KafkaSink {
             return Ok(());
         }
         let doing = format!("setting cleanup.policy=compact on topic `{topic}`");
-        let (admin, name, context) = (self.admin()?, topic.clone(), doing.clone());
-        let (first, _) = blocking(move || {
-            let marks = admin.inner().fetch_watermarks(&name, 0, CALL_BOUND);
-            marks.map_err(|e| failure(&context, e))
-        })
-        .await?;
+        let first = self.first_offset(topic, &doing).await?;
         let mut why = "older positions are deleted already, so changes may be sent twice";
         if first == 0 {
             // The request replaces all settings of the topic.

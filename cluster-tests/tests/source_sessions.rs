@@ -127,6 +127,8 @@ async fn a_grant_helps_where_triggers_are_hidden(scenario: &Scenario) {
         "SET sql_log_bin = 1",
     ];
     client.run_all(&tools).await.unwrap();
+    let revoke = format!("REVOKE TRIGGER ON *.* FROM '{}'@'%'", scenario.source.oms_user());
+    client.query_drop(&revoke).await.unwrap();
     let (project, node) = (verified(scenario, "crm").await, &scenario.node);
     let mut tool = scenario.source.client().await.unwrap();
     let checksum = [

@@ -93,6 +93,8 @@ async fn statements_are_judged_by_what_they_write(kind: ServerKind) {
         "CREATE VIEW o.calling (a) AS SELECT o.writes()",
     ])
     .await;
+    let revoke = format!("REVOKE TRIGGER ON *.* FROM '{}'@'%'", bed.server.oms_user());
+    bed.run(&[&revoke]).await;
     let tables = bed.tables("d", &["t"]).await;
     // The account sees no triggers, but the log has them all.
     assert_judged(&bed, &tables).await;

@@ -350,7 +350,7 @@ fn a_foreign_key_returns_when_both_sides_have_changed() {
 
 #[test]
 fn a_default_arrives_as_the_source_stores_it() {
-    let table = ["CREATE TABLE s (id int PRIMARY KEY)"];
+    let table = ["CREATE TABLE n (id int PRIMARY KEY)"];
     for (source, written, stored) in [
         (
             Flavor::MySql,
@@ -372,7 +372,7 @@ fn a_default_arrives_as_the_source_stores_it() {
         (Flavor::MariaDb, "text DEFAULT ''", "''"),
     ] {
         let mut session = Session::new(source, Flavor::MariaDb, &table).with_mode(0);
-        let steps = session.steps(&format!("ALTER TABLE s ADD c {written}"));
+        let steps = session.steps(&format!("ALTER TABLE n ADD c {written}"));
         assert!(
             steps[0].ends_with(&format!("DEFAULT {stored}")),
             "{source:?} {written}: {steps:?}"
@@ -382,26 +382,26 @@ fn a_default_arrives_as_the_source_stores_it() {
 
 #[test]
 fn texts_of_a_binary_table_are_bytes() {
-    let table = ["CREATE TABLE s (id int PRIMARY KEY) DEFAULT CHARSET = binary"];
+    let table = ["CREATE TABLE n (id int PRIMARY KEY) DEFAULT CHARSET = binary"];
     let steps =
-        Session::new(Flavor::MariaDb, Flavor::OceanBase, &table).steps("ALTER TABLE s ADD c varchar(9)");
+        Session::new(Flavor::MariaDb, Flavor::OceanBase, &table).steps("ALTER TABLE n ADD c varchar(9)");
     assert!(steps[0].contains("c varbinary(9)"), "{steps:?}");
 }
 
 #[test]
 fn numbers_that_become_times_without_strict_mode_stop_between_families() {
-    let table = ["CREATE TABLE s (id int PRIMARY KEY, c int)"];
+    let table = ["CREATE TABLE n (id int PRIMARY KEY, c int)"];
     let mut session = Session::new(Flavor::MySql, Flavor::MariaDb, &table).with_mode(0);
-    let steps = session.steps("ALTER TABLE s MODIFY c date");
-    assert_eq!(steps[0], "SELECT 1 FROM s WHERE c <> 0 LIMIT 1");
+    let steps = session.steps("ALTER TABLE n MODIFY c date");
+    assert_eq!(steps[0], "SELECT 1 FROM n WHERE c <> 0 LIMIT 1");
 }
 
 #[test]
 fn a_padded_char_that_becomes_a_varchar_stops_if_there_are_rows() {
     const PAD_CHAR_TO_FULL_LENGTH: u64 = 1 << 31;
-    let table = ["CREATE TABLE s (id int PRIMARY KEY, c char(8))"];
+    let table = ["CREATE TABLE n (id int PRIMARY KEY, c char(8))"];
     let mut session =
         Session::new(Flavor::MySql, Flavor::MySql, &table).with_mode(STRICT | PAD_CHAR_TO_FULL_LENGTH);
-    let steps = session.steps("ALTER TABLE s MODIFY c varchar(30)");
-    assert_eq!(steps[0], "SELECT 1 FROM s LIMIT 1");
+    let steps = session.steps("ALTER TABLE n MODIFY c varchar(30)");
+    assert_eq!(steps[0], "SELECT 1 FROM n LIMIT 1");
 }

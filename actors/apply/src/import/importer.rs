@@ -27,7 +27,7 @@ pub enum ImportEnd {
     Cancelled,
 }
 
-/// Copies the rows that exist, table by table and chunk by chunk. Tables are never locked.
+/// Copies the rows that exist, table by table and chunk by chunk. It takes no locks of its own.
 ///
 /// Running again, here or by a later owner, continues: chunks with a receipt are not read again.
 #[derive(Debug)]

@@ -95,6 +95,28 @@ impl MysqlSink {
                 .await
                 .map_err(|e| e.failure.context("creating the hidden tables"))?;
         }
+        if missing {
+            self.await_tables(session).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the session sees the hidden tables. Where another project creates them at the same time, OceanBase says that
+    /// they exist a moment before it shows them.
+    async fn await_tables(&self, session: &mut Session) -> Result<(), Failure> {
+        let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(30);
+        for probe in self.shared.meta.probe() {
+            while let Err(error) = session.run(probe.as_bytes()).await {
+                if !matches!(error.number, Some(1146 | 1049)) {
+                    // A missing privilege is told by the statement that needs it.
+                    break;
+                }
+                if tokio::time::Instant::now() >= deadline {
+                    return Err(error.failure.context("the hidden tables"));
+                }
+                tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            }
+        }
         Ok(())
     }
 

@@ -120,6 +120,7 @@ fn steps(
         }
     }
     let mut guards = existing_rows::of_padded_columns(a);
+    guards.extend(existing_rows::of_times_without_a_date(a));
     let offset_s = time_zone::offset(a, &mut guards)?;
     let mut session = DdlSession {
         offset_s: offset_s.unwrap_or(0),

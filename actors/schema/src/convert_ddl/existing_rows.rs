@@ -132,6 +132,8 @@ pub(super) fn of_nulls(
                 .and_then(|now| time_text(now + i64::from(offset_s.unwrap_or(0)) * 1_000_000, digits))
                 .map(|now| syntax::text(&now)),
             _ if context.is_strict() => continue,
+            // In place MariaDB writes the column's former default, in a copy the implicit one. The log does not say which it did.
+            _ if context.flavor == Flavor::MariaDb && column.source_old.is_some_and(has_own_default) => None,
             _ => implicit_default(&source.ty).map(str::to_owned),
         };
         let name = syntax::identifier(&old.name);
@@ -163,6 +165,35 @@ pub(super) fn of_nulls(
         list.push(update);
     }
     list
+}
+
+/// Whether a column has a default other than NULL and the implicit one of its type.
+fn has_own_default(column: &ColumnDefinition) -> bool {
+    match &column.default {
+        None | Some(DefaultValue::Null) => false,
+        Some(DefaultValue::Text(text)) => implicit_default(&column.ty) != Some(&syntax::text(text)),
+        Some(DefaultValue::Number(number)) => number.chars().any(|c| c != '0' && c != '.'),
+        Some(_) => true,
+    }
+}
+
+/// Guards for a TIME that gets a date: each server takes the day on which it runs the statement.
+pub(super) fn of_times_without_a_date(a: &Alteration<'_>) -> Vec<DdlStep> {
+    let guard = |column: &AlteredColumn<'_>| {
+        let old = column.old.filter(|old| matches!(old.ty, DataType::Time(_)))?;
+        let gets_date = matches!(
+            column.new.ty,
+            DataType::Date | DataType::DateTime(_) | DataType::Timestamp(_)
+        );
+        let reason = format!(
+            "the times of column {:?} got the day of the statement at the source, and would get today at the destination; \
+             {COPY_AGAIN}",
+            old.name
+        );
+        let condition = format!("{} IS NOT NULL", syntax::identifier(&old.name));
+        gets_date.then(|| DdlStep::guard(a.to, Some(&condition), reason))
+    };
+    a.columns.iter().filter_map(guard).collect()
 }
 
 /// Guards for values that the source made of a CHAR with its trailing spaces, which the destination reads without them.

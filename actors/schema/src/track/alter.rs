@@ -6,7 +6,7 @@ use super::{
     Result, SchemaTracker, TrackedTable, column,
     column::{first_timestamp, fit_prefixes, insert, leave_keys, position_of},
     create::of_column,
-    not_followed, partition,
+    not_followed, partition, side_effects,
 };
 use crate::{
     AlterClause, AlterTable, ColumnDefinition, ColumnPosition, ColumnSpec, IndexDefinition, IndexKind,
@@ -25,8 +25,10 @@ impl SchemaTracker {
             }
             return not_followed(name, "it is altered and was not known");
         };
-        let clauses = self.filled_in(alter, &table, context)?;
+        let mut clauses = self.filled_in(alter, &table, context)?;
+        let before = table.definition.clone();
         let charset = self.new_charset(&name.database, &mut table, &clauses);
+        side_effects::of_conversion(name, (&before, &table.definition), &mut clauses, context)?;
         let renamed = self.drop_and_change(name, &mut table, &clauses, &charset)?;
         self.place_columns(name, &mut table, &clauses, &charset)?;
         for clause in &clauses {
@@ -40,6 +42,7 @@ impl SchemaTracker {
                 context.default_as_stored(column);
             }
         }
+        side_effects::promote_first_timestamp(&mut table.definition, &clauses, context);
         self.keys(name, &mut table, &clauses)?;
         fit_prefixes(&mut table.definition, self.rules.flavor);
         for clause in &clauses {
@@ -298,7 +301,7 @@ impl SchemaTracker {
                 } => match position_of(definition, column) {
                     Some(at) => {
                         if let Some(column) = definition.columns.get_mut(at) {
-                            column.default.clone_from(value);
+                            side_effects::set_default(column, value.as_ref(), self.rules.flavor);
                         }
                     }
                     None if *if_exists => {}
@@ -336,7 +339,8 @@ impl SchemaTracker {
                     drop_index(table, "PRIMARY");
                 }
                 AlterClause::DropForeignKey { name: key, if_exists } => {
-                    if !drop_foreign_key(table, key) && !if_exists {
+                    let may_lack = *if_exists || !super::key::keeps_foreign_keys(&table.definition);
+                    if !drop_foreign_key(table, key) && !may_lack {
                         return not_followed(name, format!("the foreign key {key:?} is not known"));
                     }
                 }

@@ -129,7 +129,9 @@ impl SchemaTracker {
             key.database = None;
         }
         let parts = key.columns.iter().map(IndexPart::column).collect();
-        table.foreign_keys.push(key);
+        if keeps_foreign_keys(table) {
+            table.foreign_keys.push(key);
+        }
         if index_name.eq_ignore_ascii_case("primary") {
             index_name = String::new();
         }
@@ -175,6 +177,14 @@ fn numbers<'a>(names: impl Iterator<Item = &'a str>, start: &str) -> u64 {
         .filter_map(|name| name.strip_prefix(start)?.parse().ok())
         .max()
         .unwrap_or(0)
+}
+
+/// Engines other than InnoDB accept a foreign key, make its index, and forget it.
+pub(super) fn keeps_foreign_keys(table: &TableDefinition) -> bool {
+    let engine = table.options.engine.as_deref().unwrap_or_default();
+    !["myisam", "aria", "memory", "heap"]
+        .iter()
+        .any(|e| engine.eq_ignore_ascii_case(e))
 }
 
 /// Drops indexes made for a foreign key where another serves as well.

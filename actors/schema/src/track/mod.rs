@@ -9,6 +9,7 @@ mod online;
 mod partition;
 mod rename;
 mod rules;
+mod side_effects;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -15,7 +15,7 @@ use oms_types::ProjectId;
 use tokio::sync::watch;
 
 use super::{
-    definitions::{DdlDecision, DefinitionPorts, FollowedSelection, Follower, Parts},
+    definitions::{DdlDecision, DefinitionPorts, FollowedSelection, Follower, Parts, TableList},
     followed_log::LogLink,
     log_feed::{LogEventSource, Marks},
     pairs::{Mapping, load_pairs, with_reproduced_keys},
@@ -440,40 +440,6 @@ impl IncrSync {
             () = context.cancel.cancelled() => Err(Failure::new(codes::dst::TRANSIENT, "stopped")),
         }
     }
-
-    /// Tells the metadata which tables came and went since it was told last.
-    async fn tell_tables(
-        &self,
-        context: &Context,
-        known: &mut BTreeMap<TableName, TableName>,
-        follower: &Follower,
-    ) -> Result<(), Failure> {
-        let mut now = follower.tables();
-        // Those that join later are the project's all the same.
-        for name in follower.waiting() {
-            if let Some(to) = known.get(&name) {
-                now.insert(name, to.clone());
-            }
-        }
-        let added: Vec<Mapping> = now
-            .iter()
-            .filter(|(source, destination)| known.get(source) != Some(destination))
-            .map(|(source, destination)| Mapping {
-                source: source.clone(),
-                destination: destination.clone(),
-            })
-            .collect();
-        let gone: Vec<TableName> = known
-            .keys()
-            .filter(|name| !now.contains_key(name))
-            .cloned()
-            .collect();
-        if !added.is_empty() || !gone.is_empty() {
-            context.reporter.facts(Facts::Tables { added, gone }).await?;
-        }
-        *known = now;
-        Ok(())
-    }
 }
 
 #[async_trait]
@@ -497,11 +463,13 @@ impl Behavior for IncrSync {
             Some(follow) => Some(self.follower(context, follow).await?),
             None => None,
         };
-        let mut known: BTreeMap<TableName, TableName> = settings
-            .tables
-            .iter()
-            .map(|m| (m.source.clone(), m.destination.clone()))
-            .collect();
+        let list = follower.as_ref().map(|(follower, _)| {
+            Arc::new(TableList::new(
+                follower.clone(),
+                context.reporter.clone(),
+                &settings.tables,
+            ))
+        });
         let mut synchronizer: Option<Synchronizer> = None;
         let mut caught_up = false;
         loop {
@@ -518,7 +486,9 @@ impl Behavior for IncrSync {
             let round = self.claim(context, pairs.clone()).await?;
             if let Some((follower, _)) = &follower {
                 follower.renew(round.claim.clone());
-                self.tell_tables(context, &mut known, follower).await?;
+            }
+            if let Some(list) = &list {
+                list.report().await?;
             }
             let stop_at = match &settings.settle {
                 None => None,
@@ -533,11 +503,9 @@ impl Behavior for IncrSync {
                 }
             };
             let plan = self.plan(pairs, joins.clone().or(stop_at));
-            let next = match (synchronizer.take(), &follower) {
+            let next = match (synchronizer.take(), &list) {
                 (Some(before), _) => before.succeeded_by(plan),
-                (None, Some((follower, _))) => {
-                    Synchronizer::new(plan, config.clone()).following(follower.clone())
-                }
+                (None, Some(list)) => Synchronizer::new(plan, config.clone()).following(list.clone()),
                 (None, None) => Synchronizer::new(plan, config.clone()),
             };
             let next = next.mindful_of(self.setback.clone());

@@ -8,6 +8,7 @@ mod follower;
 mod judgement;
 mod ports;
 mod selection;
+mod table_list;
 #[cfg(test)]
 mod tests;
 
@@ -16,3 +17,4 @@ pub use entry::{DdlDecision, DdlEntry, EntryState, EntryStep};
 pub(crate) use follower::{Follower, Parts};
 pub use ports::{DefinitionPorts, SourceDefinitions, SourceFacts, ZoneFacts};
 pub use selection::{FollowedSelection, NewTables};
+pub(crate) use table_list::TableList;

@@ -1,0 +1,76 @@
+//! Keeping the project's list of tables in step with followed DDL.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use async_trait::async_trait;
+use oms_apply::{AfterDdl, DefinitionHandler};
+use oms_core::{Failure, LoggedDdl, TableName, Watermark};
+use tokio::sync::Mutex;
+
+use super::Follower;
+use crate::{Facts, Reporter, components::pairs::Mapping};
+
+/// Follows DDL and reports the tables that came and went, before the checkpoint passes the statement: a verification or a
+/// switchover that begins when the project has caught up must find the tables of that position.
+pub(crate) struct TableList {
+    follower: Arc<Follower>,
+    reporter: Arc<dyn Reporter>,
+    /// Source and destination of the tables that the metadata has.
+    reported: Mutex<BTreeMap<TableName, TableName>>,
+}
+
+impl TableList {
+    pub(crate) fn new(follower: Arc<Follower>, reporter: Arc<dyn Reporter>, reported: &[Mapping]) -> Self {
+        let reported = reported.iter().map(|m| (m.source.clone(), m.destination.clone()));
+        Self {
+            follower,
+            reporter,
+            reported: Mutex::new(reported.collect()),
+        }
+    }
+
+    /// Tells the metadata which tables came and went since it was told last.
+    pub(crate) async fn report(&self) -> Result<(), Failure> {
+        let mut known = self.reported.lock().await;
+        let mut now = self.follower.tables();
+        // Those that join later are the project's all the same.
+        for name in self.follower.waiting() {
+            if let Some(to) = known.get(&name) {
+                now.insert(name, to.clone());
+            }
+        }
+        let added: Vec<Mapping> = now
+            .iter()
+            .filter(|(source, destination)| known.get(source) != Some(destination))
+            .map(|(source, destination)| Mapping {
+                source: source.clone(),
+                destination: destination.clone(),
+            })
+            .collect();
+        let gone: Vec<TableName> = known
+            .keys()
+            .filter(|name| !now.contains_key(name))
+            .cloned()
+            .collect();
+        if !added.is_empty() || !gone.is_empty() {
+            self.reporter.facts(Facts::Tables { added, gone }).await?;
+        }
+        *known = now;
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl DefinitionHandler for TableList {
+    fn concerns(&self, ddl: &LoggedDdl) -> bool {
+        self.follower.concerns(ddl)
+    }
+
+    async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
+        let after = self.follower.on_ddl(ddl, watermark).await?;
+        if after == AfterDdl::Redefined {
+            self.report().await?;
+        }
+        Ok(after)
+    }
+}

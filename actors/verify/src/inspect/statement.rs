@@ -48,11 +48,13 @@ impl Correction<'_> {
     fn by_key(&self, destination: &Row) -> Result<String, String> {
         let key = self.rule.key.as_ref().ok_or("the table has no key")?;
         let part = |c: &ColumnRule| {
-            Ok(format!(
-                "{} = {}",
-                name(&c.name),
-                self.destination_literal(c, destination)?
-            ))
+            // Members by number: seekdb 1.4 cannot look up their labels in an index.
+            let value = match destination.get(c.destination) {
+                Value::Enum(number) => number.to_string(),
+                Value::Set(bits) => bits.to_string(),
+                _ => self.destination_literal(c, destination)?,
+            };
+            Ok(format!("{} = {value}", name(&c.name)))
         };
         let parts: Result<Vec<String>, String> = key.columns.iter().map(part).collect();
         Ok(parts?.join(" AND "))

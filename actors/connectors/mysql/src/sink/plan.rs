@@ -67,6 +67,8 @@ pub(crate) struct ColumnPlan {
     pub(crate) text: TextPath,
     /// ENUM and SET to the same: for each source member the number of the destination's member.
     pub(crate) members: Option<Vec<Option<u32>>>,
+    /// A key of ENUM or SET is looked up by its number: seekdb 1.4 answers a label with error 1210 where an index applies.
+    pub(crate) key_by_number: bool,
     pub(crate) negative_zero: bool,
     /// The server parses every double of a JSON text exactly.
     pub(crate) exact_json_doubles: bool,
@@ -288,6 +290,7 @@ impl ColumnPlan {
             to: to.ty.clone(),
             text,
             negative_zero,
+            key_by_number: server.flavor == crate::connection::Flavor::OceanBase,
             exact_json_doubles: super::value::parses_doubles_exactly(server),
         })
     }

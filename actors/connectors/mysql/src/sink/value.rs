@@ -487,10 +487,11 @@ pub(crate) fn equals(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -
     key_literal(out, column, value)
 }
 
-/// Appends a value as key columns are compared with it. ENUM and SET by label: by number the index
-/// would not be used.
+/// Appends a value as key columns are compared with it. ENUM and SET by label: by number MySQL
+/// would not use the index.
 pub(crate) fn key_literal(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -> Result<(), Unfit> {
     let labels = match (&column.to, value) {
+        _ if column.key_by_number => None,
         (ColumnType::Enum { .. }, Value::Enum(0)) => Some(String::new()),
         (ColumnType::Enum { .. }, Value::Enum(v)) => Some(enum_label(column, v)?.to_owned()),
         (ColumnType::Set { .. }, Value::Set(v)) => match &column.from {

@@ -6,6 +6,17 @@ use thiserror::Error;
 /// Why applying stops, besides failures of the connectors.
 #[derive(Debug, Error)]
 pub enum ApplyError {
+    /// An update lacks a generated column whose values are written.
+    #[error(
+        "the source does not log generated column {column:?} of {table} in updates, and the destination does not compute it: \
+         make it a generated column there, or leave it out with omit_columns"
+    )]
+    GeneratedNotLogged {
+        /// The source table.
+        table: TableName,
+        /// The column's name.
+        column: String,
+    },
     /// An image lacks a column that is needed to find conflicts.
     #[error("a change of {table} does not carry the value of column number {column} (from 0)")]
     PartialImage {
@@ -44,7 +55,9 @@ pub enum ApplyError {
 impl From<ApplyError> for Failure {
     fn from(error: ApplyError) -> Self {
         let code = match &error {
-            ApplyError::PartialImage { .. } => codes::apply::PARTIAL_IMAGE,
+            ApplyError::PartialImage { .. } | ApplyError::GeneratedNotLogged { .. } => {
+                codes::apply::PARTIAL_IMAGE
+            }
             ApplyError::DdlNotFollowed { .. } => codes::apply::DDL_NOT_FOLLOWED,
             ApplyError::PositionsNotComparable { .. } => codes::apply::POSITION_NOT_COMPARABLE,
             ApplyError::Protocol(_) => codes::apply::INTERNAL,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{ColumnType, Generated, Key, TableName, TablePair};
+use oms_core::{ColumnType, Key, TableName, TablePair};
 
 use super::{fold::Fold, hash::KeyHash};
 
@@ -109,10 +109,8 @@ fn source_of(pair: &TablePair, destination: usize) -> Option<usize> {
 fn fold_of(pair: &TablePair, destination: usize) -> Fold {
     let source = source_of(pair, destination).and_then(|i| pair.source.columns.get(i));
     match (source, pair.destination.columns.get(destination)) {
-        // A virtual column need not be in the log.
-        (Some(from), Some(to)) if from.generated != Some(Generated::Virtual) => {
-            Fold::between(&from.ty, &to.ty)
-        }
+        // A generated column need not be in the log: MariaDB 11.8 leaves even stored ones out of updates and deletes.
+        (Some(from), Some(to)) if from.generated.is_none() => Fold::between(&from.ty, &to.ty),
         _ => Fold::Constant,
     }
 }

@@ -153,6 +153,7 @@ impl Synchronizer {
         let mut intake = Intake::new(source, &self.config, window, above, tables);
         intake.definitions = self.definitions.as_deref();
         intake.cascades = crate::cascade::CascadeActions::of(&self.plan.tables);
+        intake.generated = super::generated::WrittenGenerated::of(&self.plan.tables);
         let ended = Box::pin(intake.run(&mut running)).await;
         running.shut_down().await;
         match ended {

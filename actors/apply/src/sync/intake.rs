@@ -82,6 +82,7 @@ pub(super) struct Intake<'a> {
     measured: Option<(u64, u32, Position)>,
     /// The feed, while a statement that defines is dealt with: what follows it is not read ahead.
     held: Option<Box<dyn EventFeed>>,
+    pub(super) generated: Option<super::generated::WrittenGenerated>,
     pub(super) definitions: Option<&'a dyn DefinitionHandler>,
     pub(super) cascades: Option<CascadeActions>,
 }
@@ -106,6 +107,7 @@ impl<'a> Intake<'a> {
             aborts: 0,
             measured: None,
             held: None,
+            generated: None,
             definitions: None,
             cascades: None,
         }
@@ -179,6 +181,9 @@ impl<'a> Intake<'a> {
                     let (feed, Some(events)) = fetched? else {
                         return Ok(());
                     };
+                    if let Some(generated) = &self.generated {
+                        generated.check(&events)?;
+                    }
                     let events = match &self.cascades {
                         Some(cascades) => cascades.add(events)?,
                         None => events,

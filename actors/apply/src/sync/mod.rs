@@ -6,6 +6,7 @@ mod definitions;
 mod engine;
 mod feed;
 mod gauge;
+mod generated;
 mod intake;
 mod lane;
 mod pace;

@@ -20,8 +20,8 @@ area! {
         "The Store no longer holds the changes that follow the destination's checkpoint.",
         "If the source still has its log the Store can start from the checkpoint; otherwise import the tables again.";
     PARTIAL_IMAGE = "OMS-APPLY-0007", StopAndAsk, "a change does not carry the columns it needs",
-        "The source writes partial row images (binlog_row_image other than FULL) and a column that is needed here is absent.",
-        "Set binlog_row_image=FULL at the source.";
+        "The source writes partial row images (binlog_row_image other than FULL), or leaves generated columns out, and a column that is needed here is absent.",
+        "Set binlog_row_image=FULL at the source. For a generated column, do what the message says.";
     INTERNAL = "OMS-APPLY-0008", Bug, "the applier met an impossible state",
         "An invariant of the applier was broken.",
         "Report it with the component's log.";

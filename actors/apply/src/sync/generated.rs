@@ -1,0 +1,50 @@
+//! Generated columns of the source that the destination does not compute.
+
+use std::sync::Arc;
+
+use oms_core::{LogEvent, TablePair};
+
+use crate::ApplyError;
+
+/// Finds updates that lack the new value of such a column, which would keep its old one. Pure.
+pub(super) struct WrittenGenerated(Arc<Vec<TablePair>>);
+
+impl WrittenGenerated {
+    /// `None` where no table has such a column.
+    pub(super) fn of(tables: &Arc<Vec<TablePair>>) -> Option<Self> {
+        let any = tables.iter().any(|pair| written(pair).next().is_some());
+        any.then(|| Self(tables.clone()))
+    }
+
+    /// # Errors
+    /// [`ApplyError::GeneratedNotLogged`] for an update that has all other columns. In a partial image absent means unchanged.
+    pub(super) fn check(&self, events: &[LogEvent]) -> Result<(), ApplyError> {
+        for event in events {
+            if let LogEvent::Row(change) = event
+                && let (Some(_), Some(after)) = (&change.before, &change.after)
+                && let Some(pair) = self.0.get(change.table as usize)
+                && let Some(absent) = written(pair).find(|c| after.get(*c).is_absent())
+                && let Some(column) = pair.source.columns.get(absent)
+            {
+                let mut columns = pair.source.columns.iter().enumerate();
+                if columns.all(|(at, c)| c.generated.is_some() || !after.get(at).is_absent()) {
+                    return Err(ApplyError::GeneratedNotLogged {
+                        table: pair.source.name.clone(),
+                        column: column.name.clone(),
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn written(pair: &TablePair) -> impl Iterator<Item = usize> {
+    let is_generated = |at: &usize| {
+        pair.source
+            .columns
+            .get(*at)
+            .is_some_and(|c| c.generated.is_some())
+    };
+    pair.columns.iter().map(|c| c.source).filter(is_generated)
+}

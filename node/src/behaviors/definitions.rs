@@ -169,26 +169,10 @@ impl DefinitionPorts for Definitions {
         let (mut conn, info) = self.at_source().await?;
         let traits = source_traits(&mut conn, &info).await?;
         let of_source = |e| failure(e, Side::Source).context("settings of the source");
-        let query = if info.flavor == Flavor::MariaDb {
-            "SELECT id, full_collation_name, character_set_name FROM \
-             information_schema.collation_character_set_applicability"
-        } else {
-            "SELECT id, collation_name, character_set_name FROM information_schema.collations"
-        };
-        let rows: Vec<(Option<u64>, String, Option<String>)> = match conn.query(query).await {
-            Ok(rows) => rows,
-            // Older MariaDB has no numbers there.
-            Err(_) => conn
-                .query("SELECT id, collation_name, character_set_name FROM information_schema.collations")
-                .await
-                .map_err(of_source)?,
-        };
-        let collations = rows
+        let collations = super::traits::collations(&mut conn, &info, Side::Source).await?;
+        let collations = collations
             .into_iter()
-            .filter_map(|(id, collation, charset)| {
-                let number = u16::try_from(id?).ok()?;
-                Some((number, (charset?.to_lowercase(), collation.to_lowercase())))
-            })
+            .filter_map(|c| Some((u16::try_from(c.id?).ok()?, (c.charset?, c.name))))
             .collect();
         let explicit: Option<i64> = conn
             .query_first("SELECT @@global.explicit_defaults_for_timestamp + 0")

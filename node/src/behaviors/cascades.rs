@@ -111,3 +111,33 @@ pub(super) fn require_level(items: &mut [v1::PrecheckItem], level: u32, scope: &
         *item = super::precheck::shown(&failed, &[]);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn actions_are_not_promised_while_an_older_node_may_apply_them() {
+        let passes = |message: &str, level, accepted| {
+            let mut items = [v1::PrecheckItem {
+                key: KEY.to_owned(),
+                status: v1::PrecheckStatus::Passed as i32,
+                message: message.to_owned(),
+                ..Default::default()
+            }];
+            require_level(
+                &mut items,
+                level,
+                &CascadeScope {
+                    accepted,
+                    ..Default::default()
+                },
+            );
+            items[0].status() == v1::PrecheckStatus::Passed
+        };
+        assert!(!passes(REPRODUCED, 6, false));
+        assert!(passes(REPRODUCED, 7, false));
+        assert!(passes(REPRODUCED, 6, true));
+        assert!(passes("no foreign key changes rows by itself", 6, false));
+    }
+}

@@ -6,12 +6,12 @@ use mysql_async::{Conn, Error};
 use oms_core::{Failure, PrecheckSide, TableName, TableSchema, codes};
 
 use super::{
-    grants::Grants,
     ledger::{Ledger, listed},
     objects::folded,
     plan::PrecheckPlan,
+    privileges,
 };
-use crate::{catalog::Catalog, connection::variables};
+use crate::catalog::Catalog;
 
 /// Adds the item about keys that refer to tables outside the project.
 pub(super) async fn check(
@@ -62,14 +62,7 @@ pub(super) async fn snapshots(
 ) -> Result<(), Error> {
     let changed = tables.iter().filter(|table| !table.cascades.is_empty());
     let changed: Vec<String> = changed.map(|table| table.name.to_string()).collect();
-    if changed.is_empty() || Grants::of(conn).await?.has_global("PROCESS") {
-        return Ok(());
-    }
-    let mode = variables(conn, &["gtid_mode"]).await?;
-    if !mode
-        .get("gtid_mode")
-        .is_some_and(|m| m.eq_ignore_ascii_case("ON"))
-    {
+    if !changed.is_empty() && !privileges::can_place_snapshots(conn).await? {
         ledger.failed_skippable(
             "DB_NO_FOREIGN_KEY",
             PrecheckSide::Source,

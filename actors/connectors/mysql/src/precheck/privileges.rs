@@ -92,8 +92,18 @@ pub(super) async fn source(
     Ok(())
 }
 
-/// Tables without a key are read in a snapshot. Without GTIDs, MySQL's list of open transactions is needed to know where
-/// in the log it is.
+/// Whether the position of a snapshot in the log can be known. Without GTIDs that takes MySQL's list of open transactions.
+pub(super) async fn can_place_snapshots(conn: &mut Conn) -> Result<bool, Error> {
+    if Grants::of(conn).await?.has_global("PROCESS") {
+        return Ok(true);
+    }
+    let mode = variables(conn, &["gtid_mode"]).await?;
+    Ok(mode
+        .get("gtid_mode")
+        .is_some_and(|m| m.eq_ignore_ascii_case("ON")))
+}
+
+/// Tables without a key are read in a snapshot.
 pub(super) async fn snapshots(
     conn: &mut Conn,
     tables: &[TableSchema],
@@ -104,14 +114,7 @@ pub(super) async fn snapshots(
         .filter(|t| t.row_key_columns().is_none())
         .map(|t| t.name.to_string())
         .collect();
-    if keyless.is_empty() || Grants::of(conn).await?.has_global("PROCESS") {
-        return Ok(());
-    }
-    let mode = variables(conn, &["gtid_mode"]).await?;
-    if !mode
-        .get("gtid_mode")
-        .is_some_and(|m| m.eq_ignore_ascii_case("ON"))
-    {
+    if !keyless.is_empty() && !can_place_snapshots(conn).await? {
         ledger.failed(
             "DB_UK_INDEX",
             PrecheckSide::Source,

@@ -1,5 +1,4 @@
 //! Retry, crash, stop and fencing of components.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     sync::{

@@ -1,7 +1,6 @@
 //! Where a Store begins on a node that has the log, an old one, or none, and when it makes records durable.
-#![allow(clippy::unwrap_used)]
 
-mod bed;
+use crate::bed;
 
 use std::{sync::Arc, time::Duration};
 

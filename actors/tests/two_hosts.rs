@@ -1,7 +1,6 @@
 //! A Store and incremental synchronization on different nodes, over broken connections and lost disks.
-#![allow(clippy::unwrap_used)]
 
-mod bed;
+use crate::bed;
 
 use std::sync::{
     Arc,

@@ -1,9 +1,6 @@
 //! Changes of running projects with the built command against a scripted daemon: what is sent, what asks first.
 
-#![allow(clippy::unwrap_used)]
-
-#[allow(dead_code)]
-mod fake;
+use crate::fake;
 
 use fake::{Running, Script};
 use oms_proto::v1::*;

@@ -1,9 +1,6 @@
 //! The built command against a scripted daemon: output, exit codes, confirmations.
 
-#![allow(clippy::unwrap_used)]
-
-#[allow(dead_code)]
-mod fake;
+use crate::fake;
 
 use std::io::Write as _;
 

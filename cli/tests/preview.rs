@@ -1,9 +1,6 @@
 //! `project preview`, lists of objects and `project export` against a scripted daemon.
 
-#![allow(clippy::unwrap_used)]
-
-#[allow(dead_code)]
-mod fake;
+use crate::fake;
 
 use fake::{Running, Script};
 use oms_proto::v1::*;

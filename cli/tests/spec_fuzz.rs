@@ -1,9 +1,7 @@
 //! The fuzz target's entry point on seeded damage of the example specs: a moment of what
 //! `node/docs/fuzzing.md` describes.
-#![allow(clippy::unwrap_used)]
 
-#[path = "../fuzz/any_spec.rs"]
-mod any_spec;
+use crate::any_spec;
 
 use std::{fs, path::PathBuf};
 

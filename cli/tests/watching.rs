@@ -1,9 +1,6 @@
 //! Following projects: lines in a pipe, objects for programs, bars on a terminal, exit codes.
 
-#![allow(clippy::unwrap_used)]
-
-#[allow(dead_code)]
-mod fake;
+use crate::fake;
 
 use std::{fs::File, io::Read as _, process::Stdio};
 

@@ -1,15 +1,15 @@
 //! Days on which databases, disks and machines misbehave: nothing is lost, doubled or skipped, and the project
 //! goes on by itself wherever that is possible.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::Duration;
 
-use oms_cluster_tests::{
-    Client, LOAD_TABLES, Load, LoadOptions, OmsNode, PortLease, Scenario, ServerKind, ServerOptions,
-};
 use oms_proto::v1::{
     Component, FullOptions, GetProjectRequest, ListComponentsRequest, ObjectDecision, ObjectState,
     PrecheckOptions, ProjectState, StepKind, StepState,
+};
+use oms_testbed::{
+    Client, LOAD_TABLES, Load, LoadOptions, OmsNode, PortLease, Scenario, ServerKind, ServerOptions,
 };
 use tokio::time::{Instant, sleep};
 

@@ -1,16 +1,13 @@
 //! Projects that cannot go on until somebody decides, operations at the wrong moment, and what release and deletion
 //! leave behind.
-#![allow(clippy::unwrap_used)]
 
-use oms_cluster_tests::{
-    LOAD_TABLES, Load, LoadOptions, OmsNode, ProjectClient, Scenario, ServerKind, Sysbench,
-};
 use oms_proto::error_of;
 use oms_proto::v1::{
     CreateProjectRequest, DatabaseSelection, DeleteDataSourceRequest, FullOptions, LabelProjectRequest,
     ObjectDecision, ObjectState, OnExistingRows, ProjectRequest, ProjectSpec, ProjectState, StepKind,
     StepState, TableSelection, VerifyProjectRequest,
 };
+use oms_testbed::{LOAD_TABLES, Load, LoadOptions, OmsNode, ProjectClient, Scenario, ServerKind, Sysbench};
 use tonic::Status;
 
 /// The error has the code and says all of the words.

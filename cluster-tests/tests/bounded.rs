@@ -1,10 +1,10 @@
 //! What a daemon keeps of its metadata stays bounded, however long it decides.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
 use std::{fs, path::Path};
 
-use oms_cluster_tests::{OmsNode, Scenario, ServerKind};
 use oms_proto::v1::{LabelProjectRequest, StepKind, StepState};
+use oms_testbed::{OmsNode, Scenario, ServerKind};
 
 /// Snapshots of the metadata that are due at least while it runs, each with the removal of what lies before it.
 const ROUNDS: usize = 9;

@@ -1,5 +1,4 @@
 //! What CASCADE and SET NULL do at a source that does not log it arrives all the same.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::{
     Arc,
@@ -7,11 +6,11 @@ use std::sync::{
 };
 use std::time::Duration;
 
-use oms_cluster_tests::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
 use oms_proto::v1::{
     ConstraintMoment, DdlSynchronization, FullOptions, IncrementalOptions, NameRule, ProjectSpec,
     SchemaOptions, StepKind, StepState, TableSelection,
 };
+use oms_testbed::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::{sync::watch, task::JoinSet};
 

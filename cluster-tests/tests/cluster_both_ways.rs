@@ -1,12 +1,12 @@
 //! Two regions, each with a database that is written, and a node that dies in each: all changes cross once.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::Duration;
 
-use oms_cluster_tests::{
+use oms_proto::v1::{ComponentState, CreateProjectRequest, ProjectSpec, StepKind, StepState};
+use oms_testbed::{
     Bank, BankOptions, Deployment, DeploymentOptions, Place, ProjectClient, Server, ServerKind,
 };
-use oms_proto::v1::{ComponentState, CreateProjectRequest, ProjectSpec, StepKind, StepState};
 use tokio::time::{Instant, sleep};
 
 const PATIENCE: Duration = Duration::from_secs(120);

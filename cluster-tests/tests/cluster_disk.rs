@@ -1,28 +1,23 @@
 //! The disk of a node is full: others take its work, and it comes back when there is room.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::time::Duration;
 
 use anyhow::ensure;
-use oms_cluster_tests::{Auditor, BankOptions, Deployment, DeploymentOptions};
 use oms_proto::v1::LabelProjectRequest;
+use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions};
 use tokio::time::{Instant, timeout};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-async fn deployment() -> Option<Deployment> {
+async fn deployment() -> Deployment {
     let options = DeploymentOptions {
         disk_megabytes: Some(256),
         ..DeploymentOptions::default()
     };
     let d = Deployment::start(options).await.unwrap();
-    match d.cluster.obstacle_to_full_disks() {
-        None => Some(d),
-        Some(why) => {
-            println!("left out: {why}");
-            None
-        }
-    }
+    assert_eq!(d.cluster.obstacle_to_full_disks(), None);
+    d
 }
 
 /// Writes metadata until the disk of a node has no room for more and the node has ended. How many writes that took.
@@ -64,7 +59,7 @@ async fn ends(d: &mut Deployment, victim: u8) -> u32 {
 /// write metadata before that, and ended.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_store_goes_where_there_is_room() {
-    let Some(mut d) = deployment().await else { return };
+    let mut d = deployment().await;
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();
     let cluster = &d.cluster;
@@ -101,7 +96,7 @@ async fn the_store_goes_where_there_is_room() {
 /// The leader cannot write its log any more. It ends, another leads, and it is not let in again before there is room.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_has_no_room() {
-    let Some(mut d) = deployment().await else { return };
+    let mut d = deployment().await;
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();
     let asked = d.cluster.other_than(&[]).unwrap();

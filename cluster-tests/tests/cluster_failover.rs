@@ -1,14 +1,14 @@
 //! Every kind of component continues elsewhere when its node dies, freezes or comes back late; the data stays exact.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use oms_cluster_tests::{
-    Auditor, Bank, BankOptions, Deployment, DeploymentOptions, LOAD_TABLES, Load, LoadOptions, ServerKind,
-};
 use oms_proto::v1::{
     FullOptions, MoveComponentRequest, StepKind, StepState, VerifyProjectRequest, VerifyScope,
+};
+use oms_testbed::{
+    Auditor, Bank, BankOptions, Deployment, DeploymentOptions, LOAD_TABLES, Load, LoadOptions, ServerKind,
 };
 use tokio::time::{Instant, sleep};
 

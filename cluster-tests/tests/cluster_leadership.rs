@@ -1,10 +1,10 @@
 //! The leader goes to the region where it is wanted, and nothing else moves.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::time::Duration;
 
 use anyhow::ensure;
-use oms_cluster_tests::{Auditor, BankOptions, Deployment, DeploymentOptions, Place};
+use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions, Place};
 use tokio::time::Instant;
 
 const PATIENCE: Duration = Duration::from_secs(60);

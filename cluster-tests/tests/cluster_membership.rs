@@ -1,14 +1,13 @@
 //! Nodes come, go, come back and are replaced; whoever should not come in stays outside.
-#![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use oms_cluster_tests::{Admission, BankOptions, Deployment, DeploymentOptions, NodeCluster, Place};
 use oms_proto::v1::{
     DrainNodeRequest, GetNodeRequest, ListDataSourcesRequest, Node, NodeHealth, NodeState, RemoveNodeRequest,
     StepKind, StepState,
 };
+use oms_testbed::{Admission, BankOptions, Deployment, DeploymentOptions, NodeCluster, Place};
 use tempfile::TempDir;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -90,11 +89,9 @@ async fn clients_elsewhere_need_credentials() {
     let shown = ["--credentials", credentials.to_str().unwrap(), "node", "list"];
     let listed = cluster.wait("an answer to a known client", async || node.client(&shown));
     assert!(listed.await.unwrap().contains(node.advertised()));
-    // On one machine nobody is elsewhere.
-    if cluster.lan().is_isolated() {
-        let refused = node.client(&["node", "list"]).unwrap_err().to_string();
-        assert!(refused.contains("OMS-API-0011"), "{refused}");
-    }
+    assert!(cluster.lan().is_isolated(), "this test needs network namespaces");
+    let refused = node.client(&["node", "list"]).unwrap_err().to_string();
+    assert!(refused.contains("OMS-API-0011"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,5 @@
 //! All faults mixed, for as long as `NEMESIS_SECONDS` says.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::time::Duration;
 

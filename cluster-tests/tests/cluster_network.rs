@@ -1,10 +1,9 @@
 //! The network that cluster tests stand on does what they think it does.
-#![allow(clippy::unwrap_used)]
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use oms_cluster_tests::{End, NodeCluster, Place};
+use oms_testbed::{End, NodeCluster, Place};
 
 /// Whether a process on one node's host gets an answer from another address within a second.
 fn reaches(namespace: &str, address: &str) -> bool {
@@ -31,9 +30,7 @@ async fn links_are_cut_in_one_direction_or_both_and_healed() {
     }
     let [(one, home_one), (two, home_two)] = <[_; 2]>::try_from(homes).unwrap();
     let (Some(from_one), Some(from_two)) = (&home_one.namespace, &home_two.namespace) else {
-        // On the loopback device proxies cut; they have tests of their own.
-        assert!(!cluster.lan().is_isolated());
-        return;
+        panic!("this test needs network namespaces");
     };
     let database = std::net::TcpListener::bind((cluster.lan().host(), 0)).unwrap();
     let port = database.local_addr().unwrap().port();

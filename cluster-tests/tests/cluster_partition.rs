@@ -1,11 +1,11 @@
 //! Links are cut in one direction or both, between nodes and to the databases; work goes on where it can, and the data stays
 //! exact.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::time::Duration;
 
 use anyhow::ensure;
-use oms_cluster_tests::{Auditor, BankOptions, Deployment, DeploymentOptions, End};
+use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions, End};
 use tokio::time::Instant;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -85,7 +85,7 @@ async fn everybody_is_alone() {
     let mut last = (0, Instant::now());
     let start = Instant::now();
     while last.1.elapsed() < Duration::from_secs(2) {
-        let highest = oms_cluster_tests::Bank::highest(&mut client, bank.database())
+        let highest = oms_testbed::Bank::highest(&mut client, bank.database())
             .await
             .unwrap();
         if highest > last.0 {

@@ -1,15 +1,15 @@
 //! What runs where: operators move, freeze, limit and take nodes out.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use oms_cluster_tests::{Auditor, Bank, BankOptions, Deployment, DeploymentOptions, Place, ProjectClient};
 use oms_proto::v1::{
     Component, ComponentState, CreateProjectRequest, NodeHealth, NodeState, ProjectRequest, StepKind,
     StepProgress, StepState,
 };
+use oms_testbed::{Auditor, Bank, BankOptions, Deployment, DeploymentOptions, Place, ProjectClient};
 use tokio::time::{Instant, sleep};
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -1,10 +1,9 @@
 //! A cluster is lost and its projects go on: from the folder of one survivor, and from a backup.
-#![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
 
-use oms_cluster_tests::{Auditor, BankOptions, Deployment, DeploymentOptions};
 use oms_proto::v1::{ListDataSourcesRequest, NodeState};
+use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

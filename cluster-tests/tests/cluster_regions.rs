@@ -1,11 +1,11 @@
 //! Regions: components run where their database is, far links are slow and unreliable, and a region may be lost.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::time::Duration;
 
 use anyhow::ensure;
-use oms_cluster_tests::{Auditor, BankOptions, Deployment, DeploymentOptions, End, Place};
 use oms_proto::v1::MoveComponentRequest;
+use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions, End, Place};
 
 const PATIENCE: Duration = Duration::from_secs(90);
 

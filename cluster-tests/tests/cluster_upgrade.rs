@@ -1,17 +1,17 @@
 //! Nodes are restarted and replaced by a newer version one after the other, and the project goes on.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::ensure;
-use oms_cluster_tests::{
-    Auditor, Bank, BankOptions, Deployment, DeploymentOptions, OmsNode, Place, ProjectClient, compare_tables,
-};
 use oms_proto::error_of;
 use oms_proto::v1::{
     CreateProjectRequest, ObjectKind, ProjectRequest, ProjectSpec, ProjectState, PutTemplateRequest,
     RocketmqOptions, StepKind, StepState,
+};
+use oms_testbed::{
+    Auditor, Bank, BankOptions, Deployment, DeploymentOptions, OmsNode, Place, ProjectClient, compare_tables,
 };
 use tokio::time::Instant;
 
@@ -246,7 +246,6 @@ async fn migrates_a_schema(d: &Deployment, (new, old): (u8, u8), level: u32, whe
 
 /// An older version, by `OMSNODE_OLD_BIN`, becomes this one, node by node, with the leader on both sides.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older binary: deploy/upgrade-check builds one and runs this"]
 async fn an_older_version_is_upgraded_node_by_node() {
     let old = std::env::var_os("OMSNODE_OLD_BIN").map(PathBuf::from);
     let old = old.expect("OMSNODE_OLD_BIN names an older omsnode; deploy/upgrade-check REVISION builds one");

@@ -1,10 +1,10 @@
 //! Every setting of lanes and commit order gives the source's rows; in strict order nobody sees a gap on the way.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::Duration;
 
-use oms_cluster_tests::{Client, Scenario, ServerKind};
 use oms_proto::v1::{CommitOrder, Concurrency, IncrementalOptions, StepKind, StepState};
+use oms_testbed::{Client, Scenario, ServerKind};
 
 /// Transactions of which each is independent of all others.
 const TRANSACTIONS: u64 = 4_000;

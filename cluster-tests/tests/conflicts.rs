@@ -1,5 +1,5 @@
 //! Applications change the same rows at both ends at once; the node dies meanwhile. Both ends end equal.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
 use std::{
     sync::{
@@ -9,11 +9,11 @@ use std::{
     time::Duration,
 };
 
-use oms_cluster_tests::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
 use oms_proto::v1::{
     ConflictOptions, ConflictWinner, CreateProjectRequest, DatabaseSelection, ListConflictsRequest,
     ProjectSpec, RowConflict, StepKind, StepState,
 };
+use oms_testbed::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
 use tokio::task::JoinHandle;
 
 const ACTIVE: [StepState; 2] = [StepState::Running, StepState::Monitoring];

@@ -1,5 +1,4 @@
 //! Consumers that others wrote understand our messages.
-#![allow(clippy::unwrap_used)]
 
 use std::{path::Path, process::Command};
 

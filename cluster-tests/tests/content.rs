@@ -1,7 +1,6 @@
 //! The judge of contents is strict, the corpus loads on every source, and the loads write.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-use oms_cluster_tests::{
+use oms_testbed::{
     Client, Corpus, LOAD_TABLES, Load, LoadOptions, Server, ServerKind, ServerOptions, Sysbench,
     SysbenchLoad, compare_tables, table_checksum,
 };

@@ -1,8 +1,7 @@
 //! Every type at its limits, by both paths: half of it is there before the project starts and is read by
 //! queries, the other half comes through the log.
-#![allow(clippy::unwrap_used)]
 
-use oms_cluster_tests::{Corpus, CorpusRun, Scenario, ServerKind};
+use oms_testbed::{Corpus, CorpusRun, Scenario, ServerKind};
 
 async fn arrives(source: ServerKind, destination: ServerKind) {
     if let Err(error) = CorpusRun::new(source, destination).run().await {
@@ -58,6 +57,46 @@ async fn mysql57_to_mysql97() {
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql57_to_mariadb() {
     arrives(ServerKind::Mysql57, ServerKind::MariaDb).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql80_to_oceanbase() {
+    arrives(ServerKind::Mysql80, ServerKind::SeekDb).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql84_to_oceanbase() {
+    arrives(ServerKind::Mysql84, ServerKind::SeekDb).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb105_to_oceanbase() {
+    arrives(ServerKind::MariaDb105, ServerKind::SeekDb).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb118_to_oceanbase() {
+    arrives(ServerKind::MariaDb118, ServerKind::SeekDb).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql80_to_mysql84() {
+    arrives(ServerKind::Mysql80, ServerKind::Mysql84).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql84_to_mysql80() {
+    arrives(ServerKind::Mysql84, ServerKind::Mysql80).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb105_to_mariadb118() {
+    arrives(ServerKind::MariaDb105, ServerKind::MariaDb118).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb118_to_mariadb105() {
+    arrives(ServerKind::MariaDb118, ServerKind::MariaDb105).await;
 }
 
 /// What the tests above leave out is refused by name.

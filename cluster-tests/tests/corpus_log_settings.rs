@@ -1,7 +1,6 @@
 //! The corpus again, from sources that write their logs in other ways.
-#![allow(clippy::unwrap_used)]
 
-use oms_cluster_tests::{CorpusRun, ServerKind};
+use oms_testbed::{CorpusRun, ServerKind};
 
 async fn arrives(run: CorpusRun) {
     if let Err(error) = run.run().await {

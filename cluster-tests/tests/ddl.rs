@@ -1,14 +1,14 @@
 //! Statements that define tables are followed: in their place among the changes of rows, once, whatever is killed.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::Duration;
 
-use oms_cluster_tests::{Auditor, Bank, BankOptions, Client, Scenario, ServerKind};
 use oms_proto::v1::{
     DdlDecision, DdlState, DdlStatement, DdlSynchronization, DecideDdlRequest, FullOptions,
     IncrementalOptions, ListDdlRequest, MatchRules, ProjectSpec, StepKind, StepState, Steps,
     VerificationResult,
 };
+use oms_testbed::{Auditor, Bank, BankOptions, Client, Scenario, ServerKind};
 
 fn following(spec: ProjectSpec) -> ProjectSpec {
     ProjectSpec {

@@ -1,14 +1,14 @@
 //! The node that executes a statement that defines tables dies in the middle of it; another one goes on with what is
 //! recorded, and the data stays exact.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::time::Duration;
 
 use anyhow::ensure;
-use oms_cluster_tests::{Auditor, Bank, BankOptions, Deployment, DeploymentOptions};
 use oms_proto::v1::{
     DdlState, DdlStatement, DdlSynchronization, IncrementalOptions, ListDdlRequest, ProjectSpec,
 };
+use oms_testbed::{Auditor, Bank, BankOptions, Deployment, DeploymentOptions};
 use tokio::time::{Instant, sleep};
 
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -1,14 +1,14 @@
 //! Statements that define tables are followed where rows and columns are chosen, and where objects come and go.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::Duration;
 
-use oms_cluster_tests::{Client, ProjectClient, Scenario, ServerKind};
 use oms_proto::v1::{
     AddObjectsRequest, AddedColumn, DatabaseSelection, DdlDecision, DdlSynchronization, DecideDdlRequest,
     IncrementalOptions, NameRule, ObjectChangeState, ObjectName, Project, ProjectSpec, ProjectState,
     RemoveObjectsRequest, StepKind, StepState, Steps, TableSelection,
 };
+use oms_testbed::{Client, ProjectClient, Scenario, ServerKind};
 
 async fn run(client: &mut Client, statements: &[&str]) {
     for statement in statements {
@@ -276,4 +276,69 @@ async fn a_table_that_changes_joins_and_leaves() {
     caught_up(&scenario).await;
     scenario.assert_equal("d", &["a"]).await.unwrap();
     assert_eq!(to.query_count("SELECT COUNT(*) FROM d.b").await.unwrap(), n + 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_with_a_filter_follows_new_tables() {
+    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
+        .await
+        .unwrap();
+    let mut from = scenario.source.client().await.unwrap();
+    run(
+        &mut from,
+        &[
+            "CREATE DATABASE d",
+            "CREATE TABLE d.o (id INT PRIMARY KEY)",
+            "CREATE DATABASE whole",
+            "CREATE TABLE whole.t (id INT PRIMARY KEY)",
+        ],
+    )
+    .await;
+    let filtered = TableSelection {
+        filter: "id > 1".into(),
+        ..named("o")
+    };
+    let mut spec = following(&scenario, vec![filtered]);
+    spec.databases.extend(scenario.spec(&["whole"]).databases);
+    scenario.launch(spec).await.unwrap();
+    monitoring(&scenario, &scenario.project).await;
+    let changes = [
+        "CREATE TABLE whole.fresh (id INT PRIMARY KEY)",
+        "INSERT INTO whole.fresh VALUES (1), (2)",
+        "INSERT INTO d.o VALUES (1), (2)",
+    ];
+    run(&mut from, &changes).await;
+    caught_up(&scenario).await;
+    assert_eq!(scenario.assert_equal("whole", &["fresh"]).await.unwrap(), 2);
+    let mut to = scenario.destination.client().await.unwrap();
+    assert_eq!(to.query_strings("SELECT id FROM d.o").await.unwrap(), [["2"]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_verification_right_after_a_rename_knows_the_new_name() {
+    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
+        .await
+        .unwrap();
+    let mut from = scenario.source.client().await.unwrap();
+    run(
+        &mut from,
+        &["CREATE DATABASE d", "CREATE TABLE d.t0 (id INT PRIMARY KEY)"],
+    )
+    .await;
+    scenario.launch(following(&scenario, Vec::new())).await.unwrap();
+    let (project, node) = (&scenario.project, &scenario.node);
+    project
+        .wait_step(node, StepKind::FullVerifier, &[StepState::Finished])
+        .await
+        .unwrap();
+    for n in 1..=10 {
+        run(&mut from, &[&format!("RENAME TABLE d.t{} TO d.t{n}", n - 1)]).await;
+        caught_up(&scenario).await;
+        assert!(project.verify(node).await.unwrap().consistent);
+        let tables = project.verified_tables(node).await.unwrap();
+        assert_eq!(
+            tables.into_iter().map(|t| t.table).collect::<Vec<_>>(),
+            [format!("t{n}")]
+        );
+    }
 }

@@ -1,11 +1,10 @@
 //! DDL leaves the source's rows at the destination, whatever session it ran in and however many steps OceanBase needs.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-use oms_cluster_tests::{Scenario, ServerKind};
 use oms_proto::v1::{
     DdlDecision, DdlSynchronization, DecideDdlRequest, IncrementalOptions, ListDdlRequest, ProjectState,
     StepKind, StepState, Steps,
 };
+use oms_testbed::{Scenario, ServerKind};
 
 /// Starts a project of its own for a new database with these tables.
 async fn follow(scenario: &mut Scenario, database: &str, tables: &[&str]) {

@@ -1,14 +1,13 @@
 //! OceanBase shows a key that it is still building, and may take it back when the statement's client is gone. The next owner
 //! must not take it for done. An open transaction at the destination keeps the server at that work.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::time::Duration;
 
-use oms_cluster_tests::{Client, Scenario, ServerKind};
 use oms_proto::v1::{
     DdlState, DdlSynchronization, FullOptions, IncrementalOptions, ListDdlRequest, ProjectSpec,
     SchemaOptions, StepKind, StepState, Steps,
 };
+use oms_testbed::{Client, Scenario, ServerKind};
 
 const TASKS: &str = "SELECT COUNT(*) FROM oceanbase.__all_ddl_task_status";
 const STATEMENTS: &str = "SELECT COUNT(*) FROM information_schema.processlist \

@@ -1,8 +1,7 @@
 //! A few random histories; `deploy/differential` runs more.
-#![allow(clippy::unwrap_used)]
 
-use oms_cluster_tests::ServerKind;
 use oms_cluster_tests::differential::{Outcome, run};
+use oms_testbed::ServerKind;
 
 async fn end_rightly(pair: (ServerKind, ServerKind), seeds: std::ops::Range<u64>) {
     let mut wrong = Vec::new();

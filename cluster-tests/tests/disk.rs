@@ -1,6 +1,6 @@
 //! Full disks and damaged files: the node stops before any damage and says what is wrong, and continues when
 //! there is room again.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
 use std::{
     fs::{self, OpenOptions},
@@ -9,11 +9,11 @@ use std::{
     time::Duration,
 };
 
-use oms_cluster_tests::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 use oms_proto::v1::{
     Component, ComponentState, LabelProjectRequest, ListComponentsRequest, Project, ProjectRequest,
     ProjectState, ResumeProjectRequest, StepKind, StepState,
 };
+use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use tokio::time::{Instant, sleep};
 

@@ -1,5 +1,4 @@
 //! What the documentation names exists, and what the catalogue of errors names is used.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,10 +1,9 @@
 //! What is easily lost in silence: digits and types in JSON, rows whose keys collide, tables and definitions that differ.
-#![allow(clippy::unwrap_used)]
 
-use oms_cluster_tests::{Client, ProjectClient, Scenario, ServerKind};
 use oms_proto::v1::{
     DmlSelection, IncrementalOptions, ProjectSpec, StepKind, StepState, Steps, VerifyOptions,
 };
+use oms_testbed::{Client, ProjectClient, Scenario, ServerKind};
 
 struct Bed {
     scenario: Scenario,

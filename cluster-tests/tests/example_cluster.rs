@@ -1,6 +1,5 @@
 //! `deploy/examples/cluster`: its script is run as a user would, its commands are those of the binary, and its files are
 //! what systemd and Compose take.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,9 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use oms_cluster_tests::{
-    Bank, BankOptions, OmsNode, PortLease, Server, ServerKind, ServerOptions, compare_tables,
-};
+use oms_testbed::{Bank, BankOptions, OmsNode, PortLease, Server, ServerKind, ServerOptions, compare_tables};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -382,14 +379,6 @@ fn the_units_of_systemd_are_in_order() {
     assert!(drop_in.contains("EnvironmentFile=-/etc/omsnode/token.env"));
     assert!(drop_in.contains("OMSNODE_TOKEN="));
 
-    let there = Command::new("systemd-analyze").arg("--version").output();
-    if !there.is_ok_and(|o| o.status.success()) {
-        #[allow(clippy::print_stderr, reason = "what was not tested is said")]
-        {
-            eprintln!("systemd-analyze is not there: the units were only read");
-        }
-        return;
-    }
     let temporary = tempfile::tempdir().unwrap();
     let path = temporary.path().join("omsnode.service");
     let drop_ins = temporary.path().join("omsnode.service.d");

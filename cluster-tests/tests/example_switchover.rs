@@ -1,10 +1,10 @@
 //! `deploy/examples/switchover` is run as a user would.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use oms_cluster_tests::OmsNode;
+use oms_testbed::OmsNode;
 
 /// The script itself compares both ends, and fails if an order was lost or doubled.
 #[test]

@@ -1,11 +1,11 @@
 //! Row filters, choice and mapping of columns, choice of changes, between real servers.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
-use oms_cluster_tests::{Client, Load, LoadOptions, Scenario, ServerKind};
 use oms_proto::v1::{
     AddedColumn, CreateProjectRequest, DatabaseSelection, DifferenceKind, DmlSelection, IncrementalOptions,
     NameRule, ProjectSpec, StepKind, StepState, Steps, TableSelection,
 };
+use oms_testbed::{Client, Load, LoadOptions, Scenario, ServerKind};
 
 fn texts(list: &[&str]) -> Vec<String> {
     list.iter().map(|t| (*t).to_owned()).collect()

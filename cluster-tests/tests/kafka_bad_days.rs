@@ -1,7 +1,6 @@
 //! Projects to Kafka when something is wrong or goes wrong: what is half done is never seen, and what is away is waited for.
-#![allow(clippy::unwrap_used)]
 
-mod kafka_bed;
+use crate::kafka_bed;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

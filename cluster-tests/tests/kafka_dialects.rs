@@ -1,21 +1,20 @@
 //! Messages in the dialect of Debezium beside those of Debezium itself, field by field.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     collections::BTreeSet,
     time::{Duration, Instant},
 };
 
-use oms_cluster_tests::{
-    Corpus, Debezium, KafkaCluster, Listener, OmsNode, ProjectClient, SchemaRegistry, Server, ServerKind,
-    ServerOptions,
-};
 use oms_core::{MessageSink as _, TopicPlan};
 use oms_kafka::{KafkaSettings, KafkaSink};
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, DdlSynchronization,
     DebeziumSchema, IncrementalOptions, KafkaOptions, MessageDialect, MessageEncoding, MessageFormat,
     OversizedMessages, ProjectRequest, ProjectSpec, StepKind, StepState, Steps, Tombstones,
+};
+use oms_testbed::{
+    Corpus, Debezium, KafkaCluster, Listener, OmsNode, ProjectClient, SchemaRegistry, Server, ServerKind,
+    ServerOptions,
 };
 use rdkafka::{
     ClientConfig, Message as _, Offset, TopicPartitionList,

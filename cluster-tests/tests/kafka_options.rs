@@ -1,7 +1,6 @@
 //! What the options of a project to Kafka do to its messages: topics, keys, partitions, rows, columns and kinds of changes.
-#![allow(clippy::unwrap_used)]
 
-mod kafka_bed;
+use crate::kafka_bed;
 
 use std::collections::{BTreeMap, BTreeSet};
 

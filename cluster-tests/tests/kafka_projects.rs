@@ -1,18 +1,17 @@
 //! Projects to Kafka beside each other: from a time on, from one log, with objects that come and go, to several brokers.
-#![allow(clippy::unwrap_used)]
 
-mod kafka_bed;
+use crate::kafka_bed;
 
 use std::time::Duration;
 
 use anyhow::ensure;
 use kafka_bed::{Bed, committed, spec, updates};
-use oms_cluster_tests::{Listener, ProjectClient};
 use oms_proto::v1::{
     AddObjectsRequest, Connection, DataSourceKind, DatabaseSelection, KafkaOptions, ListProjectsRequest,
     ObjectName, ProjectState, RemoveObjectsRequest, SaslMechanism, Steps, TableSelection, TlsMode,
     TopicSetting,
 };
+use oms_testbed::{Listener, ProjectClient};
 use serde_json::Value;
 
 const CHANGES: Steps = Steps {

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use oms_cluster_tests::{KafkaCluster, Listener};
+use oms_testbed::{KafkaCluster, Listener};
 
 #[tokio::test]
 async fn one_broker_starts_and_asks_who_comes() {

@@ -1,13 +1,12 @@
 //! Changes of every kind of source flow to Kafka.
-#![allow(clippy::unwrap_used)]
 
-mod kafka_bed;
+use crate::kafka_bed;
 
 use std::collections::BTreeMap;
 
 use kafka_bed::{Bed, committed, spec};
-use oms_cluster_tests::{Server, ServerKind, ServerOptions};
 use oms_proto::v1::{DdlSynchronization, KafkaOptions, Steps};
+use oms_testbed::{Server, ServerKind, ServerOptions};
 
 const ALL: Steps = Steps {
     schema: true,

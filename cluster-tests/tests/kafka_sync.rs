@@ -1,5 +1,4 @@
 //! Synchronization projects to Kafka: what a consumer of committed messages can rely on.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,15 +6,15 @@ use std::{
 };
 
 use anyhow::ensure;
-use oms_cluster_tests::{
-    Deployment, DeploymentOptions, KafkaCluster, Listener, OmsNode, ProjectClient, Server, ServerKind,
-    ServerOptions,
-};
 use oms_kafka::{BareKafka, KafkaSettings};
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, DdlSynchronization,
     IncrementalOptions, KafkaOptions, MessageDialect, MessageFormat, OversizedMessages, ProjectRequest,
     ProjectSpec, SaslMechanism, StepKind, StepState, Steps,
+};
+use oms_testbed::{
+    Deployment, DeploymentOptions, KafkaCluster, Listener, OmsNode, ProjectClient, Server, ServerKind,
+    ServerOptions,
 };
 use rdkafka::{
     ClientConfig, Message as _, Offset, TopicPartitionList,

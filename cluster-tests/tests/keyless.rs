@@ -1,5 +1,5 @@
 //! Tables without a key are copied while several connections write to them without pause.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::sync::{
     Arc,
@@ -7,8 +7,8 @@ use std::sync::{
 };
 use std::time::{Duration, Instant};
 
-use oms_cluster_tests::{Client, Scenario, ServerKind, ServerOptions};
 use oms_proto::v1::{StepKind, StepState};
+use oms_testbed::{Client, Scenario, ServerKind, ServerOptions};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 

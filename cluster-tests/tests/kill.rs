@@ -1,10 +1,10 @@
 //! The node is killed again and again; nothing is lost or doubled.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::{collections::BTreeMap, time::Duration};
 
-use oms_cluster_tests::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 use oms_proto::v1::{FullOptions, Project, StepKind, StepState};
+use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
 const KILLS: u32 = 20;

@@ -1,8 +1,8 @@
 //! Large transactions and large values pass with bounded memory.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
-use oms_cluster_tests::{Client, Corpus, Scenario, ServerKind, ServerOptions};
 use oms_proto::v1::{StepKind, StepState};
+use oms_testbed::{Client, Corpus, Scenario, ServerKind, ServerOptions};
 use tokio::time::Instant;
 
 const ROWS: u64 = 2_000_000;

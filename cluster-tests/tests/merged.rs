@@ -1,11 +1,11 @@
 //! Several tables of a source that become one, between real servers.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
-use oms_cluster_tests::{Load, LoadOptions, Scenario, ServerKind};
 use oms_proto::v1::{
     CreateProjectRequest, DatabaseSelection, DifferenceKind, MatchRules, Project, ProjectSpec,
     ResumeProjectRequest, StepKind, StepState, TableSelection,
 };
+use oms_testbed::{Load, LoadOptions, Scenario, ServerKind};
 
 fn table(name: &str, to: &str, filter: &str) -> TableSelection {
     TableSelection {

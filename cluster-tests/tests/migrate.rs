@@ -1,8 +1,7 @@
 //! A live database moves: every source kind to every destination kind, with writes going on.
-#![allow(clippy::unwrap_used)]
 
-use oms_cluster_tests::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 use oms_proto::v1::{StepKind, StepState};
+use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 
 /// Moves tables of every key shape while they are being written to, and proves both sides equal.
 async fn moves(source: ServerKind, destination: ServerKind) {
@@ -89,4 +88,44 @@ async fn mysql97_to_mariadb() {
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql57_to_mariadb() {
     moves(ServerKind::Mysql57, ServerKind::MariaDb).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql80_to_oceanbase() {
+    moves(ServerKind::Mysql80, ServerKind::SeekDb).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql84_to_oceanbase() {
+    moves(ServerKind::Mysql84, ServerKind::SeekDb).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb105_to_oceanbase() {
+    moves(ServerKind::MariaDb105, ServerKind::SeekDb).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb118_to_oceanbase() {
+    moves(ServerKind::MariaDb118, ServerKind::SeekDb).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql80_to_mysql84() {
+    moves(ServerKind::Mysql80, ServerKind::Mysql84).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql84_to_mysql80() {
+    moves(ServerKind::Mysql84, ServerKind::Mysql80).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb105_to_mariadb118() {
+    moves(ServerKind::MariaDb105, ServerKind::MariaDb118).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb118_to_mariadb105() {
+    moves(ServerKind::MariaDb118, ServerKind::MariaDb105).await;
 }

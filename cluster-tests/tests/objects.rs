@@ -1,16 +1,16 @@
 //! Objects are added to projects and removed from them while they run.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::time::Duration;
 
-use oms_cluster_tests::{
-    Auditor, Bank, BankOptions, Deployment, DeploymentOptions, LOAD_TABLES, Load, LoadOptions, OmsNode,
-    ProjectClient, Scenario, ServerKind,
-};
 use oms_proto::v1::{
     AddObjectsRequest, DatabaseSelection, DecideObjectChangeRequest, FullOptions, FullTuning,
     ObjectChangeDecision, ObjectChangeState, ObjectName, Project, ProjectState, RemoveObjectsRequest,
     StepKind, StepState, TableSelection, TuneProjectRequest,
+};
+use oms_testbed::{
+    Auditor, Bank, BankOptions, Deployment, DeploymentOptions, LOAD_TABLES, Load, LoadOptions, OmsNode,
+    ProjectClient, Scenario, ServerKind,
 };
 use tonic::Status;
 
@@ -277,7 +277,7 @@ async fn a_table_joins_while_nodes_die() {
         let mut left = d.source.client().await.unwrap();
         let mut right = d.destination.client().await.unwrap();
         let both = ((&mut left, "load", table), (&mut right, "load", table));
-        let comparison = oms_cluster_tests::compare_tables(both.0, both.1).await.unwrap();
+        let comparison = oms_testbed::compare_tables(both.0, both.1).await.unwrap();
         assert!(comparison.is_equal(), "{table}: {:?}", comparison.differences);
     }
 }

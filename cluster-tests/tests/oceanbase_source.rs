@@ -1,14 +1,14 @@
 //! Whole projects from OceanBase, which has no log that could be followed: it is read in rounds.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::time::{Duration, Instant};
 
-use oms_cluster_tests::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 use oms_proto::v1::{
     AddObjectsRequest, CreateProjectRequest, DatabaseSelection, DdlSynchronization, ListComponentsRequest,
     LostChanges, Project, ProjectSpec, ProjectState, SetProjectRequest, Setting, StepKind, StepState,
     TableSelection,
 };
+use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 
 const OTHERS: [&str; 7] = [
     "swaps", "parted", "large", "loose", "noted", "parents", "children",

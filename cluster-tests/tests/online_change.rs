@@ -1,11 +1,10 @@
 //! Tools that change a table online are used at the source while the project follows: their copies do not show at the
 //! destination, and no change of the application is lost.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::time::Duration;
 
-use oms_cluster_tests::{Bank, BankOptions, Client, Scenario, ServerKind, ServerOptions};
 use oms_proto::v1::{DdlSynchronization, IncrementalOptions, StepKind, StepState};
+use oms_testbed::{Bank, BankOptions, Client, Scenario, ServerKind, ServerOptions};
 
 /// A project that follows a bank whose money moves.
 async fn banking(source: ServerKind) -> (Scenario, Bank) {

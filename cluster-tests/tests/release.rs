@@ -1,10 +1,10 @@
 //! Releasing a project whose destination is gone: it waits and says why, and force gives up what is there.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::{Duration, Instant};
 
-use oms_cluster_tests::{Scenario, ServerKind};
 use oms_proto::v1::{ListComponentsRequest, Project, ProjectState, StepKind, StepState};
+use oms_testbed::{Scenario, ServerKind};
 use tokio::time::sleep;
 
 const PATIENCE: Duration = Duration::from_secs(90);

@@ -1,5 +1,5 @@
 //! Both directions at once: no change goes round, none is missed.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
 use std::{
     sync::{
@@ -9,11 +9,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use oms_cluster_tests::{Client, OmsNode, ProjectClient, Scenario, Server, ServerKind, ServerOptions};
 use oms_proto::v1::{
     Component, CreateProjectRequest, ListComponentsRequest, ListProjectsRequest, PrecheckStatus, Project,
     ProjectSpec, StepKind, StepState, SwitchStepKind, SwitchStepState, SwitchoverState,
 };
+use oms_testbed::{Client, OmsNode, ProjectClient, Scenario, Server, ServerKind, ServerOptions};
 use tokio::task::JoinHandle;
 use tonic::Status;
 

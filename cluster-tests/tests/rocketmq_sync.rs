@@ -1,14 +1,10 @@
 //! Synchronization projects to RocketMQ: nothing is lost, and order holds for each key.
-#![allow(clippy::unwrap_used)]
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
-use oms_cluster_tests::{
-    Client, OmsNode, ProjectClient, RocketmqCluster, RocketmqRelease, Server, ServerKind, ServerOptions,
-};
 use oms_core::{MessageSink, TopicPlan};
 use oms_proto::v1::{
     AddObjectsRequest, Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind,
@@ -17,6 +13,9 @@ use oms_proto::v1::{
     Steps, TableSelection,
 };
 use oms_rocketmq::{Account, RocketmqSettings, RocketmqSink, StoredMessage};
+use oms_testbed::{
+    Client, OmsNode, ProjectClient, RocketmqCluster, RocketmqRelease, Server, ServerKind, ServerOptions,
+};
 use serde_json::Value;
 use tempfile::TempDir;
 

@@ -1,11 +1,10 @@
 //! Schema migration as a user decides about it: losses that stop, constraints that wait, indexes that come last.
-#![allow(clippy::unwrap_used)]
 
-use oms_cluster_tests::{Scenario, ServerKind};
 use oms_proto::v1::{
     ConstraintMoment, ConversionSeverity, LossyConversions, ObjectDecision, ObjectKind, ObjectState,
     PrecheckStatus, ProjectSpec, SchemaOptions, StepKind, StepState, ValidateProjectRequest,
 };
+use oms_testbed::{Scenario, ServerKind};
 
 /// What a conversion loses is named by the precheck, stops the project where the spec says so, and is accepted by a retry;
 /// constraints wait for the switchover with statements that work; indexes come behind the rows.

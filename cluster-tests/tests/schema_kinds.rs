@@ -1,14 +1,13 @@
 //! What ordinary schemas have beside InnoDB tables: other engines, bytes as the default, views that call functions, columns
 //! that depend on the time zone, characters that definitions do not show, and geometry with an SRID.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use oms_cluster_tests::{ProjectClient, Scenario, ServerKind};
 use oms_proto::v1::{
     FullOptions, ObjectState, PrecheckItem, PrecheckStatus, ProjectRequest, ProjectSpec, ProjectState,
     ReleaseProjectRequest, StepKind, StepState, ValidateProjectRequest,
 };
+use oms_testbed::{ProjectClient, Scenario, ServerKind};
 
 /// Creates a database at the source, and names a project after it.
 async fn database(scenario: &Scenario, name: &str, statements: &[&str]) -> (ProjectClient, ProjectSpec) {

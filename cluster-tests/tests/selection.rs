@@ -1,9 +1,7 @@
 //! What a spec selects, by rules and by lists, between real servers.
 
-#![allow(clippy::unwrap_used)]
-
-use oms_cluster_tests::{Scenario, ServerKind};
 use oms_proto::v1::{MatchRules, ProjectSpec, ProjectState, StepKind, StepState, Steps};
+use oms_testbed::{Scenario, ServerKind};
 
 /// Rules and names with everything that an identifier may hold.
 #[tokio::test(flavor = "multi_thread")]

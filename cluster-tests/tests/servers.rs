@@ -1,9 +1,9 @@
 //! Every kind of server starts, answers, keeps its data over a crash and leaves nothing behind.
-#![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
+#![allow(clippy::print_stderr, reason = "tests")]
 
 use std::time::{Duration, Instant};
 
-use oms_cluster_tests::{Client, Server, ServerKind, ServerOptions};
+use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 
 async fn lives(kind: ServerKind, options: ServerOptions) {
     let begin = Instant::now();

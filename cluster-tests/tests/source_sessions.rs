@@ -1,9 +1,8 @@
 //! What sessions at a source do beside plain transactions: XA, wrapped statements, other character sets, statements
 //! that are logged as text. And sources that do not log what a project needs.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-use oms_cluster_tests::{Client, ProjectClient, Scenario, Server, ServerKind, ServerOptions};
 use oms_proto::v1::{DdlSynchronization, IncrementalOptions, ProjectSpec, StepKind, StepState};
+use oms_testbed::{Client, ProjectClient, Scenario, Server, ServerKind, ServerOptions};
 
 /// Creates a database with a table `t`, and gives a session in it.
 async fn database(scenario: &Scenario, name: &str) -> Client {

@@ -1,12 +1,12 @@
 //! There and back: the destination takes over, is written, and gives back to the old source. Nothing is lost or doubled,
 //! whatever dies on the way.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
-use oms_cluster_tests::{Bank, BankOptions, ProjectClient, Scenario, Server, ServerKind, ServerOptions};
 use oms_proto::v1::{
     Project, ProjectState, StepKind, StepState, SwitchStepKind as K, SwitchStepState as S, Switchover,
     SwitchoverState,
 };
+use oms_testbed::{Bank, BankOptions, ProjectClient, Scenario, Server, ServerKind, ServerOptions};
 
 /// One for each time that applications write: transfers are numbered from 1 in each.
 const BANKS: [&str; 3] = ["first", "second", "third"];

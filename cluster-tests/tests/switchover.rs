@@ -1,14 +1,12 @@
 //! The destination becomes what applications use.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
-use oms_cluster_tests::{
-    Bank, BankOptions, Client, OmsNode, ProjectClient, Scenario, ServerKind, ServerOptions,
-};
 use oms_proto::v1::{
     ConstraintMoment, DecideSwitchoverRequest, Project, ProjectState, SchemaOptions, StartSwitchoverRequest,
     StepKind, StepState, SwitchStep, SwitchStepKind as K, SwitchStepState as S, Switchover,
     SwitchoverDecision as D, SwitchoverPlan, SwitchoverState,
 };
+use oms_testbed::{Bank, BankOptions, Client, OmsNode, ProjectClient, Scenario, ServerKind, ServerOptions};
 use tonic::Status;
 
 const SHOP: [&str; 2] = ["customers", "orders"];

@@ -1,11 +1,10 @@
 //! After a switchover, and after switching back, applications find counters, programs and accounts as they left them.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-use oms_cluster_tests::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
 use oms_proto::v1::{
     PrecheckStatus, ProjectRequest, ProjectSpec, StepKind, StepState, SwitchStepKind, SwitchStepState,
     Switchover, SwitchoverState,
 };
+use oms_testbed::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
 
 /// Both servers with a log, and with the administrator's sessions.
 struct Ends {

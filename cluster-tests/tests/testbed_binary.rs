@@ -1,12 +1,11 @@
 //! `omsnode-testbed` tells where its servers are, and they never outlive it.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use oms_cluster_tests::Client;
+use oms_testbed::Client;
 use rustix::process::{Pid, Signal, kill_process};
 
 struct Up {
@@ -33,7 +32,7 @@ fn up(folder: &Path, servers: &[&str], extra: &[&str]) -> Up {
     Up { child, servers }
 }
 
-async fn connect(server: &serde_json::Value) -> oms_cluster_tests::Result<Client> {
+async fn connect(server: &serde_json::Value) -> oms_testbed::Result<Client> {
     let port = server["port"].as_str().unwrap().parse().unwrap();
     Client::connect_to(
         "127.0.0.1",

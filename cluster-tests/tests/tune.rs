@@ -1,13 +1,12 @@
 //! Limits of a project change while it works.
-#![allow(clippy::unwrap_used)]
 
 use std::time::{Duration, Instant};
 
-use oms_cluster_tests::{LOAD_TABLES, Load, LoadOptions, Scenario, Server, ServerKind, ServerOptions};
 use oms_proto::v1::{
     Component, Concurrency, FullOptions, FullTuning, SetProjectRequest, Setting, StepKind, StepState, Steps,
     TuneProjectRequest,
 };
+use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, Server, ServerKind, ServerOptions};
 
 async fn import(scenario: &Scenario) -> Option<Component> {
     let request = oms_proto::v1::ListComponentsRequest::default();

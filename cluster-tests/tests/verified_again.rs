@@ -1,8 +1,8 @@
 //! A project that is verified again and again behind incremental synchronization.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
-use oms_cluster_tests::{Scenario, ServerKind};
 use oms_proto::v1::{Project, ProjectSpec, StepKind, StepState, VerifyOptions};
+use oms_testbed::{Scenario, ServerKind};
 
 /// The result of the verification with this number or a later one, and the summary of its step.
 async fn run_from(scenario: &Scenario, number: u32, consistent: bool) -> (u32, String) {

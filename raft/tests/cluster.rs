@@ -1,8 +1,6 @@
 //! Three voters in one process over real sockets.
 
-#![allow(clippy::unwrap_used)]
-
-mod testbed;
+use crate::testbed;
 
 use std::sync::Arc;
 use std::time::Duration;

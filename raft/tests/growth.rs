@@ -1,7 +1,6 @@
 //! What consensus keeps on disk stays bounded, however much was decided.
-#![allow(clippy::unwrap_used)]
 
-mod testbed;
+use crate::testbed;
 
 use std::path::Path;
 use std::sync::Arc;

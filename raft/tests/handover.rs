@@ -1,7 +1,6 @@
 //! Leadership is handed to a chosen voter.
-#![allow(clippy::unwrap_used)]
 
-mod testbed;
+use crate::testbed;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

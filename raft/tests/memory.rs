@@ -1,8 +1,8 @@
 //! What consensus keeps in memory stays bounded, however much was decided. Alone in its process, because it looks at
 //! what the process holds.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
-mod testbed;
+use crate::testbed;
 
 use std::fs::File;
 use std::path::Path;

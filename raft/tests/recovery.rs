@@ -1,8 +1,6 @@
 //! What one folder knows becomes a new cluster.
 
-#![allow(clippy::unwrap_used)]
-
-mod testbed;
+use crate::testbed;
 
 use std::sync::Arc;
 

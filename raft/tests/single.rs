@@ -1,8 +1,6 @@
 //! A cluster of one: restarts, snapshots, dying processes and torn files.
 
-#![allow(clippy::unwrap_used)]
-
-mod testbed;
+use crate::testbed;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -227,7 +225,7 @@ async fn every_acknowledged_command_survives_kill_9() {
             .subsec_nanos() as usize;
         let kill_after = 1 + seed % 150;
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "proposing_process", "--ignored", "--nocapture"])
+            .args(["--exact", "single::proposing_process", "--ignored", "--nocapture"])
             .env(FOLDER, folder.path())
             .stdout(Stdio::piped())
             .spawn()

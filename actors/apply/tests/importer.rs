@@ -1,7 +1,7 @@
 //! Full import, and its hand-over to incremental synchronization.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
-mod model;
+use crate::model;
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,7 +1,6 @@
 //! A lane is opened while others work: what happens to those counts all the same.
-#![allow(clippy::unwrap_used)]
 
-mod model;
+use crate::model;
 
 use std::{sync::Arc, time::Duration};
 

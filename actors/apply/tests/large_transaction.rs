@@ -1,5 +1,5 @@
 //! A transaction of two million rows: whole, and in bounded memory.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::{
     collections::BTreeMap,

@@ -1,7 +1,6 @@
 //! How many transactions share a commit. Where ending one is dear, it is long under a backlog, and only then.
-#![allow(clippy::unwrap_used)]
 
-mod model;
+use crate::model;
 
 use std::time::Duration;
 

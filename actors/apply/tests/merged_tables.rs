@@ -1,7 +1,6 @@
 //! Several tables of a source as one: import, changes, keys that are in several of them.
-#![allow(clippy::unwrap_used)]
 
-mod model;
+use crate::model;
 
 use std::{sync::Arc, time::Duration};
 

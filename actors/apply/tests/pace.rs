@@ -1,7 +1,6 @@
 //! Lanes and batches follow what the destination can take. Time is simulated.
-#![allow(clippy::unwrap_used)]
 
-mod model;
+use crate::model;
 
 use std::time::Duration;
 

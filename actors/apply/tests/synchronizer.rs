@@ -1,8 +1,8 @@
 //! The destination against a serial model, under random interleavings, crashes and restarts.
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
-mod model;
-mod references;
+use crate::model;
+use crate::references;
 
 use std::{sync::Arc, time::Duration};
 

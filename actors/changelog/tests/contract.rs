@@ -1,5 +1,4 @@
 //! The one contract suite, on both implementations.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::{Arc, Mutex};
 

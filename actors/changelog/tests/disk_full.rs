@@ -1,5 +1,4 @@
 //! A full disk: the log stops before damage, stays readable, and goes on when there is room.
-#![allow(clippy::unwrap_used)]
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -158,10 +157,7 @@ async fn stops_at_the_reserve(dir: &Path, free: impl FnOnce()) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_small_file_system_fills_up() {
-    // Where mounting is not permitted, the size limit below shows the same.
-    let Some(disk) = SmallDisk::mount() else {
-        return limited_process();
-    };
+    let disk = SmallDisk::mount().expect("the right to mount");
     for segment_bytes in [1 << 20, 1 << 30] {
         let ballast = disk.path().join("ballast");
         std::fs::write(&ballast, vec![0; 3 << 20]).unwrap();
@@ -176,12 +172,10 @@ async fn a_small_file_system_fills_up() {
     stops_at_the_reserve(&disk.path(), || std::fs::remove_file(&ballast).unwrap()).await;
 }
 
-/// Runs only in the process that `limited_process` starts.
 #[tokio::test]
+#[ignore = "runs only as the child process of the test below"]
 async fn child_with_a_file_size_limit() {
-    let Some(dir) = std::env::var_os(FOLDER) else {
-        return;
-    };
+    let dir = std::env::var_os(FOLDER).unwrap();
     let raise = || {
         let id = std::process::id().to_string();
         let done = Command::new("prlimit")
@@ -194,13 +188,14 @@ async fn child_with_a_file_size_limit() {
     println!("child is done");
 }
 
-fn limited_process() {
+#[test]
+fn a_file_size_limit_stops_and_continues() {
     let folder = tempfile::tempdir().unwrap();
     // The shell counts 512-byte or 1-KiB blocks: 1 or 2 MiB. The signal must be ignored for the write to fail.
     let output = Command::new("sh")
         .args([
             "-c",
-            "trap '' XFSZ; ulimit -S -f 2048; exec \"$0\" --exact child_with_a_file_size_limit --nocapture",
+            "trap '' XFSZ; ulimit -S -f 2048; exec \"$0\" --exact disk_full::child_with_a_file_size_limit --ignored --nocapture",
         ])
         .arg(std::env::current_exe().unwrap())
         .env(FOLDER, folder.path())
@@ -212,9 +207,4 @@ fn limited_process() {
         "{text}{}",
         String::from_utf8_lossy(&output.stderr)
     );
-}
-
-#[test]
-fn a_file_size_limit_stops_and_continues() {
-    limited_process();
 }

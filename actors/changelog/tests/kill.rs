@@ -1,5 +1,4 @@
 //! A killed writer process: every record it acknowledged is there.
-#![allow(clippy::unwrap_used)]
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -26,12 +25,10 @@ async fn open(dir: &Path) -> SegmentLog {
     SegmentLog::open(config, origin).await.unwrap().0
 }
 
-/// The process that is killed: runs only when started by the test below.
 #[tokio::test]
+#[ignore = "runs only as the child process of the test below"]
 async fn child_that_writes_until_killed() {
-    let Some(dir) = std::env::var_os(FOLDER) else {
-        return;
-    };
+    let dir = std::env::var_os(FOLDER).unwrap();
     let log = open(Path::new(&dir)).await;
     let mut writer = log.writer().await.unwrap();
     loop {
@@ -58,7 +55,12 @@ async fn acknowledged_records_survive_kill_9() {
     let folder = tempfile::tempdir().unwrap();
     for round in 0..8 {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "child_that_writes_until_killed", "--nocapture"])
+            .args([
+                "--exact",
+                "kill::child_that_writes_until_killed",
+                "--ignored",
+                "--nocapture",
+            ])
             .env(FOLDER, folder.path())
             .stdout(Stdio::piped())
             .spawn()

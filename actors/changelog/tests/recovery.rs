@@ -1,5 +1,4 @@
 //! Opening after a crash, and after damage.
-#![allow(clippy::unwrap_used)]
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! Messages in Avro, read by another library with the schemas that a registry is given.
 
-mod bed;
+use crate::bed;
 
 use apache_avro::{Schema, reader::datum::GenericDatumReader, types::Value as Avro};
 use base64::{Engine, engine::general_purpose::STANDARD};

@@ -1,6 +1,6 @@
 //! What holds for every format, and for keys and partitions.
 
-mod bed;
+use crate::bed;
 
 use bed::{decimal, int, item, kinds, ordinary, plan, row, settings, table, varchar};
 use oms_codec::{

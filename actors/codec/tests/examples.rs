@@ -1,6 +1,6 @@
 //! The examples of the formats' descriptions, as they stand there.
 
-mod bed;
+use crate::bed;
 
 use bed::{PAID_AT, due, item, plan, row, settings};
 use oms_codec::{Change, Ddl, DdlKind, Encoder, Format, Moment, Sequence, Settings, TablePlan};

@@ -3,7 +3,7 @@
 //! The files under `tests/golden` are written from the formats' description by another program than this crate: a
 //! line with the case's name, a line with the message (`-`: the format has none).
 
-mod bed;
+use crate::bed;
 
 use bed::{PAID_AT, due, extreme, int, item, kinds, ordinary, plan, row, settings, table, varchar};
 use oms_codec::{

@@ -1,6 +1,6 @@
 //! Keys, headers and tombstones in the dialects of the tools.
 
-mod bed;
+use crate::bed;
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
 //! Both ends of a link that are written at once become equal, whichever order changes cross in.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -3,18 +3,17 @@
 //!
 //! The list is that from which the page of what converts how is made. One half of it comes from MariaDB and the other from MySQL;
 //! with `CELLS=all` both give everything, which takes five minutes each.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
-#[allow(dead_code, reason = "the page needs more of it")]
-mod cells;
+use crate::cells;
 
 use cells::Cell;
-use oms_cluster_tests::{Client, Scenario, ServerKind, columns, identifier};
 use oms_proto::v1::{
     DdlDecision, DdlState, DdlStatement, DdlSynchronization, DecideDdlRequest, IncrementalOptions,
     ListDdlRequest, ProjectState, StepKind, StepState, Steps,
 };
 use oms_schema::{DdlOutcome, Flavor};
+use oms_testbed::{Client, Scenario, ServerKind, columns, identifier};
 
 /// Rows are chosen by filters there, which `ddl_objects` shows.
 const ELSEWHERE: &str = "rows and columns are chosen";

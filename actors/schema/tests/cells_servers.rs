@@ -1,14 +1,10 @@
 //! Every cell that is promised to be converted runs on a real server of the destination, and leaves
 //! there what was meant.
 
-#![allow(clippy::unwrap_used)]
-
-#[allow(dead_code)]
-mod cells;
+use crate::cells;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_cluster_tests::{Client, Server, ServerKind, ServerOptions};
 use oms_core::TableName;
 use oms_schema::{
     CheckDefinition, ColumnDefinition, DataType, DdlOutcome, DdlRequest, DdlStatement, DestinationTraits,
@@ -16,6 +12,7 @@ use oms_schema::{
     PartitionMethod, PartitionValues, Partitioning, SchemaTracker, TableDefinition, convert_ddl,
     layout_differences,
 };
+use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 
 async fn run(client: &mut Client, sql: &str) {
     client

@@ -1,11 +1,8 @@
 //! The page of what converts how says what the cells say, and the cells run on real servers (`cells_servers.rs`).
 //!
-//! `WRITE_PAGES=1 cargo test -p oms-schema --test conversions_page` writes it anew.
+//! `WRITE_PAGES=1 cargo test -p oms-schema --test it conversions_page` writes it anew.
 
-#![allow(clippy::unwrap_used)]
-
-#[allow(dead_code)]
-mod cells;
+use crate::cells;
 
 use std::{fmt::Write as _, fs, path::Path};
 
@@ -22,7 +19,7 @@ const HEAD: &str = "# What converts how
 
 This page is generated from the cells that the tests of `actors/schema` run on real servers of each destination: every
 statement that is converted was accepted there, and left there what was meant. `WRITE_PAGES=1 cargo test -p oms-schema
---test conversions_page` writes it anew; a test fails while page and cells differ. The rules behind it are in
+--test it conversions_page` writes it anew; a test fails while page and cells differ. The rules behind it are in
 [schema-conversion.md](schema-conversion.md).
 
 The first part is about tables as schema migration creates them, the second about statements of the log. Tables of the
@@ -143,7 +140,7 @@ fn the_page_says_what_the_cells_say() {
     assert!(
         there == page,
         "node/docs/conversions.md is not what the cells say (first at line {:?}); write it anew with \
-         WRITE_PAGES=1 cargo test -p oms-schema --test conversions_page",
+         WRITE_PAGES=1 cargo test -p oms-schema --test it conversions_page",
         differs.map(|n| n + 1)
     );
     // Every destination and every kind of answer is there.

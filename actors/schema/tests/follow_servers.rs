@@ -1,15 +1,13 @@
 //! Definitions that were followed statement by statement are those that the servers show.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeMap;
 
-use oms_cluster_tests::{Client, Server, ServerKind, ServerOptions};
 use oms_core::TableName;
 use oms_schema::{
     DatabaseDefinition, DdlStatement, Flavor, SchemaTracker, StatementContext, TableDefinition, TrackerRules,
     layout_differences,
 };
+use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 
 const COMMON: &str = include_str!("statements/followed.sql");
 

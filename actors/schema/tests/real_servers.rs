@@ -1,21 +1,19 @@
 //! The corpus is created on real sources, read back, converted, executed on real destinations, and
 //! what is there then is what was meant.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     path::Path,
 };
 
-use oms_cluster_tests::{Client, Server, ServerKind, ServerOptions};
 use oms_core::{ObjectKind, ObjectName};
 use oms_schema::{
     ConvertOptions, DataType, DestinationTraits, Flavor, IndexDefinition, IndexKind, IndexPartKey,
     IndexPolicy, MigrationPlan, ObjectState, PlanRequest, Renames, SourceObject, SourceTraits,
     TableDefinition, plan,
 };
+use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 
 fn folder(kind: ServerKind) -> &'static str {
     match kind {
@@ -23,14 +21,15 @@ fn folder(kind: ServerKind) -> &'static str {
         ServerKind::Mysql57 => "mysql-5.6",
         ServerKind::Mysql97 => "mysql-9.7",
         ServerKind::SeekDb | ServerKind::SeekDb12 => "seekdb",
+        other => panic!("no corpus of {other}"),
     }
 }
 
 fn flavor(kind: ServerKind) -> Flavor {
-    match kind {
+    match kind.dialect() {
         ServerKind::MariaDb => Flavor::MariaDb,
-        ServerKind::Mysql57 | ServerKind::Mysql97 => Flavor::MySql,
         ServerKind::SeekDb | ServerKind::SeekDb12 => Flavor::OceanBase,
+        _ => Flavor::MySql,
     }
 }
 

@@ -1,7 +1,5 @@
 //! Whatever definition is written, reading it gives it back.
 
-#![allow(clippy::unwrap_used)]
-
 use oms_core::{Generated, TableName};
 use oms_schema::{
     CheckDefinition, ColumnDefinition, DataType, DatabaseDefinition, DefaultValue, Flavor,

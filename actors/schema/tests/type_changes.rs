@@ -1,13 +1,12 @@
 //! A column that changes its type has the same values on both sides behind it, or the change is refused: types of every
 //! kind to every kind, on real servers.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
-#[allow(dead_code)]
-mod cells;
+use crate::cells;
 
-use oms_cluster_tests::{Client, Server, ServerKind, ServerOptions, compare_tables};
 use oms_schema::{ConvertedDdl, DdlOutcome, DdlRequest, DdlStatement, Flavor, SchemaTracker};
+use oms_testbed::{Client, Server, ServerKind, ServerOptions, compare_tables};
 
 /// Types with values of theirs, as literals.
 const TYPES: &[(&str, &[&str])] = &[

@@ -1,6 +1,6 @@
 //! What servers digest tells as much as what is read: on all pairs of servers, for all types.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
 use std::{
     collections::BTreeSet,
@@ -11,7 +11,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-use oms_cluster_tests::{Client, Corpus, Server, ServerKind, ServerOptions};
 use oms_core::{
     ChunkDigest, ChunkRange, DigestColumn, Failure, KeyOrder, Position, Row, RowBatch, RowDigest,
     SnapshotReader, TableName, TablePair, TableRead, TableSchema, Value, testing::MemoryRecords,
@@ -21,6 +20,7 @@ use oms_mysql::{
     connection::{self, Endpoint, Secret, ServerInfo, TlsMode, connect},
     snapshot::MysqlSnapshotReader,
 };
+use oms_testbed::{Client, Corpus, Server, ServerKind, ServerOptions};
 use oms_verify::{
     Difference, DifferenceKey, Ended, Results, Side, Sides, TableResult, Utf8Charsets, Verification, Verifier,
 };

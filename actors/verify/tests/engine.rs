@@ -1,8 +1,6 @@
 //! All planted differences are found, none is invented.
 
-#![allow(clippy::unwrap_used)]
-
-mod planted;
+use crate::planted;
 #[path = "planted/reconciled.rs"]
 mod reconciled;
 

@@ -1,11 +1,8 @@
 //! A hundred planted differences in a hundred thousand and some rows of real servers: found, corrected, gone.
 
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
-use oms_cluster_tests::{Client, Server, ServerKind, ServerOptions};
 use oms_core::{
     ClaimToken, ComponentId, Epoch, Failure, Record, RecordWriter, Sink, SinkOptions, SnapshotReader,
     TableName, TablePair, TableSchema,
@@ -17,6 +14,7 @@ use oms_mysql::{
     snapshot::MysqlSnapshotReader,
 };
 use oms_oceanbase::OceanBaseSink;
+use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 use oms_verify::{
     Difference, Ended, Inspector, PREAMBLE, Results, RunSummary, Scope, Side, Sides, TableResult,
     Utf8Charsets, Verification, Verifier,

@@ -4,8 +4,8 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use oms_cluster_tests::ServerKind;
 use oms_cluster_tests::differential::{self, Outcome, Tally};
+use oms_testbed::ServerKind;
 
 /// Runs random schemas, DDL and DML under random session settings, and compares both sides.
 #[derive(Parser)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use oms_cluster_tests::nemesis::{self, NemesisOptions};
-use oms_cluster_tests::{DeploymentOptions, ServerKind};
+use oms_testbed::{DeploymentOptions, ServerKind};
 
 /// Kills, freezes and cuts off nodes and databases while money moves, and proves that none is lost.
 #[derive(Parser)]

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use anyhow::{Context, bail};
 use clap::{Parser, Subcommand, ValueEnum};
-use oms_cluster_tests::{Client, Corpus, Role, Server, ServerKind, ServerOptions};
+use oms_testbed::{Client, Corpus, Role, Server, ServerKind, ServerOptions};
 
 /// Starts the database servers that `deploy/servers` installed.
 #[derive(Parser)]
@@ -18,7 +18,8 @@ struct Arguments {
 enum Command {
     /// Start servers, print where they are, run until Ctrl-C or until standard input given by --until-eof ends.
     Up {
-        /// Servers as KIND-ROLE or KIND: mariadb, mysql57, mysql97, seekdb; source (default) or destination (default
+        /// Servers as KIND-ROLE or KIND: mariadb, mysql57, mysql97, seekdb, or a release (mariadb105, mariadb118, mysql80,
+        /// mysql84, seekdb12); source (default) or destination (default
         /// for seekdb).
         #[arg(required = true)]
         servers: Vec<String>,
@@ -80,8 +81,7 @@ struct Wanted {
 
 fn parse(name: &str) -> anyhow::Result<Wanted> {
     let (kind, role) = name.split_once('-').unwrap_or((name, ""));
-    let kind = ServerKind::from_name(kind)
-        .with_context(|| format!("unknown server {kind:?}: mariadb, mysql57, mysql97 or seekdb"))?;
+    let kind = ServerKind::from_name(kind).with_context(|| format!("unknown server {kind:?}: see --help"))?;
     let role = match role {
         "source" => Role::Source,
         "destination" => Role::Destination,

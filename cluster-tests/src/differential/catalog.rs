@@ -2,7 +2,7 @@
 
 use rand::{rngs::StdRng, seq::IndexedRandom};
 
-use crate::{Client, Result, identifier};
+use oms_testbed::{Client, Result, identifier};
 
 /// A column.
 #[derive(Clone, Debug)]

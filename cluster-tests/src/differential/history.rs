@@ -6,7 +6,7 @@ use super::{
     catalog::{self, Table},
     ddl, dml,
 };
-use crate::{Client, Result, Server};
+use oms_testbed::{Client, Result, Server};
 
 /// A database of the source and the session that changes it.
 pub(super) struct History {

@@ -2,15 +2,15 @@
 
 use std::{collections::BTreeSet, fmt, time::Duration};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use futures::StreamExt;
 use oms_proto::v1::{
     DdlState, DdlSynchronization, IncrementalOptions, ListDdlRequest, ProjectSpec, ProjectState, StepKind,
-    StepState, VerifyOptions,
+    StepState, VerifiedTable, VerifyOptions,
 };
 
 use super::{catalog, history::History};
-use crate::{ProjectClient, Scenario, ServerKind};
+use oms_testbed::{ProjectClient, Scenario, ServerKind};
 
 /// DDL statements of a history.
 const DDL_STATEMENTS: u32 = 8;
@@ -86,7 +86,8 @@ async fn one(scenario: &Scenario, seed: u64) -> anyhow::Result<Outcome> {
     };
     let node = &scenario.node;
     let outcome = match Box::pin(follow(scenario, &project, &mut history)).await {
-        Ok(()) => Outcome::Equal,
+        Ok(None) => Outcome::Equal,
+        Ok(Some(named)) => Outcome::Stopped(format!("{named}\n{}", history.statements.join("\n"))),
         Err(error) => match named_stop(scenario, &project).await {
             Ok(Some(stop)) => Outcome::Stopped(format!("{stop}\n{}", history.statements.join("\n"))),
             Ok(None) => Outcome::Wrong(format!("{error:#}\n{}", history.statements.join("\n"))),
@@ -99,8 +100,13 @@ async fn one(scenario: &Scenario, seed: u64) -> anyhow::Result<Outcome> {
     Ok(outcome)
 }
 
-/// Runs the history under a project; `Ok` if both sides are equal in the end.
-async fn follow(scenario: &Scenario, project: &ProjectClient, history: &mut History) -> anyhow::Result<()> {
+/// Runs the history under a project; `Ok` if the rows are equal in the end, with the difference of definitions
+/// that verification names where the log does not hold it.
+async fn follow(
+    scenario: &Scenario,
+    project: &ProjectClient,
+    history: &mut History,
+) -> anyhow::Result<Option<String>> {
     let node = &scenario.node;
     let database = history.database.clone();
     let spec = ProjectSpec {
@@ -141,9 +147,27 @@ async fn follow(scenario: &Scenario, project: &ProjectClient, history: &mut Hist
     if !project.verify(node).await?.consistent {
         let mut tables = project.verified_tables(node).await?;
         tables.retain(|t| t.error.is_some() || t.source_only + t.destination_only + t.mismatched > 0);
-        bail!("the rows are equal, and verification says otherwise: {tables:?}");
+        let of_timestamps = |t: &VerifiedTable| {
+            let message = t.error.as_ref().map(|e| e.message.as_str());
+            message.is_some_and(|m| {
+                m.ends_with("ON UPDATE CURRENT_TIMESTAMP at one side only") && !m.contains(';')
+            })
+        };
+        ensure!(
+            !tables.is_empty() && tables.iter().all(of_timestamps) && hides_timestamps(scenario, history),
+            "the rows are equal, and verification says otherwise: {tables:?}"
+        );
+        return Ok(tables.pop().and_then(|t| t.error).map(|e| e.message));
     }
-    Ok(())
+    Ok(None)
+}
+
+/// Whether a TIMESTAMP may have got `ON UPDATE` without a trace in the log. MySQL logs `explicit_defaults_for_timestamp` only with
+/// DDL that names a TIMESTAMP, and OPTIMIZE TABLE is not followed.
+fn hides_timestamps(scenario: &Scenario, history: &History) -> bool {
+    let has = |words: &str| history.statements.iter().any(|s| s.contains(words));
+    let is_mysql = scenario.source.kind().dialect() != ServerKind::MariaDb;
+    has("explicit_defaults_for_timestamp = OFF") && (is_mysql || has("OPTIMIZE TABLE"))
 }
 
 /// The project's error, if it has failed with one that names its cause.

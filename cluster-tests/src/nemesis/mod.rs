@@ -14,9 +14,9 @@ use tokio::time::{Instant, sleep};
 pub use fault::{Fault, FaultKind};
 pub use report::{FaultOutcome, NemesisReport};
 
-use crate::auditor::Auditor;
-use crate::bank::{Bank, BankOptions};
-use crate::cluster::{Deployment, DeploymentOptions};
+use oms_testbed::Auditor;
+use oms_testbed::{Bank, BankOptions};
+use oms_testbed::{Deployment, DeploymentOptions};
 
 /// How long work may stand still after everything was healed.
 const RECOVERY: Duration = Duration::from_secs(60);

@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep};
 
 use super::fault::{Fault, FaultKind};
 use super::{draw, possible};
-use crate::Client;
-use crate::cluster::{Deployment, DeploymentOptions};
+use oms_testbed::Client;
+use oms_testbed::{Deployment, DeploymentOptions};
 
 /// How long a step may take to begin, and a project to finish its steps after everything was healed.
 const PATIENCE: Duration = Duration::from_secs(90);

@@ -6,8 +6,8 @@ use std::time::Duration;
 use oms_types::codes;
 
 use super::fault::FaultKind;
-use crate::auditor::Audit;
-use crate::cluster::Deployment;
+use oms_testbed::Audit;
+use oms_testbed::Deployment;
 
 /// One fault and its consequences.
 #[derive(Debug, Clone)]

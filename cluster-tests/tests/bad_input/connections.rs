@@ -1,18 +1,18 @@
 //! Connections that cannot be used.
 
-use oms_cluster_tests::{OmsNode, Server, ServerKind, ServerOptions, data_source_kind};
 use oms_proto::error_of;
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, DeleteDataSourceRequest,
     ListDataSourcesRequest, ProjectSpec, StepKind, StepState, TlsMode, UpdateDataSourceRequest,
 };
+use oms_testbed::{OmsNode, Server, ServerKind, ServerOptions, data_source_kind};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
 };
 use tonic::Status;
 
-use crate::words::{says, whole};
+use crate::bad_input::words::{says, whole};
 
 fn connection(server: &Server) -> Connection {
     Connection {
@@ -219,7 +219,7 @@ async fn tls_is_required_on_both_sides() {
             .await
             .unwrap();
     }
-    let project = oms_cluster_tests::ProjectClient { name: "tls".into() };
+    let project = oms_testbed::ProjectClient { name: "tls".into() };
     let spec = ProjectSpec {
         name: project.name.clone(),
         source: "src".into(),

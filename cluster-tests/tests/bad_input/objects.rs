@@ -1,12 +1,12 @@
 //! Objects that are not there or cannot move.
 
-use oms_cluster_tests::{Scenario, ServerKind};
 use oms_proto::v1::{
     CreateProjectRequest, DatabaseSelection, ObjectDecision, PrecheckOptions, PrecheckStatus, ProjectSpec,
     StepKind, StepState, TableSelection, ValidateProjectRequest,
 };
+use oms_testbed::{Scenario, ServerKind};
 
-use crate::words::{item, mentions, says, whole};
+use crate::bad_input::words::{item, mentions, says, whole};
 
 /// Objects that are not there or cannot move are named one by one.
 #[tokio::test(flavor = "multi_thread")]

@@ -1,9 +1,9 @@
 //! Accounts that may not do what they must.
 
-use oms_cluster_tests::{Scenario, ServerKind};
 use oms_proto::v1::{StepKind, StepState};
+use oms_testbed::{Scenario, ServerKind};
 
-use crate::words::mentions;
+use crate::bad_input::words::mentions;
 
 /// Each missing privilege is named; granted, the project goes on.
 #[tokio::test(flavor = "multi_thread")]

@@ -1,9 +1,9 @@
 //! A source whose log is not what it must be.
 
-use oms_cluster_tests::{LOAD_TABLES, Load, LoadOptions, OmsNode, Scenario, ServerKind, ServerOptions};
 use oms_proto::v1::{IncrementalOptions, PartialRows, ProjectSpec, StepKind, StepState};
+use oms_testbed::{LOAD_TABLES, Load, LoadOptions, OmsNode, Scenario, ServerKind, ServerOptions};
 
-use crate::words::{item, mentions};
+use crate::bad_input::words::{item, mentions};
 
 /// The source's log is wrong in every way in turn; each is named by variable, and mended the project goes on.
 #[tokio::test(flavor = "multi_thread")]

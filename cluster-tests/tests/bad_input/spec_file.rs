@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::words::mentions;
+use crate::bad_input::words::mentions;
 
 /// A malformed spec file is refused by line and field, before anything is asked of the daemon.
 #[test]

@@ -1,17 +1,17 @@
 //! A source, brokers and a node, and what a reader of committed messages finds.
-#![allow(clippy::unwrap_used, dead_code, reason = "each test uses its part")]
+#![allow(dead_code, reason = "each test uses its part")]
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
-use oms_cluster_tests::{
-    KafkaCluster, Listener, OmsNode, ProjectClient, Server, ServerKind, ServerOptions, data_source_kind,
-};
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, KafkaOptions, ProjectRequest,
     ProjectSpec, StepKind, StepState, Steps,
+};
+use oms_testbed::{
+    KafkaCluster, Listener, OmsNode, ProjectClient, Server, ServerKind, ServerOptions, data_source_kind,
 };
 use rdkafka::{
     ClientConfig, Message as _, Offset, TopicPartitionList,

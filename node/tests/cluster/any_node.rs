@@ -13,7 +13,7 @@ use oms_proto::{
 use oms_types::codes;
 use tonic::{Request, Status};
 
-use crate::bed::{Node, config, launch, three};
+use crate::cluster::bed::{Node, config, launch, three};
 
 fn code(status: &Status) -> String {
     error_of(status).code

@@ -5,7 +5,7 @@ use std::time::Duration;
 use oms_node::JoinOptions;
 use oms_types::codes::cluster as codes;
 
-use crate::bed::{Node, PATIENCE, config, launch, options};
+use crate::cluster::bed::{Node, PATIENCE, config, launch, options};
 
 /// The code that a join ends with; the folder stays empty.
 async fn refused(options: JoinOptions) -> &'static str {

@@ -12,7 +12,7 @@ use oms_proto::{
 };
 use oms_types::codes;
 
-use crate::bed::Node;
+use crate::cluster::bed::Node;
 
 /// Three voters in three regions; node 1, in `a`, leads. All are heard.
 async fn three_regions() -> Vec<Node> {

@@ -12,7 +12,7 @@ use oms_proto::{
 };
 use oms_types::codes;
 
-use crate::bed::{Node, PATIENCE, three};
+use crate::cluster::bed::{Node, PATIENCE, three};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_vote_and_go_on_without_the_leader() {

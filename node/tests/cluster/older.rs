@@ -13,7 +13,7 @@ use oms_proto::v1::{
 };
 use tempfile::TempDir;
 
-use crate::bed::{Node, config};
+use crate::cluster::bed::{Node, config};
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -1,8 +1,6 @@
 //! Both engines against the one contract suite, and against a plain map.
 
-#![allow(clippy::unwrap_used)]
-
-mod shadow_disk;
+use crate::shadow_disk;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

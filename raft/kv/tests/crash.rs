@@ -1,7 +1,5 @@
 //! Processes that die, files that are torn, and what the kernel was really asked to do.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -62,7 +60,7 @@ fn writer(mut command: Command, folder: &Path, first: u64, threads: u64, writes:
     command
         .args([
             "--exact",
-            "writer_process",
+            "crash::writer_process",
             "--ignored",
             "--nocapture",
             "--test-threads=1",

@@ -1,7 +1,6 @@
 //! The metadata of a cluster in which much comes and goes stays as large as what is there.
-#![allow(clippy::unwrap_used)]
 
-mod made;
+use crate::made;
 
 use made::{Cluster, admit, record, token};
 use oms_proto::{

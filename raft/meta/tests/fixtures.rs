@@ -1,8 +1,7 @@
 //! Bytes that releases wrote are read as what they meant, for ever.
 //!
 //! Each file is one shape of one feature level. A file is never changed: who adds a field adds a level, a sample and a
-//! file (`WRITE_FIXTURES=1 cargo test -p oms-meta --test fixtures` writes those that are missing).
-#![allow(clippy::unwrap_used)]
+//! file (`WRITE_FIXTURES=1 cargo test -p oms-meta --test it fixtures` writes those that are missing).
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 

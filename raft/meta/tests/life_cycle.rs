@@ -1,7 +1,5 @@
 //! Projects driven by the reconciler and an owner that does what it is told.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeMap;
 
 use oms_meta::{ClusterView, Liveness, MetaCommand, MetaState, NodeView, command, schedule};

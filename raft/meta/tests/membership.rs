@@ -1,7 +1,6 @@
 //! Nodes and the tokens that let them in.
-#![allow(clippy::unwrap_used)]
 
-mod made;
+use crate::made;
 
 use made::{Cluster, admit, record, token};
 use oms_meta::{FEATURE_LEVEL, MetaState};

@@ -1,7 +1,7 @@
 //! Objects of projects that exist: what is allowed when, and that changes are applied exactly once whoever crashes.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing)]
+#![allow(clippy::indexing_slicing)]
 
-mod made;
+use crate::made;
 
 use std::collections::BTreeMap;
 

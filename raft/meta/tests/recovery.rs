@@ -1,5 +1,4 @@
 //! A state becomes that of a new cluster.
-#![allow(clippy::unwrap_used)]
 
 use oms_meta::MetaState;
 use oms_proto::{

@@ -1,7 +1,5 @@
 //! Which projects may bring changes of others back.
 
-#![allow(clippy::unwrap_used)]
-
 use oms_meta::{MetaState, command};
 use oms_proto::{
     meta::{

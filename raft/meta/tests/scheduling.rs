@@ -1,7 +1,6 @@
 //! Who does what.
-#![allow(clippy::unwrap_used)]
 
-mod made;
+use crate::made;
 
 use std::collections::BTreeMap;
 

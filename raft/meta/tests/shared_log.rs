@@ -1,7 +1,6 @@
 //! A change log that several projects read: it begins with the first of them, outlives each, and ends with the last.
-#![allow(clippy::unwrap_used)]
 
-mod made;
+use crate::made;
 
 use made::{Cluster, project};
 use oms_meta::MetaState;

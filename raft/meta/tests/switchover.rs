@@ -1,7 +1,7 @@
 //! Switchovers: what is allowed when, and that nothing of the source's log is lost whoever crashes or changes their mind.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing)]
+#![allow(clippy::indexing_slicing)]
 
-mod made;
+use crate::made;
 
 use std::collections::BTreeMap;
 

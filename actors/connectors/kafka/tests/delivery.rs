@@ -8,12 +8,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use oms_cluster_tests::{KafkaCluster, Listener};
 use oms_core::{
     AppliedSet, BinlogPosition, ClaimToken, Epoch, GtidState, LaneId, LaneState, Message, MessageClaim,
     MessageProducer, MessageSink, Position, TopicPlan, Watermark, codes,
 };
 use oms_kafka::{KafkaSettings, KafkaSink, Mechanism, Sasl, Tls};
+use oms_testbed::{KafkaCluster, Listener};
 use rdkafka::{
     ClientConfig, Message as _, Offset, TopicPartitionList,
     admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier},

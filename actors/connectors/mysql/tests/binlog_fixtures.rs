@@ -1,17 +1,16 @@
 //! Logs that real servers wrote, kept as files: what they decode to, and that damage to them is
 //! noticed and never worse.
-#![allow(clippy::unwrap_used)]
 
 use std::{collections::VecDeque, fmt::Write, fs, path::PathBuf, sync::Arc};
 
 use super::binlog_bed::Bed;
 use bytes::{Bytes, BytesMut};
-use oms_cluster_tests::{ServerKind, ServerOptions};
 use oms_core::{
     BinlogPosition, CapturedRecord, GtidState, LogDecoder, LogEvent, Position, RecordFlags, Row, TableMap,
     codes,
 };
 use oms_mysql::binlog::{BinlogDecoder, LogFollower, decode_bytes, events_of_file};
+use oms_testbed::{ServerKind, ServerOptions};
 use proptest::prelude::*;
 
 const NAMES: [&str; 3] = ["mariadb", "mysql56", "mysql97"];

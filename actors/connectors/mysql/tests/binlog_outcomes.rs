@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use oms_cluster_tests::{Client, ServerKind, ServerOptions};
 use oms_core::{Capture as _, LogEvent, Position, TableMap, Value, codes};
+use oms_testbed::{Client, ServerKind, ServerOptions};
 
 use crate::binlog_bed::Bed;
 

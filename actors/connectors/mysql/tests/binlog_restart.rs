@@ -1,13 +1,12 @@
 //! Starting again at every border between transactions.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 
 use super::binlog_bed::{Bed, Content, apply, assert_equal, decode};
-use oms_cluster_tests::{ServerKind, ServerOptions};
 use oms_core::{CapturedRecord, GtidState, LogEvent, Position, RecordFlags, TableMap, codes};
 use oms_mysql::binlog::check_position;
 use oms_mysql::connection::{ServerInfo, Side, connect};
+use oms_testbed::{ServerKind, ServerOptions};
 
 /// Transactions of all shapes over two log files, of a project table and of others.
 async fn write(bed: &mut Bed) {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use oms_cluster_tests::{ServerKind, ServerOptions};
 use oms_core::{Capture as _, Failure, TableMap, codes};
+use oms_testbed::{ServerKind, ServerOptions};
 
 use crate::binlog_bed::{Bed, decode};
 

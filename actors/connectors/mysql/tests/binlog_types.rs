@@ -1,8 +1,7 @@
 //! Every type at its limits, by the log and by queries: equal bytes.
-#![allow(clippy::unwrap_used)]
 
 use super::binlog_bed::{Bed, Content, apply, as_printed, assert_equal};
-use oms_cluster_tests::{Corpus, ServerKind, ServerOptions};
+use oms_testbed::{Corpus, ServerKind, ServerOptions};
 
 /// Follows the corpus from its first row, and the content that the log tells must be the content
 /// that queries read, byte by byte.

@@ -1,8 +1,6 @@
 //! What servers can be set to log, and what clients can make them log.
-#![allow(clippy::unwrap_used)]
 
 use super::binlog_bed::{Bed, Content, apply, as_printed, assert_equal, decode};
-use oms_cluster_tests::{ServerKind, ServerOptions};
 use oms_core::{
     Capture, DecodeProgress, GtidState, LogDecoder, LogEvent, Position, RecordFlags, RowChange, Value, codes,
 };
@@ -10,6 +8,7 @@ use oms_mysql::{
     binlog::BinlogDecoder,
     connection::{Secret, TlsMode},
 };
+use oms_testbed::{ServerKind, ServerOptions};
 
 fn changes(events: &[LogEvent]) -> Vec<&RowChange> {
     events

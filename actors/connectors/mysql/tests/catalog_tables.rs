@@ -1,13 +1,11 @@
 //! Definitions as real servers give them.
 
-#![allow(clippy::unwrap_used)]
-
-use oms_cluster_tests::{Server, ServerKind, ServerOptions};
 use oms_core::{ColumnType, Generated, TableName, codes};
 use oms_mysql::{
     catalog::{Catalog, ForeignKeyRule, ObjectType},
     connection::{Endpoint, Secret, ServerInfo, Side, TlsMode, connect},
 };
+use oms_testbed::{Server, ServerKind, ServerOptions};
 
 async fn start(kind: ServerKind, statements: &[&str]) -> (Server, mysql_async::Conn, ServerInfo) {
     let options = match kind {

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_cluster_tests::{Client, Server, ServerKind, ServerOptions};
 use oms_mysql::sink::charset::{Decoder, pack};
+use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 
 const CHARSETS: [(&str, usize); 33] = [
     ("armscii8", 1),

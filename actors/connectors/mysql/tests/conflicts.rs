@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{conflict_cases, sink_bed::Bed};
-use oms_cluster_tests::ServerKind;
 use oms_mysql::sink::MysqlSink;
+use oms_testbed::ServerKind;
 
 async fn all(kind: ServerKind) {
     let bed = Bed::start(kind, |endpoint| Arc::new(MysqlSink::new(endpoint))).await;

@@ -1,13 +1,11 @@
 //! Every way in which a connection can fail has its code.
 
-#![allow(clippy::unwrap_used)]
-
 use std::time::Duration;
 
-use oms_cluster_tests::{Server, ServerKind, ServerOptions};
 use oms_core::{Capture as _, ErrorCode, RecordFlags, codes};
 use oms_mysql::binlog::{BinlogCapture, CaptureOptions, current_position};
 use oms_mysql::connection::{Endpoint, Secret, ServerInfo, Side, TlsMode, connect};
+use oms_testbed::{Server, ServerKind, ServerOptions};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,

@@ -1,10 +1,8 @@
 //! What the other direction of a link writes is left out of the log, all of it and nothing else.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::binlog_bed::Bed;
-use oms_cluster_tests::{ServerKind, ServerOptions};
 use oms_core::{
     AppliedSet, ApplyMode, CapturedRecord, ChunkRange, ChunkReceipt, Claim, ClaimToken, DecodeProgress,
     Epoch, ExistingRows, Failure, LaneId, LaneState, LogDecoder as _, LogEvent, Position, RowOp, Sink as _,
@@ -16,6 +14,7 @@ use oms_mysql::{
     connection::Endpoint,
     sink::MysqlSink,
 };
+use oms_testbed::{ServerKind, ServerOptions};
 
 const FAMILY: &str = "p_0191d0c0a0b07e3c8f00000000000001";
 const OTHER: &str = "p_0191d0c0a0b07e3c8f00000000000002";

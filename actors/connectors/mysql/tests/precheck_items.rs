@@ -1,13 +1,11 @@
 //! Prechecks against real servers: a sound pair passes, and each fault is named.
 
-#![allow(clippy::unwrap_used)]
-
-use oms_cluster_tests::{Server, ServerKind, ServerOptions};
 use oms_core::{PrecheckItem, PrecheckStatus, TableName};
 use oms_mysql::{
     connection::{Endpoint, Secret, TlsMode},
     precheck::{PrecheckPlan, Steps, run},
 };
+use oms_testbed::{Server, ServerKind, ServerOptions};
 
 fn endpoint(server: &Server, user: &str) -> Endpoint {
     Endpoint {

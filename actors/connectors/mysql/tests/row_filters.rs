@@ -1,14 +1,13 @@
 //! A filter takes the same rows from the snapshot, from the log and from a server that is asked for them: random rows,
 //! changes and conditions on real servers.
-#![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::binlog_bed::{Bed, Content, apply};
 use oms_apply::{Condition, ShapedSource, TableShape, TextDecoder};
-use oms_cluster_tests::{ServerKind, ServerOptions};
 use oms_core::{ChunkRange, KeyOrder, Source, TableMap, TableName};
 use oms_mysql::{MysqlSource, binlog::CaptureOptions, sink::charset::Decoder, snapshot::sql_condition};
+use oms_testbed::{ServerKind, ServerOptions};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 /// Decoders by the names of their character sets: finding one takes a while.

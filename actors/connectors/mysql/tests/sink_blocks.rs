@@ -6,12 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use oms_cluster_tests::{Client, ServerKind};
 use oms_core::{
     Applier, Claim, LaneId, LaneState, Row, RowOp, TableName, Watermark, codes,
     testing::{TableShape, numbered_position, sink::SinkBed},
 };
 use oms_mysql::{connection::Endpoint, sink::MysqlSink};
+use oms_testbed::{Client, ServerKind};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},

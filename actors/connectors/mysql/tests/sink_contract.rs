@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::sink_bed::Bed;
-use oms_cluster_tests::{ServerKind, ServerOptions};
 use oms_core::{Sink, testing::sink};
 use oms_mysql::{connection::Endpoint, sink::MysqlSink};
+use oms_testbed::{ServerKind, ServerOptions};
 
 fn mysql(endpoint: Endpoint) -> Arc<dyn Sink> {
     Arc::new(MysqlSink::new(endpoint))

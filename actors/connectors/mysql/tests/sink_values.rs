@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::{sink_bed::Bed, values};
-use oms_cluster_tests::ServerKind;
 use oms_core::{ColumnType, Row, RowBuilder, Sink, Value, codes};
 use oms_mysql::{connection::Endpoint, sink::MysqlSink};
+use oms_testbed::ServerKind;
 use values::{
     changes_together_are_exact, charsets, common, json, large_values, late_owners_write_nothing,
     negative_zero, round_trip, sample,

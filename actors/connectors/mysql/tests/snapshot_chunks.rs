@@ -1,10 +1,7 @@
 //! Chunks, keys and whole tables of the corpus give the same rows on every server.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_cluster_tests::{Client, Corpus, Server, ServerKind, ServerOptions};
 use oms_core::{
     ChunkEnds, ChunkRange, KeyOrder, Row, RowBuilder, SnapshotReader, TableName, TableSchema, Value, codes,
 };
@@ -13,6 +10,7 @@ use oms_mysql::{
     connection::{Endpoint, Secret, ServerInfo, Side, TlsMode, connect},
     snapshot::MysqlSnapshotReader,
 };
+use oms_testbed::{Client, Corpus, Server, ServerKind, ServerOptions};
 
 async fn drain(reader: &mut MysqlSnapshotReader) -> Vec<Row> {
     let mut rows = Vec::new();

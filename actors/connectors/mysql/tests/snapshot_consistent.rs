@@ -1,6 +1,6 @@
 //! Consistent snapshots: what is in one is exactly what the log holds up to its position.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::{
     collections::BTreeMap,
@@ -11,13 +11,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use oms_cluster_tests::{Client, Server, ServerKind, ServerOptions};
 use oms_core::{LogEvent, Position, Row, Source, TableMap, TableName, codes};
 use oms_mysql::{
     MysqlSource,
     binlog::CaptureOptions,
     connection::{Endpoint, Secret, TlsMode},
 };
+use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 
 /// How often each row occurs.
 type Multiset = BTreeMap<Vec<u8>, i64>;

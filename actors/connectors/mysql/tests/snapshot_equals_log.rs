@@ -1,16 +1,14 @@
 //! Every type of the corpus is built byte-equal by queries and from the log.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{collections::BTreeMap, sync::Arc};
 
-use oms_cluster_tests::{Corpus, Server, ServerKind, ServerOptions};
 use oms_core::{LogEvent, Position, Row, Source, TableMap, TableName, TableSchema, Value};
 use oms_mysql::{
     MysqlSource,
     binlog::CaptureOptions,
     connection::{Endpoint, Secret, TlsMode},
 };
+use oms_testbed::{Corpus, Server, ServerKind, ServerOptions};
 
 type Multiset = BTreeMap<Vec<u8>, (Row, i64)>;
 

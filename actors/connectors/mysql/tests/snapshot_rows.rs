@@ -1,10 +1,7 @@
 //! Values at their limits, read from real servers, against what the rows must hold.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::Arc;
 
-use oms_cluster_tests::{Client, Server, ServerKind, ServerOptions};
 use oms_core::{
     ChunkRange, CivilDate, CivilDateTime, ColumnType, Duration, KeyOrder, Row, SnapshotReader, TableName,
     TableSchema, Value,
@@ -14,6 +11,7 @@ use oms_mysql::{
     connection::{Endpoint, Secret, ServerInfo, Side, TlsMode, connect},
     snapshot::MysqlSnapshotReader,
 };
+use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 
 fn endpoint(server: &Server) -> Endpoint {
     Endpoint {

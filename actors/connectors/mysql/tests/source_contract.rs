@@ -6,7 +6,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-use oms_cluster_tests::{Client, Server, ServerKind, ServerOptions};
 use oms_core::{
     Row, Source, Value,
     testing::{
@@ -19,6 +18,7 @@ use oms_mysql::{
     binlog::CaptureOptions,
     connection::{Endpoint, Secret, TlsMode},
 };
+use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 use tokio::sync::Mutex;
 
 struct Bed {

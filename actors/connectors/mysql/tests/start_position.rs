@@ -1,7 +1,5 @@
 //! Where capture begins while transactions are being committed.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{
     collections::BTreeSet,
     sync::{
@@ -10,13 +8,13 @@ use std::{
     },
 };
 
-use oms_cluster_tests::{Server, ServerKind, ServerOptions};
 use oms_core::{RecordFlags, Source as _};
 use oms_mysql::{
     MysqlSource,
     binlog::CaptureOptions,
     connection::{Endpoint, Secret, TlsMode},
 };
+use oms_testbed::{Server, ServerKind, ServerOptions};
 
 /// Under constant writes, everything that a capture from a start position delivers is behind that position; and
 /// everything that was committed before it was asked for is not delivered.

@@ -1,16 +1,14 @@
 //! From a time to the position in the log from which on nothing of that time or later is missing.
 
-#![allow(clippy::unwrap_used)]
-
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use oms_cluster_tests::{Server, ServerKind, ServerOptions};
 use oms_core::{Position, RecordFlags, Source as _, codes};
 use oms_mysql::{
     MysqlSource,
     binlog::CaptureOptions,
     connection::{Endpoint, Secret, TlsMode},
 };
+use oms_testbed::{Server, ServerKind, ServerOptions};
 
 fn source(server: &Server) -> MysqlSource {
     let endpoint = Endpoint {

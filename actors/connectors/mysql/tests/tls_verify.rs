@@ -1,15 +1,14 @@
 //! `tls: verify` with certificates of an authority: host names are checked, on both kinds of connection.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::{path::Path, process::Command};
 
 use super::binlog_bed::Bed;
-use oms_cluster_tests::{ServerKind, ServerOptions};
 use oms_core::{ErrorCode, codes};
 use oms_mysql::{
     binlog::{BinlogCapture, CaptureOptions},
     connection::{Endpoint, Side, TlsMode, connect},
 };
+use oms_testbed::{ServerKind, ServerOptions};
 
 fn openssl(folder: &Path, arguments: &str) {
     let done = Command::new("openssl")

@@ -1,9 +1,10 @@
 //! A statement of a former owner whose session lives is waited for, although OceanBase gives no lock for that.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::{sync::Arc, time::Duration};
 
-use oms_cluster_tests::{Server, ServerKind, ServerOptions, bench::BenchServer};
+use oms_testbed::{Server, ServerKind, ServerOptions};
+
+use crate::sink_bed::oms_endpoint;
 use oms_core::{ClaimToken, Definer, Epoch, Sink, SinkOptions};
 use oms_oceanbase::OceanBaseSink;
 
@@ -26,7 +27,7 @@ async fn a_rename_that_waits_is_waited_for() {
     let server = Server::start(ServerKind::SeekDb, ServerOptions::destination())
         .await
         .unwrap();
-    let sink = OceanBaseSink::new(BenchServer::endpoint(&server));
+    let sink = OceanBaseSink::new(oms_endpoint(&server));
     let mut former = definer(&sink, "p_one.incr-sync", 1).await;
     let mut holder = server.client().await.unwrap();
     let hold = [

@@ -1,7 +1,8 @@
 //! The memstore as the gauge reads it.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-use oms_cluster_tests::{Server, ServerKind, ServerOptions, bench::BenchServer};
+use oms_testbed::{Server, ServerKind, ServerOptions};
+
+use crate::sink_bed::oms_endpoint;
 use oms_core::Sink;
 use oms_oceanbase::OceanBaseSink;
 
@@ -9,7 +10,7 @@ use oms_oceanbase::OceanBaseSink;
 async fn it_grows_by_what_is_written() {
     for kind in [ServerKind::SeekDb, ServerKind::SeekDb12] {
         let server = Server::start(kind, ServerOptions::destination()).await.unwrap();
-        let mut gauge = OceanBaseSink::new(BenchServer::endpoint(&server))
+        let mut gauge = OceanBaseSink::new(oms_endpoint(&server))
             .pressure_gauge()
             .unwrap();
         assert_eq!(gauge.replicas().await.unwrap(), []);

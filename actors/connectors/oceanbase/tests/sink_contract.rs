@@ -1,14 +1,13 @@
 //! The contract of sinks on a real OceanBase kernel.
 
-#[path = "../../mysql/tests/sink_bed/mod.rs"]
-mod sink_bed;
+use crate::sink_bed;
 
 use std::sync::Arc;
 
-use oms_cluster_tests::ServerKind;
 use oms_core::{Sink, codes, testing::sink};
 use oms_mysql::{connection::Endpoint, sink::MysqlSink};
 use oms_oceanbase::OceanBaseSink;
+use oms_testbed::ServerKind;
 use sink_bed::Bed;
 
 fn oceanbase(endpoint: Endpoint) -> Arc<dyn Sink> {

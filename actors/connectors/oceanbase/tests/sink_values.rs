@@ -1,18 +1,14 @@
 //! Values of every type through the sink into a real OceanBase kernel.
 
-#[allow(clippy::unwrap_used, reason = "tests")]
-#[path = "../../mysql/tests/sink_bed/conflicts.rs"]
-mod conflict_cases;
-#[path = "../../mysql/tests/sink_bed/mod.rs"]
-mod sink_bed;
-#[path = "../../mysql/tests/sink_bed/values.rs"]
-mod values;
+use crate::conflict_cases;
+use crate::sink_bed;
+use crate::values;
 
 use std::sync::Arc;
 
-use oms_cluster_tests::ServerKind;
 use oms_core::{ColumnType, Row, RowBuilder, Value, codes};
 use oms_oceanbase::OceanBaseSink;
+use oms_testbed::ServerKind;
 use sink_bed::Bed;
 use values::{
     changes_together_are_exact, charsets, common, json, large_values, late_owners_write_nothing,

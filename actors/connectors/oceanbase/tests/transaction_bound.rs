@@ -1,15 +1,13 @@
 //! How long transactions may take at OceanBase, and what that is good for.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
+#![allow(clippy::print_stdout, reason = "tests")]
 
-#[path = "../../mysql/tests/sink_bed/mod.rs"]
-mod sink_bed;
+use crate::sink_bed;
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use oms_cluster_tests::ServerKind;
 use oms_core::{
     AppliedSet, Applier, ApplyMode, ClaimToken, Epoch, LaneId, LaneState, RowOp, Sink, SinkOptions,
     TableName, TablePair, Watermark,
@@ -23,6 +21,7 @@ use oms_mysql::{
     sink::{MetaTables, MysqlSink},
 };
 use oms_oceanbase::OceanBaseDialect;
+use oms_testbed::ServerKind;
 use sink_bed::{Bed, ProxyFreezer, endpoint};
 
 const ORDINARY: Duration = Duration::from_secs(6);

@@ -1,6 +1,5 @@
 //! At least once, in order, and kept from former owners, on real brokers.
 #![cfg(feature = "audit")]
-#![allow(clippy::unwrap_used)]
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,12 +8,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use oms_cluster_tests::{RocketmqCluster, RocketmqRelease};
 use oms_core::{
     AppliedSet, BinlogPosition, ClaimToken, Epoch, Failure, GtidState, LaneId, LaneState, Message,
     MessageClaim, MessageProducer, MessageSink, PARTITION_NOTES, Position, TopicPlan, Watermark, codes,
 };
 use oms_rocketmq::{Account, RocketmqSettings, RocketmqSink};
+use oms_testbed::{RocketmqCluster, RocketmqRelease};
 
 const QUEUES: u32 = 4;
 /// Longer than an owner sends without looking whether another has claimed.

@@ -2,7 +2,7 @@
 
 use oms_schema::{ConvertOptions, Converted, Flavor, Outcome, TableDefinition, convert_table};
 
-use crate::support;
+use crate::conversion::support;
 
 pub(crate) fn converted(
     source: Flavor,

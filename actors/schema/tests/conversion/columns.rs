@@ -2,7 +2,7 @@
 
 use oms_schema::{CharsetRules, ConvertOptions, DataType};
 
-use crate::case::{MA, MY, check, converted, sql};
+use crate::conversion::case::{MA, MY, check, converted, sql};
 
 #[test]
 fn columns_are_rewritten() {

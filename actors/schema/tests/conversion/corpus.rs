@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use oms_core::TableName;
 use oms_schema::{ConvertOptions, TableDefinition, ViewDefinition};
 
-use crate::support;
+use crate::conversion::support;
 
 #[test]
 fn every_definition_is_understood_and_survives_writing() {

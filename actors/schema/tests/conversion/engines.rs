@@ -2,7 +2,7 @@
 
 use oms_schema::{ConvertOptions, Severity};
 
-use crate::case::{MA, MY, converted, sql};
+use crate::conversion::case::{MA, MY, converted, sql};
 
 #[test]
 fn tables_without_transactions_become_innodb() {

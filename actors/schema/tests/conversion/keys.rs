@@ -2,7 +2,7 @@
 
 use oms_schema::{CharsetRules, ConvertOptions, ForeignKeyPolicy, IndexPolicy, Outcome};
 
-use crate::case::{MA, MY, TAIL, check, converted, sql};
+use crate::conversion::case::{MA, MY, TAIL, check, converted, sql};
 
 #[test]
 fn keys_are_rewritten() {

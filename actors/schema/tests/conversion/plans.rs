@@ -8,7 +8,7 @@ use oms_schema::{
     ObjectState, PlanRequest, PlannedObject, Renames, Severity, SourceObject, TableDefinition, plan,
 };
 
-use crate::support::{self, object};
+use crate::conversion::support::{self, object};
 
 fn table(name: &str, body: &str) -> SourceObject {
     object(&format!(

@@ -3,7 +3,7 @@
 use oms_core::codes;
 use oms_schema::{ConvertOptions, Outcome, TableDefinition};
 
-use crate::case::{MA, MY, TAIL, converted};
+use crate::conversion::case::{MA, MY, TAIL, converted};
 
 #[test]
 fn what_cannot_be_is_refused_with_a_code() {

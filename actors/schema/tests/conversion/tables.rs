@@ -2,7 +2,7 @@
 
 use oms_schema::{ConvertOptions, DatabaseDefinition, ViewDefinition, convert_database, convert_view};
 
-use crate::{
+use crate::conversion::{
     case::{MA, MY, TAIL, converted, sql},
     support,
 };

@@ -2,7 +2,7 @@
 
 use oms_schema::{ConvertOptions, TableDefinition};
 
-use crate::case::{MY, TAIL, converted, sql};
+use crate::conversion::case::{MY, TAIL, converted, sql};
 
 const COLUMNS: &str = "`id` int NOT NULL, `a` timestamp NULL, `b` timestamp NULL, `d` datetime, \
                        `v` date GENERATED ALWAYS AS (cast(`a` as date)) VIRTUAL";

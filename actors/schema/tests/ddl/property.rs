@@ -2,7 +2,7 @@
 
 use proptest::{prelude::*, sample::select};
 
-use crate::any_ddl;
+use crate::ddl::any_ddl;
 
 /// Pieces of statements, so that random texts come far.
 const PIECES: &[&str] = &[

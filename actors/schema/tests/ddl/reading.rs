@@ -3,7 +3,7 @@
 use oms_core::TableName;
 use oms_schema::{DdlStatement, Flavor, OtherKind, StatementContext};
 
-use crate::any_ddl;
+use crate::ddl::any_ddl;
 
 const COMMON: &str = include_str!("../statements/common.sql");
 const MYSQL: &str = include_str!("../statements/mysql.sql");

@@ -2,7 +2,7 @@
 
 use oms_schema::{DdlStatement, SchemaError};
 
-use crate::reading::{mariadb, mysql};
+use crate::ddl::reading::{mariadb, mysql};
 
 #[test]
 fn refusals_name_the_place() {

@@ -405,3 +405,109 @@ fn a_padded_char_that_becomes_a_varchar_stops_if_there_are_rows() {
     let steps = session.steps("ALTER TABLE n MODIFY c varchar(30)");
     assert_eq!(steps[0], "SELECT 1 FROM n LIMIT 1");
 }
+
+#[test]
+fn nulls_that_mariadb_may_have_filled_with_the_former_default_stop_the_statement() {
+    let table = ["CREATE TABLE t (id INT PRIMARY KEY, a INT DEFAULT 2, b INT DEFAULT 0)"];
+    let mut session = Session::new(Flavor::MariaDb, Flavor::MariaDb, &table).with_mode(0);
+    let fills = |steps: Vec<String>| steps.iter().any(|sql| sql.starts_with("UPDATE"));
+    let steps = session.steps("ALTER TABLE t MODIFY a INT NOT NULL");
+    assert!(
+        steps[0].starts_with("SELECT") && steps[0].contains("a IS NULL"),
+        "{steps:?}"
+    );
+    assert!(!fills(steps));
+    assert!(fills(session.steps("ALTER TABLE t MODIFY b INT NOT NULL")));
+    let mut session = Session::new(Flavor::MySql, Flavor::MariaDb, &table).with_mode(0);
+    assert!(fills(session.steps("ALTER TABLE t MODIFY a INT NOT NULL")));
+}
+
+#[test]
+fn columns_change_with_a_statement_as_they_do_at_the_source() {
+    let stamp = "CREATE TABLE t (id INT PRIMARY KEY, a TIMESTAMP NOT NULL)";
+    let follows_clock = |source, statement: &str| {
+        let mut session = Session::new(source, Flavor::MySql, &[stamp]);
+        session.context.explicit_timestamps = false;
+        let steps = session.steps(statement).join("; ");
+        (
+            steps.contains("DEFAULT CURRENT_TIMESTAMP"),
+            steps.contains("ON UPDATE"),
+        )
+    };
+    assert_eq!(
+        follows_clock(Flavor::MariaDb, "ALTER TABLE t ADD b INT"),
+        (true, true)
+    );
+    assert_eq!(
+        follows_clock(Flavor::MariaDb, "ALTER TABLE t COMMENT 'x'"),
+        (false, false)
+    );
+    assert_eq!(
+        follows_clock(Flavor::MySql, "ALTER TABLE t COMMENT 'x'"),
+        (false, true)
+    );
+    assert_eq!(
+        follows_clock(Flavor::MySql, "ALTER TABLE t RENAME TO u"),
+        (false, false)
+    );
+
+    let both = ["CREATE TABLE t (id INT PRIMARY KEY, a DATETIME DEFAULT NOW() ON UPDATE NOW())"];
+    let steps = Session::new(Flavor::MariaDb, Flavor::MySql, &both)
+        .steps("ALTER TABLE t ALTER a SET DEFAULT '2001-01-01 00:00:00'");
+    assert_eq!(
+        steps,
+        ["ALTER TABLE t MODIFY COLUMN a datetime DEFAULT '2001-01-01 00:00:00'"]
+    );
+
+    let text = ["CREATE TABLE t (id INT PRIMARY KEY, a TEXT) CHARSET utf8mb4"];
+    let convert = "ALTER TABLE t CONVERT TO CHARACTER SET utf8mb4, CHANGE a b TINYTEXT";
+    let shrinks = |source| {
+        Session::new(source, Flavor::MySql, &text)
+            .steps(convert)
+            .join("; ")
+            .contains("tinytext")
+    };
+    assert!(shrinks(Flavor::MariaDb) && !shrinks(Flavor::MySql));
+}
+
+#[test]
+fn a_conversion_that_damages_members_is_not_followed() {
+    let table = ["CREATE TABLE t (id INT PRIMARY KEY, a ENUM('é')) CHARSET latin1"];
+    let Session {
+        mut tracker, context, ..
+    } = Session::new(Flavor::MariaDb, Flavor::MySql, &table);
+    let mut follow = |sql: &str| tracker.apply(&DdlStatement::parse(sql, &context).unwrap(), &context);
+    let error = follow("ALTER TABLE t CONVERT TO CHARACTER SET utf8mb4").unwrap_err();
+    assert!(error.to_string().contains("members of column \"a\""), "{error}");
+    follow("ALTER TABLE t CONVERT TO CHARACTER SET utf8mb4, MODIFY a ENUM('é')").unwrap();
+}
+
+#[test]
+fn times_that_would_get_another_day_stop_the_statement() {
+    let table = ["CREATE TABLE t (id INT PRIMARY KEY, a TIME)"];
+    let steps = Session::new(Flavor::MySql, Flavor::MySql, &table).steps("ALTER TABLE t MODIFY a DATETIME");
+    assert!(
+        steps[0].starts_with("SELECT") && steps[0].contains("a IS NOT NULL"),
+        "{steps:?}"
+    );
+}
+
+#[test]
+fn a_foreign_key_that_the_engine_forgets_is_only_an_index() {
+    let tables = [
+        "CREATE TABLE p (id INT PRIMARY KEY)",
+        "CREATE TABLE t (id INT PRIMARY KEY, up INT) ENGINE=MyISAM",
+    ];
+    let mut session = Session::new(Flavor::MySql, Flavor::MySql, &tables);
+    let key = "CONSTRAINT f FOREIGN KEY (up) REFERENCES p (id) ON DELETE CASCADE";
+    assert_eq!(
+        session.steps(&format!("ALTER TABLE t ADD {key}")),
+        ["ALTER TABLE t ADD KEY f (up)"]
+    );
+    let steps = session.steps(&format!(
+        "CREATE TABLE u (id INT PRIMARY KEY, up INT, {key}) ENGINE=MEMORY"
+    ));
+    assert!(!steps.join("; ").contains("FOREIGN KEY"), "{steps:?}");
+    let steps = session.steps(&format!("ALTER TABLE t ENGINE=InnoDB, ADD {key}"));
+    assert!(steps.join("; ").contains("FOREIGN KEY"), "{steps:?}");
+}

@@ -1,7 +1,5 @@
 //! Random tables with planted differences.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_core::{

@@ -1,5 +1,5 @@
 //! A cluster made by hand: a state, what its leader sees, and owners that do what they are told.
-#![allow(clippy::unwrap_used, dead_code)]
+#![allow(dead_code)]
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -8,7 +8,7 @@ use oms_proto::{
     v1::{ComponentState, NodeState, ProjectState},
 };
 
-use crate::{
+use crate::simulation::{
     database::Violation,
     node::Node,
     world::{Outcome, World},

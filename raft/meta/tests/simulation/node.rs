@@ -6,7 +6,7 @@ use oms_meta::{ClusterView, Liveness, NodeView};
 use oms_proto::peer::Trouble;
 use oms_types::ComponentKind;
 
-use crate::{TICK_MS, breach::Breach, worker::Worker};
+use crate::simulation::{TICK_MS, breach::Breach, worker::Worker};
 
 pub(crate) const LEASE_US: i64 = 2_500_000;
 const PATIENCE_US: i64 = LEASE_US * 6 / 5;

@@ -6,7 +6,7 @@ use oms_meta::MetaState;
 use oms_proto::{meta::ReportComponent, v1::NodeState};
 use oms_types::ComponentKind;
 
-use crate::database::Violation;
+use crate::simulation::database::Violation;
 
 /// Remembers what was seen.
 #[derive(Clone, Debug, Default)]

@@ -10,7 +10,7 @@ use oms_proto::{
     v1::{DataSource, Project, ProjectSpec, Steps, Token},
 };
 
-use crate::{breach::Breach, node::Node, random::Random, world::World};
+use crate::simulation::{breach::Breach, node::Node, random::Random, world::World};
 
 fn apply(state: &mut MetaState, body: Body) {
     let reply = state.apply(&Command {

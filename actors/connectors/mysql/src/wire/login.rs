@@ -264,7 +264,7 @@ async fn authenticate(
 
 #[cfg(test)]
 mod tests {
-    use oms_cluster_tests::{Server, ServerKind, ServerOptions};
+    use oms_testbed::{Server, ServerKind, ServerOptions};
 
     use super::*;
     use crate::connection::Secret;

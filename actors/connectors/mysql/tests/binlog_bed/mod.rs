@@ -3,7 +3,6 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use oms_cluster_tests::{Client, Server, ServerKind, ServerOptions};
 use oms_core::{
     Capture, CapturedRecord, Failure, LogDecoder, LogEvent, Position, RecordFlags, Row, SnapshotReader,
     TableMap, TableName, TableSchema, Value,
@@ -14,6 +13,7 @@ use oms_mysql::{
     connection::{Endpoint, Secret, ServerInfo, Side, TlsMode, connect},
     snapshot::MysqlSnapshotReader,
 };
+use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 
 /// A server, a connection of its administrator and the address of our account.
 pub struct Bed {

@@ -5,7 +5,6 @@ mod freezer;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_cluster_tests::{Server, ServerKind, ServerOptions};
 use oms_core::{
     Row, Sink, TableName,
     testing::{
@@ -14,6 +13,7 @@ use oms_core::{
     },
 };
 use oms_mysql::connection::{Endpoint, Secret, TlsMode};
+use oms_testbed::{Server, ServerKind, ServerOptions};
 
 pub(crate) use freezer::ProxyFreezer;
 
@@ -31,6 +31,14 @@ pub(crate) fn endpoint(server: &Server) -> Endpoint {
         password: Secret::new(server.password()),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+    }
+}
+
+/// With the account that has only the privileges of its role.
+pub(crate) fn oms_endpoint(server: &Server) -> Endpoint {
+    Endpoint {
+        user: server.oms_user().to_owned(),
+        ..endpoint(server)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tables of every form at earlier moments, and what the ways to name a moment are.
 
-use oms_cluster_tests::{Client, Server};
+use oms_testbed::{Client, Server};
 
 use super::{
     HIDDEN,

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use oms_cluster_tests::{Client, Server};
+use oms_testbed::{Client, Server};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
 

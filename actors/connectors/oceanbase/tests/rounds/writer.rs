@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use oms_cluster_tests::{Client, Server};
+use oms_testbed::{Client, Server};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;

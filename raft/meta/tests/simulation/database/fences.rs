@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::breach::Breach;
+use crate::simulation::breach::Breach;
 
 #[derive(Clone, Debug, Default)]
 struct Fence {

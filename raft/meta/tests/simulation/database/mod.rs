@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_types::ComponentKind;
 
-use crate::breach::Breach;
+use crate::simulation::breach::Breach;
 
 use fences::Fences;
 pub(crate) use journal::{Journal, Note};

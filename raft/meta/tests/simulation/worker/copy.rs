@@ -6,7 +6,7 @@ use oms_proto::{
 };
 
 use super::{Phase, Surroundings, Worker};
-use crate::database::{CHUNKS, Effect, Source};
+use crate::simulation::database::{CHUNKS, Effect, Source};
 
 impl Worker {
     pub(super) fn copy(&mut self, s: &mut Surroundings<'_>) -> Option<Effect> {

@@ -6,7 +6,7 @@ use oms_proto::meta::ProjectRecord;
 use oms_types::ComponentKind;
 
 use super::{Surroundings, Worker, facts, number};
-use crate::{
+use crate::simulation::{
     breach::Breach,
     database::{Effect, Op, Source, Violation},
 };

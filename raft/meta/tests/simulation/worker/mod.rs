@@ -14,7 +14,7 @@ use oms_proto::{
 };
 use oms_types::{ComponentKind, codes};
 
-use crate::{
+use crate::simulation::{
     breach::Breach,
     database::{Answer, Effect, Op, Violation},
     random::Random,

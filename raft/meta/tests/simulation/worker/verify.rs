@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use oms_proto::{meta::ProjectRecord, v1::ComponentState};
 
 use super::{Phase, Surroundings, Worker};
-use crate::{
+use crate::simulation::{
     breach::Breach,
     database::{CHUNKS, Effect, Journal, Note, Op, ROWS, Source},
 };

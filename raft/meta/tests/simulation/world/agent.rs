@@ -13,7 +13,7 @@ use super::{
     World,
     wire::{Caller, Message},
 };
-use crate::{
+use crate::simulation::{
     breach::Breach,
     database::Violation,
     worker::{Surroundings, Worker},
@@ -31,7 +31,7 @@ impl World {
         {
             let (sent, troubles) = (node.mono_us, node.troubles());
             let leased = sent <= node.lease_until;
-            self.nodes[n].next_beat = sent + crate::node::LEASE_US / 5;
+            self.nodes[n].next_beat = sent + crate::simulation::node::LEASE_US / 5;
             if self.linked(n, leader) {
                 let delay = self.delay_between(n, leader);
                 self.send(

@@ -9,7 +9,7 @@ use oms_meta::{MetaCommand, MetaState};
 use oms_proto::meta::{Command, command::Body};
 
 use super::World;
-use crate::{
+use crate::simulation::{
     breach::Breach,
     database::Violation,
     log::{Config, Entry},

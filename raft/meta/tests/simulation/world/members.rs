@@ -6,7 +6,7 @@ use oms_meta::{Liveness, Members, MetaState, VoterChange};
 use oms_proto::v1::NodeState;
 
 use super::World;
-use crate::{
+use crate::simulation::{
     breach::Breach,
     database::Violation,
     log::{Config, is_majority},

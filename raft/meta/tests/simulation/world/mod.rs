@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use oms_meta::{Liveness, MetaState, SchedulePolicy, VoterPolicy};
 use oms_types::ComponentKind;
 
-use crate::{
+use crate::simulation::{
     breach::Breach,
     database::{Destination, KEYS, ROWS, Source, Violation},
     log::{Config, Log},
@@ -142,7 +142,7 @@ impl World {
             if busy {
                 source.end += self.random.below(3);
             }
-            let copied = destination.receipts.len() as u64 > crate::database::CHUNKS;
+            let copied = destination.receipts.len() as u64 > crate::simulation::database::CHUNKS;
             if copied && !destination.is_verifying() && self.random.percent(1) {
                 destination.rows.damage(self.random.within(KEYS, ROWS - 1));
                 self.tally.damaged += 1;

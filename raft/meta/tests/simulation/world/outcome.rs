@@ -3,7 +3,7 @@
 use oms_proto::v1::{ProjectState, StepKind, StepState};
 
 use super::{Tally, World};
-use crate::database::Violation;
+use crate::simulation::database::Violation;
 
 impl World {
     /// No step of verification is over before its run has told a result.

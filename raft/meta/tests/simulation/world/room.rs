@@ -7,7 +7,7 @@ use oms_proto::{
 };
 
 use super::World;
-use crate::{database::Violation, setup::quota_of};
+use crate::simulation::{database::Violation, setup::quota_of};
 
 const VERIFICATION: &str = "full-verification";
 

@@ -5,7 +5,7 @@ use oms_proto::{peer::Trouble, v1::NodeState};
 use oms_types::ComponentKind;
 
 use super::World;
-use crate::{
+use crate::simulation::{
     breach::Breach,
     database::{Answer, Op, Violation},
 };

@@ -1,0 +1,14 @@
+//! Full import and incremental apply against a model of a database.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod importer;
+mod lane_opening;
+mod large_transaction;
+mod linger;
+mod locks;
+mod merged_tables;
+mod model;
+mod pace;
+mod references;
+mod source_contract;
+mod synchronizer;

@@ -1,0 +1,7 @@
+//! The change log on a real disk: its contract, crashes and a full disk.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod contract;
+mod disk_full;
+mod kill;
+mod recovery;

@@ -1,0 +1,18 @@
+//! The OceanBase connector against seekdb.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+#[path = "../../mysql/tests/sink_bed/conflicts.rs"]
+mod conflict_cases;
+mod definer;
+mod memstore;
+mod moments;
+mod rounds;
+#[path = "../../mysql/tests/sink_bed/mod.rs"]
+mod sink_bed;
+mod sink_contract;
+mod sink_values;
+mod transaction_bound;
+#[path = "../../mysql/tests/sink_bed/values.rs"]
+mod values;
+
+use sink_bed::Bed;

@@ -1,0 +1,178 @@
+//! A soak: what rounds give against what the writers know they wrote, under freezes and statements that define.
+//!
+//! `ROUNDS_SECONDS` says for how long, `ROUNDS_SEED` repeats what writers and disturbances of an earlier run drew; how they
+//! meet in time differs from run to run. `ROUNDS_PAUSE`: seconds between two disturbances; a round that meets a redefinition is void, so more of them make fewer rounds.
+#![allow(clippy::print_stdout, reason = "tests")]
+
+mod disturbance;
+mod follower;
+mod ledger;
+mod replica;
+mod tables;
+mod writer;
+
+use std::{sync::Arc, time::Duration};
+
+use oms_core::{Source as _, TableMap, TableName};
+use oms_mysql::connection::{Endpoint, Secret, TlsMode};
+use oms_oceanbase::{FollowedTables, OceanBaseSource};
+use oms_testbed::{Server, ServerKind, ServerOptions};
+use tokio_util::sync::CancellationToken;
+
+use disturbance::Disturbance;
+use follower::Follower;
+use ledger::{Ledger, State};
+use tables::{DATABASE, Table};
+use writer::{Writer, Writers};
+
+const WRITERS: usize = 3;
+
+fn asked<T: std::str::FromStr<Err: std::fmt::Debug>>(name: &str) -> Option<T> {
+    std::env::var(name).ok().map(|text| text.parse().unwrap())
+}
+
+fn source(server: &Server, definitions: Definitions) -> OceanBaseSource {
+    let endpoint = Endpoint {
+        host: server.host().to_owned(),
+        port: server.port(),
+        user: server.user().to_owned(),
+        password: Secret::new(server.password()),
+        tls: TlsMode::Disable,
+        tls_ca_pem: String::new(),
+    };
+    let tables = match definitions {
+        Definitions::Stop => FollowedTables::these(names()),
+        Definitions::Follow => {
+            let selects = |table: &TableName| names().contains(table);
+            FollowedTables::selected([DATABASE.to_owned()], Arc::new(selects))
+        }
+    };
+    OceanBaseSource::new(endpoint, tables)
+}
+
+fn names() -> Vec<TableName> {
+    let each = Table::ALL.iter().map(|t| TableName::new(DATABASE, t.name()));
+    each.collect()
+}
+
+/// All tables with the numbers of [`Table::ALL`].
+async fn definitions(source: &OceanBaseSource) -> Result<Arc<TableMap>, oms_core::Failure> {
+    let loaded = source.load_tables(&names()).await?;
+    let in_order = Table::ALL.iter().map(|table| {
+        let found = loaded.iter().find(|schema| schema.name.table == table.name());
+        Arc::new(found.expect("the table is there").clone())
+    });
+    Ok(Arc::new(TableMap::new(in_order.collect())))
+}
+
+/// The rows as they are now, without anything of ours in between.
+async fn present(server: &Server) -> State {
+    let mut client = server.client().await.unwrap();
+    let mut state = State::default();
+    for table in Table::ALL {
+        let query = format!("SELECT {} FROM {}", table.columns().join(", "), table.path());
+        for row in client.query_rows(&query).await.unwrap() {
+            let line = row
+                .into_iter()
+                .map(|value| value.map(|bytes| String::from_utf8(bytes).unwrap().into()));
+            state.add(table, line.collect());
+        }
+    }
+    client.close().await.unwrap();
+    state
+}
+
+/// What becomes of statements that define.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Definitions {
+    Stop,
+    Follow,
+}
+
+/// Rows are compared.
+#[tokio::test(flavor = "multi_thread")]
+async fn rounds_give_what_was_written() {
+    soak(ServerKind::SeekDb, Definitions::Stop).await;
+}
+
+/// The kernel gives the changes.
+#[tokio::test(flavor = "multi_thread")]
+async fn delta_scans_give_what_was_written() {
+    soak(ServerKind::SeekDb12, Definitions::Stop).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rounds_go_on_behind_statements() {
+    soak(ServerKind::SeekDb, Definitions::Follow).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delta_scans_go_on_behind_statements() {
+    soak(ServerKind::SeekDb12, Definitions::Follow).await;
+}
+
+async fn soak(kind: ServerKind, definitions: Definitions) {
+    let seconds: u64 = asked("ROUNDS_SECONDS").unwrap_or(40);
+    let seed: u64 = asked("ROUNDS_SEED").unwrap_or_else(rand::random);
+    println!("ROUNDS_SEED={seed} ROUNDS_SECONDS={seconds}");
+    let mut server = Server::start(kind, ServerOptions::source()).await.unwrap();
+    let mut client = server.client().await.unwrap();
+    client
+        .query_drop(&format!("CREATE DATABASE {DATABASE}"))
+        .await
+        .unwrap();
+    for table in Table::ALL {
+        client.query_drop(&table.definition()).await.unwrap();
+    }
+    client.query_drop(writer::MARKS).await.unwrap();
+    client.close().await.unwrap();
+
+    let ledger = Arc::new(Ledger::new(WRITERS));
+    let writers = Arc::new(Writers::new(WRITERS));
+    let (quiet, over) = (CancellationToken::new(), CancellationToken::new());
+    let mut writing = tokio::task::JoinSet::new();
+    for number in 0..WRITERS {
+        let writer = Writer::start(&server, number, seed, writers.clone(), ledger.clone()).await;
+        writing.spawn(writer.run(quiet.clone()));
+    }
+    let follower = Follower::new(source(&server, definitions), definitions, seed, ledger.clone());
+    let has_begun = follower.has_begun();
+    let mut following = tokio::spawn(follower.run(over.clone()));
+    // A redefinition voids an import, and on a slow machine no import would fit between two of them.
+    tokio::select! {
+        () = has_begun.cancelled() => {}
+        // It ends early only when something is wrong.
+        ended = &mut following => panic!("{:?}", ended.unwrap()),
+    }
+    let pause = Duration::from_secs(asked("ROUNDS_PAUSE").unwrap_or(1));
+    let disturbance =
+        Disturbance::start(&server, seed, writers.clone(), ledger.clone(), definitions, pause).await;
+    let disturbing = tokio::spawn(disturbance.run(quiet.clone()));
+
+    tokio::select! {
+        () = tokio::time::sleep(Duration::from_secs(seconds)) => {}
+        ended = &mut following => panic!("{:?}", ended.unwrap()),
+    }
+    quiet.cancel();
+    let mut committed = 0;
+    while let Some(ended) = writing.join_next().await {
+        committed += ended.unwrap();
+    }
+    let disturbed = disturbing.await.unwrap();
+    // Nothing is written any more: what is there now is the last state.
+    over.cancel();
+    let followed = following.await.unwrap();
+    println!("{committed} transactions, {disturbed:?}, {followed:?}");
+    if let Some(difference) = ledger.last().difference(&present(&server).await) {
+        panic!("the writers' own account is wrong: {difference}");
+    }
+    assert!(committed > 0 && followed.changes > 0, "nothing was tried");
+    if definitions == Definitions::Follow {
+        assert_eq!(followed.imports, 1, "it stopped at a statement");
+        assert!(
+            followed.statements >= u64::from(disturbed.redefined),
+            "not all statements were given"
+        );
+    }
+    server.stop().await.unwrap();
+}

@@ -1,0 +1,4 @@
+//! The RocketMQ sink against real brokers.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod delivery;

@@ -1,0 +1,12 @@
+//! Conversions without servers.
+
+mod case;
+mod columns;
+mod corpus;
+mod engines;
+mod keys;
+mod plans;
+mod refusals;
+mod support;
+mod tables;
+mod time_zones;

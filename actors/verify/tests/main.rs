@@ -1,0 +1,7 @@
+//! Verification, alone and against real servers.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod digests;
+mod engine;
+mod planted;
+mod servers;

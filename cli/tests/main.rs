@@ -1,0 +1,14 @@
+//! The command line against a fake API.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+#[path = "../fuzz/any_spec.rs"]
+mod any_spec;
+mod changes;
+mod cluster;
+mod commands;
+mod examples;
+#[allow(dead_code)]
+mod fake;
+mod preview;
+mod spec_fuzz;
+mod watching;

@@ -1,0 +1,222 @@
+//! Draining a backlog.
+
+mod bare;
+mod kept;
+mod replica;
+mod target;
+
+use anyhow::Context;
+
+use self::bare::Bare;
+use self::kept::Kept;
+use self::replica::Replica;
+use self::target::{NODE, Target};
+use super::{
+    BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures, Meter, ProcessUse, Tool,
+};
+use oms_testbed::Sysbench;
+use oms_testbed::{Role, Server, ServerKind};
+
+const PEER: &str = "MariaDB replication";
+const DATABASE: &str = "drained";
+const TABLES: [&str; 4] = ["sbtest1", "sbtest2", "sbtest3", "sbtest4"];
+const TABLE_ROWS: u32 = 50_000;
+/// Row changes in one transaction of `oltp_write_only`.
+const CHANGES: u64 = 4;
+
+/// Which rows a backlog changes.
+#[derive(Debug, Clone, Copy)]
+struct Workload {
+    name: &'static str,
+    distribution: &'static str,
+    goal: f64,
+}
+
+const WORKLOADS: [Workload; 2] = [
+    Workload {
+        name: "oltp_write_only",
+        distribution: "uniform",
+        goal: 1.5,
+    },
+    Workload {
+        name: "hot rows",
+        distribution: "pareto",
+        goal: 1.0,
+    },
+];
+
+/// Where a backlog goes, and the names of the two contestants that bring it there.
+#[derive(Debug, Clone, Copy)]
+struct Destination {
+    name: &'static str,
+    kind: ServerKind,
+    /// Over those of all benches.
+    settings: &'static [(&'static str, &'static str)],
+    ours: &'static str,
+    limit: &'static str,
+    /// In a ready statement.
+    rows_per_update: usize,
+}
+
+const DESTINATIONS: [Destination; 3] = [
+    Destination {
+        name: "MariaDB",
+        kind: ServerKind::MariaDb,
+        settings: &[],
+        ours: "omsnode to MariaDB",
+        limit: "ready statements to MariaDB",
+        rows_per_update: 48,
+    },
+    Destination {
+        name: "OceanBase",
+        kind: ServerKind::SeekDb,
+        settings: &[],
+        ours: "omsnode to OceanBase",
+        limit: "ready statements to OceanBase",
+        rows_per_update: 96,
+    },
+    // Its memstore holds the backlog, as the peer's cache does.
+    Destination {
+        name: "a larger OceanBase",
+        kind: ServerKind::SeekDb,
+        settings: &[("memory_budget", "12G"), ("freeze_trigger_percentage", "50")],
+        ours: "omsnode to a larger OceanBase",
+        limit: "ready statements to a larger OceanBase",
+        rows_per_update: 96,
+    },
+];
+
+impl Workload {
+    fn case(&self, destination: &Destination) -> String {
+        format!("{} to {}", self.name, destination.name)
+    }
+}
+
+/// sysbench's `oltp_write_only` makes `rows` row changes while nothing is applied, on four tables of 50,000 rows, evenly or
+/// (hot rows) with its Pareto distribution; the change log, and the replica's relay log, have them. Measured is how long it
+/// takes until all of them are applied, from the project's `resume` until it says so, or from START SLAVE until the replica
+/// stands at the end. Every turn begins with the same data folder, and ends with a comparison of all rows.
+///
+/// The peer is MariaDB's own replication on a server with the settings of the MariaDB destination, in the best of several modes,
+/// which are tried before the rounds. The limit are the same changes as ready statements: the columns that a thousand
+/// transactions changed, in the order of the key, over two connections, without regard to the source's transactions.
+/// All destinations take their turns in the same rounds, beside one replica.
+pub async fn incr_sync(
+    options: &BenchOptions,
+    progress: &mut dyn FnMut(String),
+) -> anyhow::Result<Vec<BenchResult>> {
+    let mut results = Vec::new();
+    for workload in WORKLOADS {
+        let mut wanted = DESTINATIONS.to_vec();
+        wanted.retain(|destination| options.wants(&workload.case(destination)));
+        if !wanted.is_empty() {
+            progress(format!("{}:", workload.name));
+            results.extend(Box::pin(measure(workload, wanted, options, progress)).await?);
+        }
+    }
+    Ok(results)
+}
+
+async fn measure(
+    workload: Workload,
+    destinations: Vec<Destination>,
+    options: &BenchOptions,
+    progress: &mut dyn FnMut(String),
+) -> anyhow::Result<Vec<BenchResult>> {
+    let source = BenchServer::start(ServerKind::MariaDb, Role::Source, options.rows, progress).await?;
+    let mut replica = Replica::start(options.rows, progress).await?;
+    replica.follow(&source).await?;
+    Sysbench::prepare(&source, DATABASE, TABLES.len().try_into()?, TABLE_ROWS).await?;
+    replica.catch_up().await?;
+    let (mut names, mut targets) = (vec![PEER], Vec::new());
+    for destination in destinations {
+        names.extend([destination.ours, destination.limit]);
+        targets.push(Target::start(destination, &source, options.rows, progress).await?);
+    }
+
+    let first = next_log(&source).await?;
+    load(&source, workload.distribution, options.rows).await?;
+    let wanted = Content::of(&source, DATABASE, &TABLES).await?;
+    let received = replica.receive().await?;
+    let bare = Bare::read(&source.data_folder(), &first).await?;
+    progress(format!("{} row changes, {} ready rows", bare.changes, bare.rows));
+    for target in &mut targets {
+        // Once for nothing: the change log comes to hold all of it.
+        let seconds = target.drain(&wanted).await?;
+        target.used.clear();
+        progress(format!("not counted: {} {seconds:.2} s", target.destination.ours));
+    }
+    let mode = replica.best_mode(&received, progress).await?;
+
+    let mut figures = Figures::new();
+    for turn in Contest::new(&names, options.rounds).turns() {
+        let own =
+            |target: &&mut Target| [target.destination.ours, target.destination.limit].contains(&turn.name);
+        let seconds = match targets.iter_mut().find(own) {
+            Some(target) if turn.name == target.destination.ours => target.drain(&wanted).await,
+            Some(target) => target.replay(&bare, &wanted).await,
+            None => replica.drain(&received, mode, &wanted).await,
+        };
+        let seconds = seconds.context(turn.name)?;
+        let rate = bare.changes as f64 / seconds;
+        figures.record(turn, rate);
+        progress(format!(
+            "round {}: {} {rate:.0} changes/s, {seconds:.2} s",
+            turn.round, turn.name
+        ));
+    }
+    let mut results = Vec::new();
+    for Target {
+        destination, used, ..
+    } in &targets
+    {
+        let (case, ours) = (workload.case(destination), destination.ours);
+        let spread = figures.spread(ours).context("no turn")?;
+        let mut result = BenchResult::new(
+            "incr-sync",
+            &case,
+            "changes/s",
+            Better::Higher,
+            spread,
+            options.rounds,
+        )
+        .against(&figures, ours, PEER, Some(workload.goal))
+        .within(&figures, ours, destination.limit, None)
+        .with_processes(used.iter().chain(&replica.used).cloned(), &[NODE]);
+        result.peer_name = Some(format!("{PEER}, {} threads, {}", mode.0, mode.1));
+        results.push(result);
+    }
+    Ok(results)
+}
+
+/// Begins another file of the log; its name.
+async fn next_log(source: &Server) -> anyhow::Result<String> {
+    let mut client = source.client().await?;
+    client.query_drop("FLUSH BINARY LOGS").await?;
+    let logs = client.query_strings("SHOW MASTER STATUS").await?;
+    client.close().await?;
+    logs.into_iter().flatten().next().context("no log")
+}
+
+async fn load(source: &Server, distribution: &str, rows: u64) -> anyhow::Result<()> {
+    let threads = 4;
+    let arguments = [
+        "oltp_write_only".to_owned(),
+        "--db-driver=mysql".to_owned(),
+        format!("--mysql-host={}", source.host()),
+        format!("--mysql-port={}", source.port()),
+        format!("--mysql-user={}", source.user()),
+        format!("--mysql-password={}", source.password()),
+        format!("--mysql-db={DATABASE}"),
+        format!("--tables={}", TABLES.len()),
+        format!("--table-size={TABLE_ROWS}"),
+        format!("--rand-type={distribution}"),
+        format!("--threads={threads}"),
+        format!("--events={}", (rows / CHANGES).max(1)),
+        "--time=0".to_owned(),
+        // A transaction that lost against another one is made again.
+        "--mysql-ignore-errors=1213,1020,1205,1062".to_owned(),
+        "run".to_owned(),
+    ];
+    Tool::new("sysbench").args(arguments).run().await.map(drop)
+}

@@ -1,0 +1,247 @@
+//! The shortest way from a log to topics.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use oms_codec::{DbType, Format, PartitionRule, Settings};
+use oms_core::{
+    ApplyMode, BinlogPosition, ClaimToken, Epoch, GtidState, LaneId, LaneState, LogEvent, Message,
+    MessageSink as _, Origin, Position, RowOp, Sink as _, SinkOptions, Source, TableMap, TableName,
+    TablePair, TableSchema, Watermark,
+};
+use oms_kafka::{BareSink, KafkaSettings};
+use oms_mysql::{
+    MysqlSource,
+    binlog::{CaptureOptions, decode_bytes},
+};
+use oms_publish::{Oversized, Publication, PublishedTable, TopicSink};
+use tokio::{sync::mpsc, task::JoinHandle};
+
+use super::bed::DATABASE;
+use crate::{BenchServer, decode::read};
+use oms_testbed::Server;
+
+/// Changes that are handed on together, and such portions that wait.
+const PORTION: usize = 1_000;
+const WAITING: usize = 8;
+
+/// Brings the changes of a finished log to topics and does nothing that could be left out: its rows are decoded, each change becomes
+/// its message, and librdkafka sends it. The log is in memory when it begins; there is no copy of it on disk, no look for conflicts, no
+/// transaction and no position. The three have a thread each.
+pub(super) struct Straight {
+    source: Arc<dyn Source>,
+    tables: Vec<Arc<TableSchema>>,
+    log: Vec<Bytes>,
+    bootstrap: String,
+}
+
+impl Straight {
+    pub(super) async fn new(
+        server: &Server,
+        tables: &[String],
+        files: &[PathBuf],
+        bootstrap: String,
+    ) -> anyhow::Result<Self> {
+        let source = Arc::new(MysqlSource::new(
+            BenchServer::endpoint(server),
+            CaptureOptions::default(),
+        ));
+        let names: Vec<_> = tables
+            .iter()
+            .map(|table| TableName::new(DATABASE, table))
+            .collect();
+        let tables = source
+            .load_tables(&names)
+            .await?
+            .into_iter()
+            .map(Arc::new)
+            .collect();
+        Ok(Self {
+            source,
+            tables,
+            log: files
+                .iter()
+                .map(|f| Ok(std::fs::read(f)?.into()))
+                .collect::<anyhow::Result<_>>()?,
+            bootstrap,
+        })
+    }
+
+    pub(super) fn topic(table: &str) -> String {
+        format!("straight.{table}")
+    }
+
+    /// Sends the changes, and gives their number when all have arrived.
+    pub(super) async fn run(&self) -> anyhow::Result<u64> {
+        let published = |table: &Arc<TableSchema>| PublishedTable {
+            source: table.name.clone(),
+            published: table.name.clone(),
+            topic: Self::topic(&table.name.table),
+            key_columns: Vec::new(),
+        };
+        let publication = Publication {
+            settings: Settings::new(Format::Debezium, DbType::Mysql),
+            rule: PartitionRule::Hash,
+            split_key_change: false,
+            tables: self.tables.iter().map(published).collect(),
+            oversized: Oversized::Whole,
+            follows: None,
+            heartbeat: None,
+            registry: None,
+            import_lanes: 1,
+        };
+        let queue = Arc::new(self.queue());
+        let sink = TopicSink::new(queue, self.source.clone(), publication, Arc::new(|| 0));
+        let pairs = self
+            .tables
+            .iter()
+            .map(|t| TablePair::by_name(t.clone(), t.clone()));
+        let options = SinkOptions {
+            tables: Arc::new(pairs.collect::<Result<_, _>>()?),
+            lanes: 1,
+            conflicts: None,
+        };
+        let mut applier = sink.claim(token()?, options).await?.applier(LaneId(0)).await?;
+        let (decoding, mut take) = self.decode();
+        applier.begin().await?;
+        while let Some(portion) = take.recv().await {
+            applier.write(&portion).await?;
+        }
+        applier.commit(&nowhere()).await?;
+        decoding.await?
+    }
+
+    /// The same, but for each change that is decoded one of these messages is sent, so that making them costs nothing.
+    pub(super) async fn run_with(&self, ready: &[Message]) -> anyhow::Result<u64> {
+        let claim = self.queue().claim(token()?, 1).await?;
+        let mut producer = claim.producer(LaneId(0))?;
+        let (decoding, mut take) = self.decode();
+        let mut rest = ready;
+        while let Some(portion) = take.recv().await {
+            let (now, later) = rest.split_at_checked(portion.len()).context("too few messages")?;
+            producer.write(now.to_vec()).await?;
+            rest = later;
+        }
+        producer.commit(&nowhere()).await?;
+        decoding.await?
+    }
+
+    /// The same messages are sent while the log is only read: events, checksums and borders of transactions, and no row.
+    pub(super) async fn run_beside_reading(&self, ready: &[Message]) -> anyhow::Result<u64> {
+        let log = self.log.clone();
+        let reading =
+            tokio::task::spawn_blocking(move || log.iter().try_for_each(|file| read(file).map(drop)));
+        let claim = self.queue().claim(token()?, 1).await?;
+        let mut producer = claim.producer(LaneId(0))?;
+        for portion in ready.chunks(PORTION) {
+            producer.write(portion.to_vec()).await?;
+        }
+        producer.commit(&nowhere()).await?;
+        reading.await??;
+        Ok(ready.len() as u64)
+    }
+
+    fn queue(&self) -> BareSink {
+        BareSink::new(KafkaSettings::new(&self.bootstrap))
+    }
+
+    /// Decodes the log on a thread of its own: the changes, and in the end their number.
+    fn decode(&self) -> (JoinHandle<anyhow::Result<u64>>, mpsc::Receiver<Vec<RowOp>>) {
+        let (give, take) = mpsc::channel(WAITING);
+        let tables = Arc::new(TableMap::new(self.tables.clone()));
+        let log = self.log.clone();
+        let decoding = tokio::task::spawn_blocking(move || {
+            let mut changes = Changes::new(give);
+            for file in log {
+                decode_bytes(&tables, file, |event| changes.take(event))?;
+            }
+            changes.hand_on();
+            ensure!(changes.count > 0, "the log holds no change");
+            Ok(changes.count)
+        });
+        (decoding, take)
+    }
+}
+
+fn token() -> anyhow::Result<ClaimToken> {
+    Ok(ClaimToken {
+        component: "p_0190a5f0c0de7000800000000000beef.incr-sync".parse()?,
+        epoch: Epoch(1),
+    })
+}
+
+fn start() -> Position {
+    Position::from(BinlogPosition {
+        server: String::new(),
+        file: "binlog.000001".to_owned(),
+        offset: 4,
+        gtid: GtidState::None,
+    })
+}
+
+fn nowhere() -> LaneState {
+    LaneState {
+        watermark: Watermark {
+            applied: 0,
+            position: start(),
+        },
+        above: Default::default(),
+    }
+}
+
+/// Gathers changes into portions.
+struct Changes {
+    give: mpsc::Sender<Vec<RowOp>>,
+    portion: Vec<RowOp>,
+    origin: Option<Arc<Origin>>,
+    behind: Position,
+    count: u64,
+}
+
+impl Changes {
+    fn new(give: mpsc::Sender<Vec<RowOp>>) -> Self {
+        Self {
+            give,
+            portion: Vec::new(),
+            origin: None,
+            behind: start(),
+            count: 0,
+        }
+    }
+
+    fn take(&mut self, event: LogEvent) {
+        match event {
+            LogEvent::Begin { id } => {
+                self.origin = Some(Arc::new(Origin {
+                    number: self.count,
+                    id,
+                    source_time_us: Some(0),
+                    behind: self.behind.clone(),
+                }));
+            }
+            LogEvent::Row(change) => {
+                self.count += 1;
+                self.portion.push(RowOp {
+                    table: change.table,
+                    mode: ApplyMode::Strict,
+                    before: change.before,
+                    after: change.after,
+                    origin: self.origin.clone(),
+                    cascades: false,
+                });
+                if self.portion.len() >= PORTION {
+                    self.hand_on();
+                }
+            }
+            LogEvent::Commit { position, .. } => self.behind = position,
+            _ => {}
+        }
+    }
+
+    /// Who has stopped taking has failed, and says so.
+    fn hand_on(&mut self) {
+        let _ = self.give.blocking_send(std::mem::take(&mut self.portion));
+    }
+}

@@ -1,0 +1,113 @@
+//! OceanBase's stand-alone server. It listens on all interfaces and begins without a password, so the password is set
+//! as soon as it answers.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Seek as _, SeekFrom};
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use super::launch::{Accounts, Launch, privileges};
+
+/// What is in the data folder at a start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Start {
+    /// Nothing.
+    Bootstrap,
+    /// What the server left there.
+    Restart,
+    /// The same, and it began as a copy of a template: nobody reads its log for the loading of packages.
+    Prepared,
+}
+
+/// The start command. Parameters are stored by the server, so a restart needs only port and folder.
+pub(crate) fn command(launch: &Launch<'_>, start: Start) -> Command {
+    let mut command = Command::new(launch.program);
+    command.env("TELEMETRY_ENABLED", "false");
+    command.arg("--nodaemon");
+    command.arg("--port").arg(launch.port.to_string());
+    command.arg("--base-dir").arg(launch.folder.join("data"));
+    if start == Start::Prepared {
+        command.args(["--log-level", "WARN"]);
+    }
+    if start == Start::Bootstrap {
+        let mut parameters: BTreeMap<&str, &str> = BTreeMap::from([
+            ("memory_budget", "2G"),
+            ("log_disk_size", "2G"),
+            ("datafile_size", "64M"),
+            ("datafile_next", "64M"),
+            ("datafile_maxsize", "20G"),
+        ]);
+        for (name, value) in &launch.options.variables {
+            parameters.insert(name, value.as_deref().unwrap_or("true"));
+        }
+        for (name, value) in parameters {
+            command.arg("--parameter").arg(format!("{name}={value}"));
+        }
+    }
+    command
+}
+
+/// What the server logs every three seconds from when it has loaded its packages.
+const LOADED: &[u8] = b"sys package already loaded\n";
+/// More than it logs in that time.
+const LOOK_BACK: u64 = 16 << 20;
+
+/// Waits until the server has loaded its packages, which it begins some seconds after its first start. If it ends meanwhile, the
+/// lock of that definition is there again after the next start, and other definitions wait for it (for more than five minutes, seen once).
+pub(crate) async fn loaded(data: &Path, bound: Duration) -> std::io::Result<bool> {
+    logged(data, LOADED, bound).await
+}
+
+/// Waits until the server, which runs, has logged a line that ends so. False when it has not within the bound.
+pub(super) async fn logged(data: &Path, words: &[u8], bound: Duration) -> std::io::Result<bool> {
+    let end = Instant::now() + bound;
+    let mut log = BufReader::new(File::open(data.join("log/seekdb.log"))?);
+    let length = log.get_ref().metadata()?.len();
+    log.seek(SeekFrom::Start(length.saturating_sub(LOOK_BACK)))?;
+    let mut line = Vec::new();
+    loop {
+        // The last line may still be written.
+        if log.read_until(b'\n', &mut line)? > 0 && line.ends_with(b"\n") {
+            if line.ends_with(words) {
+                return Ok(true);
+            }
+            line.clear();
+        } else if Instant::now() > end {
+            return Ok(false);
+        } else {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+}
+
+/// Has a server without a password write its memtables to disk, so that a start need not replay its whole redo log.
+pub(super) async fn flush(port: u16) -> crate::Result<()> {
+    let mut client = crate::Client::connect_to("127.0.0.1", port, "root", "").await?;
+    client.query_drop("ALTER SYSTEM MINOR FREEZE").await?;
+    // The flush runs in the background. What it has not written by then is replayed.
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    client.close().await
+}
+
+/// Statements that set the passwords, to be run by `root` with an empty one; the last sets `root`'s.
+pub(crate) fn accounts(accounts: &Accounts<'_>) -> Vec<String> {
+    let Accounts { password, role } = accounts;
+    // No binlog, hence no replication privileges to give. TRIGGER and EXECUTE show triggers and routines.
+    let privileges = match role {
+        super::Role::Source => "SELECT, TRIGGER, EXECUTE",
+        super::Role::Destination => privileges(*role),
+    };
+    vec![
+        // The first definition after the start takes long to be made known, and a client that is killed meanwhile jams the
+        // server (3 of 127 tries, 0 of 167 behind these statements): tests that kill clients shall not find the server's
+        // defect instead of ours.
+        "CREATE DATABASE IF NOT EXISTS first_definitions".to_owned(),
+        "CREATE TABLE IF NOT EXISTS first_definitions.one (id INT PRIMARY KEY)".to_owned(),
+        "DROP DATABASE IF EXISTS first_definitions".to_owned(),
+        format!("CREATE USER IF NOT EXISTS 'oms'@'%' IDENTIFIED BY '{password}'"),
+        format!("GRANT {privileges} ON *.* TO 'oms'@'%'"),
+        format!("ALTER USER root IDENTIFIED BY '{password}'"),
+    ]
+}

@@ -1,0 +1,62 @@
+//! ENUM and SET columns in keys, which seekdb cannot look up by their labels.
+
+use oms_proto::v1::{FullOptions, StepKind, StepState};
+use oms_testbed::{Scenario, ServerKind};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_are_found_at_oceanbase() {
+    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
+        .await
+        .unwrap();
+    let (project, node) = (&scenario.project, &scenario.node);
+    let mut from = scenario.source.client().await.unwrap();
+    from.run_all(&["CREATE DATABASE d", "USE d"]).await.unwrap();
+    // Labels that look like the numbers of other members.
+    let tables = [
+        ("by_enum", "ENUM('3','1','b','2')", "PRIMARY KEY (e, n)"),
+        ("by_set", "SET('2','1','x')", "PRIMARY KEY (n, e)"),
+        ("by_unique", "ENUM('3','1','b','2')", "UNIQUE KEY (e)"),
+        ("keyless", "ENUM('3','1','b','2')", "KEY (e)"),
+    ];
+    for (name, ty, key) in tables {
+        let statements = [
+            format!("CREATE TABLE {name} (e {ty} NOT NULL, n INT NOT NULL, v INT, {key})"),
+            format!("INSERT INTO {name} VALUES (1, 1, 0), (2, 1, 0), (3, 1, 0)"),
+        ];
+        from.run_all(&statements).await.unwrap();
+    }
+    let mut spec = scenario.spec(&["d"]);
+    spec.full = Some(FullOptions {
+        chunk_rows: 1,
+        ..Default::default()
+    });
+    scenario.launch(spec).await.unwrap();
+    project
+        .wait_step(node, StepKind::FullVerifier, &[StepState::Finished])
+        .await
+        .unwrap();
+    let names = tables.map(|(name, ..)| name);
+    for change in [
+        "UPDATE {} SET v = e + 0",
+        "UPDATE {} SET e = 4 WHERE v = 1",
+        "DELETE FROM {} WHERE v = 2",
+    ] {
+        from.run_all(&names.map(|name| change.replace("{}", name)))
+            .await
+            .unwrap();
+        project.wait_caught_up(node).await.unwrap();
+        scenario.assert_equal("d", &names).await.unwrap();
+    }
+    assert!(project.verify(node).await.unwrap().consistent);
+
+    let mut to = scenario.destination.client().await.unwrap();
+    to.query_drop("UPDATE d.by_enum SET v = 9 WHERE v = 3")
+        .await
+        .unwrap();
+    let result = project.verify(node).await.unwrap();
+    assert_eq!((result.mismatched, result.failed_tables), (1, 0), "{result:?}");
+    for difference in project.differences(node, true).await.unwrap() {
+        to.query_drop(&difference.correction).await.unwrap();
+    }
+    scenario.assert_equal("d", &names).await.unwrap();
+}

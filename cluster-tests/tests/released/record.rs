@@ -1,0 +1,244 @@
+//! Writes the fixtures with a released binary. For a new release, name a new folder in `fixture` and run, in its checkout:
+//!
+//! `cargo build -p oms-cli && cargo test -p oms-cluster-tests --test it -- --ignored released::record`
+//!
+//! For an older one, `OMSNODE_BIN` names its binary, `RELEASED_DESCRIPTORS` the `descriptors.bin` of its build, and `codes.txt` is
+//! taken from its source.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::process::Command;
+use std::time::Duration;
+
+use oms_proto::v1::{
+    DdlSynchronization, FullOptions, IncrementalOptions, ProjectSpec, SchemaOptions, StepKind, StepState,
+    VerifyOptions,
+};
+use oms_testbed::{Client, OmsNode, Server};
+
+use super::databases::{ACCOUNT, Databases, PORTS, PROJECTS};
+use super::stored::{self, WRITTEN, client_program, project, run};
+use super::{api, command_line, fixture};
+
+fn save(name: &str, lines: BTreeSet<String>) {
+    fs::write(
+        fixture(name),
+        lines.into_iter().map(|line| line + "\n").collect::<String>(),
+    )
+    .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "writes the fixtures"]
+async fn write_fixtures() {
+    assert!(
+        !fixture("json.txt").exists(),
+        "the fixtures of a release are never changed"
+    );
+    fs::create_dir_all(fixture("")).unwrap();
+    let descriptors = match std::env::var_os("RELEASED_DESCRIPTORS") {
+        Some(file) => fs::read(file).unwrap(),
+        None => {
+            save(
+                "codes.txt",
+                oms_types::catalogue().map(|code| code.to_string()).collect(),
+            );
+            oms_proto::DESCRIPTORS.to_vec()
+        }
+    };
+    save("protobuf.txt", api::listing(&descriptors));
+    save("flags.txt", command_line::flags());
+    Box::pin(stop_in_every_step()).await;
+    // The release itself must be able to carry on.
+    save("json.txt", stored::open_folder().await);
+}
+
+fn spec(name: &str) -> ProjectSpec {
+    let mut spec = project(name).spec(&[&format!("at_{name}")]);
+    spec.labels = vec!["released".to_owned()];
+    let slow = |rows| FullOptions {
+        chunk_rows: 10,
+        max_rows_per_second: rows,
+        workers: 1,
+        ..Default::default()
+    };
+    match name {
+        "full" => spec.full = Some(slow(2)),
+        "index" => {
+            spec.full = Some(slow(40));
+            spec.schema = Some(SchemaOptions {
+                postpone_indexes: true,
+                ..Default::default()
+            });
+        }
+        "incr" => {
+            let ddl = DdlSynchronization::Follow as i32;
+            spec.incremental = Some(IncrementalOptions {
+                ddl,
+                ..Default::default()
+            });
+        }
+        "verify" => {
+            spec.verify = Some(VerifyOptions {
+                max_rows_per_second: 10,
+                ..Default::default()
+            })
+        }
+        _ => {}
+    }
+    spec
+}
+
+async fn reaches(node: &OmsNode, name: &str, step: StepKind, state: StepState) {
+    let reached = project(name).wait_step(node, step, &[state]).await;
+    reached.unwrap_or_else(|error| panic!("{name}: {error:#}"));
+}
+
+/// Keeps a table's name locked at the destination, by a RENAME that waits, until the session that it gives is killed.
+async fn block_creation(destination: &Server, name: &str) -> (Client, String) {
+    let mut holder = destination.client().await.unwrap();
+    let statements = [
+        format!("CREATE DATABASE at_{name}"),
+        format!("CREATE TABLE mysql.held_{name} (n INT)"),
+        format!("LOCK TABLES mysql.held_{name} READ"),
+    ];
+    holder.run_all(&statements).await.unwrap();
+    let mut waiter = destination.client().await.unwrap();
+    let session = waiter.query_one("SELECT CONNECTION_ID()").await.unwrap().unwrap();
+    let rename = format!("RENAME TABLE mysql.held_{name} TO at_{name}.last");
+    tokio::spawn(async move { waiter.query_drop(&rename).await });
+    (holder, session)
+}
+
+async fn stop_in_every_step() {
+    use StepKind as K;
+    use StepState::{Finished, Running};
+    let folder = tempfile::tempdir().unwrap();
+    let mut databases = Databases::start().await;
+    let mut node = OmsNode::start(&folder.path().join("node")).await.unwrap();
+    for ((name, kind), port) in [("src", "mysql"), ("dst", "mariadb")].into_iter().zip(PORTS) {
+        let words = format!(
+            "datasource create {name} --kind {kind} --host 127.0.0.1 --port {port} --user {ACCOUNT} --password {ACCOUNT}"
+        );
+        node.client(&words.split(' ').collect::<Vec<_>>()).unwrap();
+    }
+    let mut there = databases.destination.client().await.unwrap();
+    let _schema = block_creation(&databases.destination, "schema").await;
+    let (_pull, pull_session) = block_creation(&databases.destination, "pull").await;
+    for name in PROJECTS
+        .into_iter()
+        .filter(|name| !["precheck", "verify"].contains(name))
+    {
+        node.launch(spec(name)).await.unwrap();
+    }
+    // An open transaction keeps the index from being built.
+    reaches(&node, "index", K::FullTransfer, Running).await;
+    let mut reader = databases.destination.client().await.unwrap();
+    reader
+        .run_all(&["BEGIN", "SELECT 1 FROM at_index.items"])
+        .await
+        .unwrap();
+    for name in ["incr", "switch", "differs"] {
+        reaches(&node, name, K::FullVerifier, Finished).await;
+    }
+    there
+        .query_drop("UPDATE at_differs.items SET name = 'other' WHERE id = 5")
+        .await
+        .unwrap();
+    project("differs").verify(&node).await.unwrap();
+    node.client(&["project", "template", "save", "slow", "--project", "full"])
+        .unwrap();
+    node.client(&[
+        "project",
+        "switchover",
+        "start",
+        "switch",
+        "--without-way-back",
+        "a fixture",
+        "--yes",
+    ])
+    .unwrap();
+    stored::wait_for_confirmation(&node).await;
+    reaches(&node, "index", K::IndexTransfer, Running).await;
+    while there
+        .query_count("SELECT COUNT(*) FROM at_full.items")
+        .await
+        .unwrap()
+        < 20
+    {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+
+    node.launch(spec("verify")).await.unwrap();
+    reaches(&node, "verify", K::FullVerifier, Running).await;
+
+    databases
+        .source
+        .client()
+        .await
+        .unwrap()
+        .query_drop(stored::FOLLOWED)
+        .await
+        .unwrap();
+    project("incr").wait_caught_up(&node).await.unwrap();
+
+    // Changes that are captured and not applied.
+    reader
+        .query_drop("SELECT 1 FROM at_incr.items WHERE id = 1 FOR UPDATE")
+        .await
+        .unwrap();
+    databases.write("late", 1000, &WRITTEN).await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+
+    let request = oms_proto::v1::CreateProjectRequest {
+        spec: Some(spec("precheck")),
+    };
+    node.projects()
+        .await
+        .unwrap()
+        .create_project(request)
+        .await
+        .unwrap();
+    databases.source.freeze().unwrap();
+    there.query_drop(&format!("KILL {pull_session}")).await.unwrap();
+    project("precheck").start(&node).await.unwrap().unwrap();
+    let steps = [
+        ("pull", K::TransferIncrLogPull),
+        ("precheck", K::TransferPrecheck),
+        ("schema", K::StructTransfer),
+        ("full", K::FullTransfer),
+        ("index", K::IndexTransfer),
+        ("verify", K::FullVerifier),
+    ];
+    for (name, step) in steps {
+        reaches(&node, name, step, Running).await;
+    }
+    fs::remove_file(fixture("backup")).ok();
+    node.client(&["admin", "backup", fixture("backup").to_str().unwrap()])
+        .unwrap();
+    node.kill().unwrap();
+    // Statements that wait must not run when their locks are given up.
+    databases.destination.kill().unwrap();
+    databases.destination.restart().await.unwrap();
+
+    let mut there = databases.destination.client().await.unwrap();
+    let moved = "SELECT schema_name FROM information_schema.schemata WHERE schema_name NOT IN ('mysql', 'sys') AND schema_name NOT LIKE '%n\\_schema' AND schema_name <> 'performance_schema'";
+    let moved = there.query_strings(moved).await.unwrap().concat();
+    let mut dump = client_program("mariadb-dump", &databases.destination);
+    dump.args([
+        "--hex-blob",
+        "--skip-comments",
+        "--skip-add-locks",
+        "--skip-disable-keys",
+        "--skip-add-drop-table",
+        "--databases",
+    ]);
+    run(dump
+        .args(moved)
+        .stdout(File::create(fixture("destination.sql")).unwrap()));
+    let mut pack = Command::new("tar");
+    pack.args(["--owner=0", "--group=0", "--numeric-owner", "--sparse", "-czf"])
+        .arg(fixture("node.tar.gz"));
+    run(pack.arg("-C").arg(folder.path()).arg("node"));
+    databases.stop().await;
+}

@@ -1,0 +1,191 @@
+//! A data folder, a backup and a destination with its hidden tables, left by a node that was killed with a project in every step.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::path::Path;
+use std::process::Command;
+
+use oms_proto::v1::{ProjectState, StepKind, StepState, SwitchStepKind, SwitchStepState, SwitchoverState};
+use oms_testbed::{OmsNode, ProjectClient, Server, compare_tables};
+
+use super::databases::{Databases, PROJECTS, TABLES};
+use super::{assert_kept, command_line, fixture};
+
+/// The projects whose source was written to before the node was killed.
+pub(super) const WRITTEN: [&str; 3] = ["full", "index", "incr"];
+
+/// DDL that the release followed before that.
+pub(super) const FOLLOWED: &str = "ALTER TABLE at_incr.last ADD note VARCHAR(9) DEFAULT 'first'";
+
+pub(super) fn project(name: &str) -> ProjectClient {
+    ProjectClient {
+        name: name.to_owned(),
+    }
+}
+
+pub(super) fn run(command: &mut Command) {
+    assert!(command.status().unwrap().success(), "{:?}", command.get_program());
+}
+
+/// One of MariaDB's client programs, signed in to a server.
+pub(super) fn client_program(name: &str, server: &Server) -> Command {
+    let mut command = Command::new(name);
+    command.args([
+        "--no-defaults",
+        "-uroot",
+        "-h127.0.0.1",
+        "--default-character-set=utf8mb4",
+    ]);
+    command
+        .arg(format!("-P{}", server.port()))
+        .env("MYSQL_PWD", server.password());
+    command
+}
+
+/// Both databases as they were, and the node's folder unpacked to `node` in `folder`. With `falsified_log` the source's log has
+/// other values than its tables for the changes that the node had captured and not applied: only its change log has the right ones.
+pub(super) async fn restore(folder: &Path, falsified_log: bool) -> Databases {
+    let databases = Databases::start().await;
+    databases
+        .source
+        .client()
+        .await
+        .unwrap()
+        .query_drop(FOLLOWED)
+        .await
+        .unwrap();
+    databases.write("late", 1000, &WRITTEN[..2]).await;
+    databases
+        .write(if falsified_log { "fake" } else { "late" }, 1000, &["incr"])
+        .await;
+    let unlogged = [
+        "SET sql_log_bin = 0",
+        "UPDATE at_incr.items SET name = 'late' WHERE id = 1000",
+    ];
+    databases
+        .source
+        .client()
+        .await
+        .unwrap()
+        .run_all(&unlogged)
+        .await
+        .unwrap();
+    let dump = File::open(fixture("destination.sql")).unwrap();
+    run(client_program("mariadb", &databases.destination).stdin(dump));
+    run(Command::new("tar")
+        .arg("--no-same-owner")
+        .arg("-xzf")
+        .arg(fixture("node.tar.gz"))
+        .arg("-C")
+        .arg(folder));
+    databases
+}
+
+/// Lets every project go to its end, with new writes on the way, and compares both sides.
+pub(super) async fn carry_on(databases: &Databases, node: &OmsNode) {
+    let following: Vec<_> = PROJECTS
+        .into_iter()
+        .filter(|p| !["switch", "differs"].contains(p))
+        .collect();
+    node.client(&["project", "tune", "full", "--full-rows-per-second", "0"])
+        .unwrap();
+    for name in &following {
+        let done = project(name)
+            .wait_step(node, StepKind::FullVerifier, &[StepState::Finished])
+            .await;
+        let done = done.unwrap_or_else(|error| panic!("{name}: {error:#}"));
+        assert!(done.verification.unwrap().consistent, "{name}");
+    }
+    databases.write("next", 2000, &following).await;
+    let more = [
+        "ALTER TABLE at_incr.last ADD n INT AFTER id",
+        "INSERT INTO at_incr.last (n) VALUES (3)",
+    ];
+    databases
+        .source
+        .client()
+        .await
+        .unwrap()
+        .run_all(&more)
+        .await
+        .unwrap();
+    for name in &following {
+        project(name).wait_caught_up(node).await.unwrap();
+    }
+    let switch = project("switch");
+    wait_for_confirmation(node).await;
+    node.client(&[
+        "project",
+        "switchover",
+        "confirm",
+        "switch",
+        "writes-stopped",
+        "--yes",
+    ])
+    .unwrap();
+    let is_done = |p: &oms_proto::v1::Project| p.switchovers[0].state() == SwitchoverState::Done;
+    switch.wait(node, "the switchover", is_done).await.unwrap();
+    let differs = project("differs").get(node).await.unwrap();
+    assert_eq!(differs.state(), ProjectState::Running);
+    assert!(!differs.verification.unwrap().consistent);
+
+    let mut left = databases.source.client().await.unwrap();
+    let mut right = databases.destination.client().await.unwrap();
+    for name in following.iter().chain(&["switch"]) {
+        let database = format!("at_{name}");
+        for table in TABLES {
+            let both = compare_tables((&mut left, &database, table), (&mut right, &database, table));
+            let both = both.await.unwrap();
+            assert!(both.is_equal(), "{database}.{table}: {:?}", both.differences);
+        }
+        let keys = right
+            .query_rows(&format!("SHOW INDEX FROM {database}.items"))
+            .await;
+        assert_eq!(keys.unwrap().len(), 2, "{database}");
+    }
+}
+
+pub(super) async fn wait_for_confirmation(node: &OmsNode) {
+    let waits = |p: &oms_proto::v1::Project| {
+        let mut steps = p.switchovers.iter().flat_map(|s| &s.steps);
+        steps.any(|s| s.kind() == SwitchStepKind::WritesStopped && s.state() == SwitchStepState::NeedsUser)
+    };
+    project("switch")
+        .wait(node, "the question whether writes have stopped", waits)
+        .await
+        .unwrap();
+}
+
+/// Starts the fixture's folder, lets it carry on, and gives the shapes of the JSON output at the end.
+pub(super) async fn open_folder() -> BTreeSet<String> {
+    let folder = tempfile::tempdir().unwrap();
+    let databases = restore(folder.path(), true).await;
+    let node = OmsNode::start(&folder.path().join("node")).await.unwrap();
+    carry_on(&databases, &node).await;
+    assert_eq!(
+        project("differs").differences(&node, true).await.unwrap().len(),
+        1
+    );
+    let shapes = command_line::json_shapes(&node);
+    databases.stop().await;
+    shapes
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_data_folder_carries_on_and_json_output_keeps_its_keys() {
+    assert_kept("json.txt", &open_folder().await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backup_carries_on() {
+    let folder = tempfile::tempdir().unwrap();
+    let databases = restore(folder.path(), false).await;
+    let data = folder.path().join("restored");
+    let mut command = Command::new(OmsNode::binary().unwrap());
+    command.args(["admin", "restore", "--yes"]).arg(fixture("backup"));
+    command.arg("--key").arg(folder.path().join("node/secret.key"));
+    run(command.arg("--data-dir").arg(&data));
+    let node = OmsNode::start(&data).await.unwrap();
+    carry_on(&databases, &node).await;
+    databases.stop().await;
+}

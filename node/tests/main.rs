@@ -1,0 +1,4 @@
+//! Nodes in one process.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod cluster;

@@ -1,0 +1,4 @@
+//! The shape of the API.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod json_shape;

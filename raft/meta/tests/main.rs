@@ -1,0 +1,17 @@
+//! The metadata state machine.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod bounded;
+mod fixtures;
+mod leadership;
+mod life_cycle;
+mod made;
+mod membership;
+mod objects;
+mod recovery;
+mod reverse;
+mod scheduling;
+mod shared_log;
+mod simulation;
+mod switchover;
+mod voting;

@@ -1,0 +1,10 @@
+//! Consensus over real storage.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod cluster;
+mod growth;
+mod handover;
+mod memory;
+mod recovery;
+mod single;
+mod testbed;

@@ -124,7 +124,7 @@ impl<'a> SessionState<'a> {
                     r.take(usize::from(n))?;
                 }
                 7 | 8 | 18 => drop(r.take(2)?),
-                9 | 17 => drop(r.take(8)?),
+                9 | 17 | 129 => drop(r.take(8)?),
                 10 => drop(r.take(4)?),
                 11 => {
                     for _ in 0..2 {
@@ -145,6 +145,11 @@ impl<'a> SessionState<'a> {
                 13 | 128 => self.microseconds = u32::try_from(r.uint(3)?).unwrap_or(0),
                 16 => self.explicit_timestamps = Some(r.u8()? != 0),
                 19 | 20 => drop(r.take(1)?),
+                // `character_set_collations` of MariaDB 11, which comes before the character set and the time zone.
+                131 => {
+                    let pairs = r.u8()?;
+                    r.take(usize::from(pairs) * 4)?;
+                }
                 _ => return Ok(()),
             }
         }
@@ -179,4 +184,18 @@ pub(crate) fn begins_with(text: &[u8], words: &str) -> bool {
         && text
             .get(words.len())
             .is_none_or(|b| b.is_ascii_whitespace() || *b == b';')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_session_is_read_past_the_collations_of_mariadb_11() {
+        let status = b"\x06\x03std\x83\x02\x21\x00\x00\x08\x2d\x00\x00\x09\x04\x08\x00\x08\x00\x00\x09\x05\x06+08:00\x80\x31\x27\x00";
+        let session = SessionState::read(status);
+        assert_eq!(session.client_collation, Some(8));
+        assert_eq!(session.time_zone, Some(&b"+08:00"[..]));
+        assert_eq!(session.microseconds, 0x2731);
+    }
 }

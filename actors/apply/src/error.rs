@@ -6,9 +6,9 @@ use thiserror::Error;
 /// Why applying stops, besides failures of the connectors.
 #[derive(Debug, Error)]
 pub enum ApplyError {
-    /// An update lacks a generated column whose values are written.
+    /// A change lacks a generated column whose values are written.
     #[error(
-        "the source does not log generated column {column:?} of {table} in updates, and the destination does not compute it: \
+        "the source does not log generated column {column:?} of {table}, and the destination does not compute it: \
          make it a generated column there, or leave it out with omit_columns"
     )]
     GeneratedNotLogged {

@@ -209,7 +209,9 @@ async fn named_stop(scenario: &Scenario, project: &ProjectClient) -> anyhow::Res
         .steps
         .iter()
         .any(|s| s.kind() == StepKind::StructTransfer && s.state() == StepState::Failed);
-    let is_named = words.contains(&project.name) && (in_schema || NAMED_STOPS.contains(&error.code.as_str()));
+    let is_unlogged = words.contains("does not log generated column");
+    let is_named = words.contains(&project.name)
+        && (in_schema || is_unlogged || NAMED_STOPS.contains(&error.code.as_str()));
     ensure!(
         is_named,
         "the project stopped without naming a statement: {words}"

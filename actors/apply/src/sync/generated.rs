@@ -6,7 +6,7 @@ use oms_core::{LogEvent, TablePair};
 
 use crate::ApplyError;
 
-/// Finds updates that lack the new value of such a column, which would keep its old one. Pure.
+/// Finds changes that lack the new value of such a column: after an update it would keep its old one. Pure.
 pub(super) struct WrittenGenerated(Arc<Vec<TablePair>>);
 
 impl WrittenGenerated {
@@ -17,11 +17,11 @@ impl WrittenGenerated {
     }
 
     /// # Errors
-    /// [`ApplyError::GeneratedNotLogged`] for an update that has all other columns. In a partial image absent means unchanged.
+    /// [`ApplyError::GeneratedNotLogged`] for a row that has all other columns. In a partial image absent means unchanged.
     pub(super) fn check(&self, events: &[LogEvent]) -> Result<(), ApplyError> {
         for event in events {
             if let LogEvent::Row(change) = event
-                && let (Some(_), Some(after)) = (&change.before, &change.after)
+                && let Some(after) = &change.after
                 && let Some(pair) = self.0.get(change.table as usize)
                 && let Some(absent) = written(pair).find(|c| after.get(*c).is_absent())
                 && let Some(column) = pair.source.columns.get(absent)

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::ensure;
 use oms_proto::error_of;
 use oms_proto::v1::{
-    CreateProjectRequest, ObjectKind, ProjectRequest, ProjectSpec, ProjectState, PutTemplateRequest,
-    RocketmqOptions, StepKind, StepState,
+    CreateProjectRequest, FullOptions, ObjectKind, ProjectRequest, ProjectSpec, ProjectState,
+    PutTemplateRequest, StepKind, StepState,
 };
 use oms_testbed::{
     Auditor, Bank, BankOptions, Deployment, DeploymentOptions, OmsNode, Place, ProjectClient, compare_tables,
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The feature level of this version.
-const LEVEL: u32 = 6;
+const LEVEL: u32 = 7;
 /// The feature level that templates need, and all that is told of objects.
 const TEMPLATES: u32 = 4;
 /// The feature level from which on nodes talk under TLS.
@@ -123,7 +123,10 @@ async fn template(
 /// Options that came with this version's feature level.
 fn newest_spec() -> ProjectSpec {
     ProjectSpec {
-        rocketmq: Some(RocketmqOptions::default()),
+        full: Some(FullOptions {
+            lock_keyless_tables: true,
+            ..Default::default()
+        }),
         ..Default::default()
     }
 }

@@ -173,8 +173,8 @@ impl OmsNode {
         command.env_remove("OMSNODE_TESTBED_DIR");
         command.env_remove("OMSNODE_OLD_BIN");
         command.env("OMSNODE_DISK_RESERVE_MB", "64");
-        // Tests call from outside of the nodes' namespaces. Older versions do not know the setting.
-        if self.home.namespace.is_some() && program == binary()? {
+        // Tests call from outside of the nodes' namespaces.
+        if self.home.namespace.is_some() {
             command.env("OMSNODE_CLIENTS", "anyone");
         }
         command.envs(self.environment.iter().map(|(a, b)| (a.as_str(), b.as_str())));

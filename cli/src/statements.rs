@@ -1,5 +1,6 @@
 //! A file of SQL statements, as the user edits it.
 
+use oms_sql::{Dialect, LexError, Lexer};
 use thiserror::Error;
 
 /// Why a text is not a list of statements.
@@ -24,105 +25,42 @@ pub enum StatementError {
 /// # Errors
 /// A quote or comment without an end, and a text without any statement.
 pub fn split_statements(text: &str) -> Result<Vec<String>, StatementError> {
+    let open = |error: LexError| StatementError::Open {
+        line: text.get(..error.offset()).unwrap_or(text).matches('\n').count() + 1,
+        what: match error {
+            LexError::OpenQuote(_) => "a quote",
+            LexError::OpenComment(_) | LexError::Comment(_) => "a comment",
+        },
+    };
+    let dialect = Dialect {
+        unicode_spaces: true,
+        ..Dialect::CLIENT
+    };
+    let mut lexer = Lexer::new(text, dialect);
     let mut statements = Vec::new();
-    let mut current = String::new();
-    let mut has_words = false;
-    let mut line = 1;
-    let mut chars = text.chars().peekable();
-    while let Some(c) = chars.next() {
-        let opened = line;
-        if c == '\n' {
-            line += 1;
+    let (mut start, mut has_words) = (0, false);
+    loop {
+        let token = lexer.next_token().map_err(open)?;
+        if token
+            .as_ref()
+            .is_some_and(|t| !t.is(";") || lexer.in_versioned_comment())
+        {
+            has_words = true;
+            continue;
         }
-        match c {
-            ';' => {
-                if has_words {
-                    statements.push(current.trim().to_owned());
-                }
-                current.clear();
-                has_words = false;
-            }
-            '\'' | '"' | '`' => {
-                has_words = true;
-                current.push(c);
-                let mut closed = false;
-                while let Some(q) = chars.next() {
-                    current.push(q);
-                    line += usize::from(q == '\n');
-                    if q == '\\' && c != '`' {
-                        if let Some(escaped) = chars.next() {
-                            current.push(escaped);
-                            line += usize::from(escaped == '\n');
-                        }
-                    } else if q == c {
-                        // A doubled quote closes and opens again, which comes to the same.
-                        closed = true;
-                        break;
-                    }
-                }
-                if !closed {
-                    return Err(StatementError::Open {
-                        line: opened,
-                        what: "a quote",
-                    });
-                }
-            }
-            '#' => to_line_end(&mut chars, &mut current, c),
-            '-' if chars.peek() == Some(&'-') && dashes_begin_comment(&chars) => {
-                to_line_end(&mut chars, &mut current, c);
-            }
-            '/' if chars.peek() == Some(&'*') => {
-                current.push(c);
-                current.extend(chars.next());
-                // What a server executes inside `/*! … */` is a statement.
-                has_words |= matches!(chars.peek(), Some('!' | 'M'));
-                let mut closed = false;
-                while let Some(q) = chars.next() {
-                    current.push(q);
-                    line += usize::from(q == '\n');
-                    if q == '*' && chars.peek() == Some(&'/') {
-                        current.extend(chars.next());
-                        closed = true;
-                        break;
-                    }
-                }
-                if !closed {
-                    return Err(StatementError::Open {
-                        line: opened,
-                        what: "a comment",
-                    });
-                }
-            }
-            _ => {
-                has_words |= !c.is_whitespace();
-                current.push(c);
-            }
+        let end = token.as_ref().map_or(text.len(), |t| t.start);
+        if std::mem::take(&mut has_words) {
+            statements.extend(text.get(start..end).map(|s| s.trim().to_owned()));
         }
-    }
-    if has_words {
-        statements.push(current.trim().to_owned());
+        start = lexer.offset();
+        if token.is_none() {
+            break;
+        }
     }
     if statements.is_empty() {
         Err(StatementError::Empty)
     } else {
         Ok(statements)
-    }
-}
-
-type Chars<'a> = std::iter::Peekable<std::str::Chars<'a>>;
-
-/// Two dashes begin a comment only before white space or at the end: `5--3` is a sum.
-fn dashes_begin_comment(chars: &Chars<'_>) -> bool {
-    let mut ahead = chars.clone();
-    ahead.next();
-    ahead.next().is_none_or(char::is_whitespace)
-}
-
-fn to_line_end(chars: &mut Chars<'_>, current: &mut String, first: char) {
-    current.push(first);
-    // The line's end itself is left to the caller, who counts lines.
-    while let Some(c) = chars.next_if(|c| *c != '\n') {
-        current.push(c);
     }
 }
 

@@ -6,9 +6,15 @@ use serde_json::Value;
 
 /// Crates in layers: a crate may depend on crates of lower layers only.
 const LAYERS: &[&[&str]] = &[
-    &["oms-types"],
+    &["oms-types", "oms-charset", "oms-sql"],
     &["oms-core", "oms-proto", "oms-kv", "oms-config", "oms-telemetry"],
-    &["oms-changelog", "oms-schema", "oms-meta", "oms-codec"],
+    &[
+        "oms-changelog",
+        "oms-schema",
+        "oms-meta",
+        "oms-codec",
+        "oms-transform",
+    ],
     &["oms-apply", "oms-verify", "oms-publish"],
     &["oms-mysql", "oms-kafka", "oms-rocketmq", "oms-raft"],
     &["oms-oceanbase", "oms-actors"],

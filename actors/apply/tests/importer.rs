@@ -1,8 +1,6 @@
 //! Full import, and its hand-over to incremental synchronization.
 #![allow(clippy::print_stdout)]
 
-use crate::model;
-
 use std::{sync::Arc, time::Duration};
 
 use model::*;
@@ -11,9 +9,11 @@ use oms_apply::{
     SyncEnd, SyncPlan, Synchronizer, TableState, Workers, resume_or_initialize,
     testing::{Fault, MemorySink, MemorySource},
 };
-use oms_core::{Position, RowChange, Sink, TableSchema, codes};
+use oms_core::{Backoff, Position, RowChange, Sink, TableSchema, codes};
 use proptest::prelude::*;
 use tokio_util::sync::CancellationToken;
+
+use crate::model;
 
 fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread()
@@ -32,8 +32,7 @@ fn small() -> ImportConfig {
         chunk_rows: 2,
         batch_bytes: 60,
         retry: RetryPolicy {
-            first_delay: Duration::from_micros(200),
-            max_delay: Duration::from_millis(2),
+            backoff: Backoff::new(Duration::from_micros(200), Duration::from_millis(2)),
             window: Duration::from_secs(20),
         },
         ..ImportConfig::default()
@@ -369,8 +368,7 @@ fn transient_failures_stand_after_the_window() {
         let begun = tokio::time::Instant::now();
         let config = ImportConfig {
             retry: RetryPolicy {
-                first_delay: Duration::from_millis(100),
-                max_delay: Duration::from_secs(5),
+                backoff: Backoff::new(Duration::from_millis(100), Duration::from_secs(5)),
                 window: Duration::from_secs(60),
             },
             ..small()

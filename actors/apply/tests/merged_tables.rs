@@ -1,22 +1,23 @@
 //! Several tables of a source as one: import, changes, keys that are in several of them.
 
-use crate::model;
-
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use model::*;
 use oms_apply::{
-    EventFeed, EventSource, ImportConfig, ImportEnd, ImportReport, ImportTuning, Importer, MergedSource,
-    MergedTables, RetryPolicy, SyncConfig, SyncEnd, SyncPlan, Synchronizer, Workers, resume_or_initialize,
+    EventFeed, EventSource, ImportConfig, ImportEnd, ImportReport, ImportTuning, Importer, RetryPolicy,
+    SyncConfig, SyncEnd, SyncPlan, Synchronizer, Workers, resume_or_initialize,
     testing::{MemorySink, MemorySource},
 };
 use oms_core::{
-    Capture, ChunkRange, Failure, KeyOrder, LogDecoder, LogEvent, Position, RecordFlags, Row, RowChange,
-    Sink as _, Source, TableMap, TableName, TablePair, TableSchema, Value, codes,
+    Backoff, Capture, ChunkRange, Failure, KeyOrder, LogDecoder, LogEvent, Position, RecordFlags, Row,
+    RowChange, Sink as _, Source, TableMap, TableName, TablePair, TableSchema, Value, codes,
 };
+use oms_transform::{MergedSource, MergedTables};
 use proptest::prelude::*;
 use tokio_util::sync::CancellationToken;
+
+use crate::model;
 
 const MEMBERS: [&str; 3] = ["one", "two", "three"];
 
@@ -76,8 +77,7 @@ impl World {
             chunk_rows: 3,
             batch_bytes: 60,
             retry: RetryPolicy {
-                first_delay: Duration::from_micros(200),
-                max_delay: Duration::from_millis(2),
+                backoff: Backoff::new(Duration::from_micros(200), Duration::from_millis(2)),
                 window: Duration::from_secs(20),
             },
             ..ImportConfig::default()

@@ -37,7 +37,7 @@ impl Chain {
         payload_len: usize,
     ) -> Result<LogSeq, &'static str> {
         let seq = self.last.next();
-        if flags.contains(RecordFlags::HEARTBEAT) || flags.contains(RecordFlags::TXN_ABORT) {
+        if flags.has(RecordFlags::HEARTBEAT) || flags.has(RecordFlags::TXN_ABORT) {
             if flags != RecordFlags::HEARTBEAT && flags != RecordFlags::TXN_ABORT {
                 return Err("a heartbeat or abort record has no other flag");
             }
@@ -53,14 +53,14 @@ impl Chain {
             if self.open_txn.is_none() {
                 return Err("an abort without an open transaction");
             }
-        } else if flags.contains(RecordFlags::TXN_FIRST) {
+        } else if flags.has(RecordFlags::TXN_FIRST) {
             if self.open_txn.is_some() {
                 return Err("a transaction begins inside another");
             }
         } else if self.open_txn.is_none() {
             return Err("a record outside of a transaction");
         }
-        let advances = flags.contains(RecordFlags::TXN_LAST) || flags == RecordFlags::HEARTBEAT;
+        let advances = flags.has(RecordFlags::TXN_LAST) || flags == RecordFlags::HEARTBEAT;
         match (advances, position) {
             (true, None) => {
                 return Err("a record that ends a transaction or is a heartbeat needs a position");

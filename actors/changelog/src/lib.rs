@@ -2,8 +2,8 @@
 //! source's order, until every reader is done with it.
 //!
 //! - [`ChangeLog`] is the contract: one [`LogWriter`], any number of [`LogReader`]s, retention.
-//! - [`SegmentLog`] keeps the log in checksummed segment files; [`MemoryLog`] keeps it in bounded memory
-//!   for simulation. Both pass the same suite in [`testing`].
+//! - [`SegmentLog`] keeps the log in checksummed segment files; `MemoryLog` keeps it in bounded memory
+//!   for simulation. Both pass the same suite in `testing` (both behind the feature of that name).
 //! - Records are opaque source-format bytes between transaction marks; see [`RecordFlags`].
 //!
 //! The format and the reasons are on the page `node/docs/change-log.md`.
@@ -11,18 +11,22 @@
 mod chain;
 mod error;
 mod log;
+#[cfg(feature = "testing")]
 mod memory;
 mod pins;
 mod position;
 mod record;
 mod segment;
 mod seq;
+#[cfg(feature = "testing")]
 pub mod testing;
 
 pub use error::{ChangeLogError, Result};
 pub use log::{ChangeLog, LogReader, LogStats, LogWriter, ReadFrom, Retained, RetentionPolicy};
+#[cfg(feature = "testing")]
 pub use memory::MemoryLog;
+pub use oms_core::RecordFlags;
 pub use position::EncodedPosition;
-pub use record::{LogRecord, MAX_PAYLOAD, NewRecord, RecordFlags};
+pub use record::{LogRecord, MAX_PAYLOAD, NewRecord};
 pub use segment::{LogConfig, LogId, LogOrigin, Recovery, SegmentLog};
 pub use seq::LogSeq;

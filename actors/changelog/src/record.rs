@@ -1,76 +1,12 @@
 use std::fmt;
-use std::ops::BitOr;
 
 use bytes::Bytes;
-use oms_core::Position;
+use oms_core::{Position, RecordFlags};
 
 use crate::{EncodedPosition, LogSeq, Result};
 
 /// The largest payload of one record. The largest packet a MySQL-family server sends is 1 GiB.
 pub const MAX_PAYLOAD: usize = 1 << 30;
-
-/// Where a record stands in its transaction.
-///
-/// The log refuses an order that makes no sense: data records lie between `TXN_FIRST` and `TXN_LAST`
-/// (one record may be both), transactions do not nest, and heartbeats stand between transactions.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub struct RecordFlags(u16);
-
-impl RecordFlags {
-    /// Inside a transaction, neither first nor last.
-    pub const NONE: Self = Self(0);
-    /// Opens a transaction.
-    pub const TXN_FIRST: Self = Self(1);
-    /// Ends a transaction; carries the position.
-    pub const TXN_LAST: Self = Self(2);
-    /// Everything since the last `TXN_FIRST` is void; the source sends it again. No payload, no position.
-    pub const TXN_ABORT: Self = Self(4);
-    /// The position advanced without data. No payload.
-    pub const HEARTBEAT: Self = Self(8);
-
-    const KNOWN: u16 = 15;
-
-    /// True when all of `other` is set.
-    pub fn contains(self, other: Self) -> bool {
-        self.0 & other.0 == other.0
-    }
-
-    /// The bits as they are stored.
-    pub fn bits(self) -> u16 {
-        self.0
-    }
-
-    /// The flags for stored bits; `None` for a bit this version does not know.
-    pub fn from_bits(bits: u16) -> Option<Self> {
-        (bits & !Self::KNOWN == 0).then_some(Self(bits))
-    }
-}
-
-impl BitOr for RecordFlags {
-    type Output = Self;
-    fn bitor(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
-}
-
-impl fmt::Debug for RecordFlags {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = [
-            (Self::TXN_FIRST, "FIRST"),
-            (Self::TXN_LAST, "LAST"),
-            (Self::TXN_ABORT, "ABORT"),
-            (Self::HEARTBEAT, "HEARTBEAT"),
-        ];
-        f.debug_set()
-            .entries(
-                names
-                    .iter()
-                    .filter(|(flag, _)| self.contains(*flag))
-                    .map(|(_, name)| name),
-            )
-            .finish()
-    }
-}
 
 /// A record to be appended. Made by the constructors, which cannot combine flags wrongly.
 #[derive(Clone)]

@@ -94,8 +94,8 @@ async fn acknowledged_records_survive_kill_9() {
                 open_txn = false;
                 continue;
             }
-            assert_eq!(open_txn, !record.flags.contains(RecordFlags::TXN_FIRST));
-            open_txn = !record.flags.contains(RecordFlags::TXN_LAST);
+            assert_eq!(open_txn, !record.flags.has(RecordFlags::TXN_FIRST));
+            open_txn = !record.flags.has(RecordFlags::TXN_LAST);
             assert_eq!(record.payload[..8], record.seq.0.to_le_bytes());
         }
         log.close().await.unwrap();

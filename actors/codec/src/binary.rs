@@ -1,20 +1,16 @@
 //! Bytes as text.
 
-const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+use std::io::Write as _;
+
+use base64::{engine::general_purpose::STANDARD, write::EncoderWriter};
+
 const HEX: &[u8; 16] = b"0123456789ABCDEF";
 
 /// Appends base64 of RFC 4648, padded.
 pub(crate) fn base64(bytes: &[u8], out: &mut Vec<u8>) {
-    out.reserve(bytes.len().div_ceil(3) * 4);
-    for three in bytes.chunks(3) {
-        let at = |i: usize| u32::from(three.get(i).copied().unwrap_or_default());
-        let bits = at(0) << 16 | at(1) << 8 | at(2);
-        let digit = |shift: u32| BASE64[(bits >> shift & 63) as usize];
-        out.push(digit(18));
-        out.push(digit(12));
-        out.push(if three.len() > 1 { digit(6) } else { b'=' });
-        out.push(if three.len() > 2 { digit(0) } else { b'=' });
-    }
+    let mut writer = EncoderWriter::new(out, &STANDARD);
+    // Writing to a vector cannot fail.
+    let _ = writer.write_all(bytes).and_then(|()| writer.finish());
 }
 
 /// Appends base 16, upper case.

@@ -7,7 +7,6 @@
 
 mod binary;
 mod change;
-mod charset;
 mod connect;
 mod encoder;
 mod error;

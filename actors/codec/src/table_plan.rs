@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use oms_charset::Decoder;
 use oms_core::{Column, ColumnType, TableName, TableSchema};
 
 use crate::{
     CodecError, Encoding, Format, SchemaBlock, Settings,
-    charset::Charset,
     connect::{Schemas, avro_name},
     json,
     settings::Tool,
@@ -51,7 +51,7 @@ pub(crate) struct ColumnPlan {
     /// Whether it is in the messages; else it is here for the key only.
     pub(crate) sent: bool,
     pub(crate) column: Column,
-    pub(crate) charset: Charset,
+    pub(crate) charset: Decoder,
     pub(crate) names: TypeName,
     /// `"name":`
     pub(crate) label: Vec<u8>,
@@ -412,18 +412,26 @@ impl ColumnPlan {
         }
         // The members of ENUM and SET are UTF-8 whatever the column's set is.
         let charset = match &column.ty {
-            _ if !read => Charset::Utf8,
             ColumnType::Char { charset, .. }
             | ColumnType::VarChar { charset, .. }
-            | ColumnType::Text { charset, .. } => {
-                Charset::find(charset).ok_or_else(|| CodecError::UnknownCharset {
-                    table: table.clone(),
-                    column: column.name.clone(),
-                    charset: charset.clone(),
-                })?
+            | ColumnType::Text { charset, .. }
+                if read =>
+            {
+                charset.as_str()
             }
-            _ => Charset::Utf8,
+            _ => "utf8mb4",
         };
+        // Applications store surrogate pairs in UCS-2, and consumers want the character.
+        let name = if charset.eq_ignore_ascii_case("ucs2") {
+            "utf16"
+        } else {
+            charset
+        };
+        let charset = Decoder::find(name).ok_or_else(|| CodecError::UnknownCharset {
+            table: table.clone(),
+            column: column.name.clone(),
+            charset: charset.to_owned(),
+        })?;
         let mut label = Vec::new();
         json::string(&column.name, &mut label);
         label.push(b':');

@@ -94,23 +94,9 @@ pub(crate) fn unix_seconds(micros: i64, out: &mut Vec<u8>) {
     fraction((micros % 1_000_000) as u32, Fraction::Trimmed, out);
 }
 
-/// Whether the calendar has this date.
-pub(crate) fn possible(date: CivilDate) -> bool {
-    let CivilDate { year, month, day } = date;
-    let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    let days = match month {
-        1 | 3 | 5 | 7 | 8 | 10 | 12 => 31,
-        4 | 6 | 9 | 11 => 30,
-        2 if leap => 29,
-        2 => 28,
-        _ => 0,
-    };
-    (1..=days).contains(&day)
-}
-
 /// Days from 1970-01-01 to a date; `None` where the calendar does not have it.
 pub(crate) fn epoch_days(date: CivilDate) -> Option<i64> {
-    if !possible(date) {
+    if !date.exists() {
         return None;
     }
     let at = CivilDateTime {

@@ -174,10 +174,10 @@ fn columns_and_settings_that_cannot_be_are_refused() {
         CodecError::ReservedColumn { .. }
     ));
     assert!(matches!(
-        refused(Format::Canal, "c", varchar("gbk")),
+        refused(Format::Canal, "c", varchar("klingon")),
         CodecError::UnknownCharset { .. }
     ));
-    let schema = table("t", &[("a", int(4, false)), ("c", varchar("gbk"))], &["a"]);
+    let schema = table("t", &[("a", int(4, false)), ("c", varchar("klingon"))], &["a"]);
     let only = |names: &[&str], sharding: &[&str]| {
         let owned = |n: &[&str]| n.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>();
         TablePlan::new(

@@ -10,23 +10,27 @@
 //! * a [`Source`] reads (schema, snapshot chunks, log), a [`Sink`] writes. The only way to write
 //!   rows is a [`Claim`], which fences every earlier owner first.
 
+mod backoff;
 mod cascade;
 mod change;
 mod checkpoint;
 mod chunk_ends;
 mod condition;
 mod conflict_rule;
+mod dialect;
 mod digest;
 mod engine;
 mod error;
 mod gtid;
 pub mod json;
+mod members;
 mod message_sink;
 mod name;
 mod position;
 mod precheck;
 mod pressure;
 mod progress;
+mod record_flags;
 mod records;
 mod row;
 mod row_writer;
@@ -41,22 +45,26 @@ mod temporal;
 pub mod testing;
 mod value;
 
+pub use backoff::Backoff;
 pub use cascade::{Cascade, CascadeAction, CascadeEdge, CascadeGraph, ParentChange};
 pub use change::{DdlContext, LogEvent, LoggedDdl, RowChange, TableMap};
 pub use checkpoint::{AppliedSet, ApplyCheckpoint, LaneState, Watermark};
 pub use chunk_ends::ChunkEnds;
 pub use condition::{ConditionValue, RowCondition, RowOperator};
 pub use conflict_rule::{CONFLICTS, ChangeKind, ConflictRule, RowConflict, RowMatch, Verdict};
+pub use dialect::SqlDialect;
 pub use digest::{ChunkDigest, DigestColumn, DigestForm, RowDigest};
 pub use engine::Engine;
 pub use error::Failure;
 pub use gtid::{Gtid, GtidParseError, MariaDbGtidPosition, MysqlGtidSet};
+pub use members::{enum_label, set_labels};
 pub use message_sink::{Message, MessageClaim, MessageProducer, MessageSink, PARTITION_NOTES, TopicPlan};
 pub use name::{ObjectKind, ObjectName, TableName};
 pub use position::{BinlogPosition, GtidState, Position, ScnPosition, ScnStatement};
 pub use precheck::{PrecheckItem, PrecheckSide, PrecheckStatus};
 pub use pressure::{Memstore, PressureGauge, ReplicaLag};
 pub use progress::{Counters, CountersSnapshot};
+pub use record_flags::RecordFlags;
 pub use records::{Record, RecordReader, RecordWriter};
 pub use row::{Row, RowBuilder, RowError};
 pub use row_writer::RowWriter;
@@ -66,8 +74,8 @@ pub use sink::{
     ExistingRows, LaneId, Origin, RowOp, Sink, SinkOptions, WriteOutcome,
 };
 pub use source::{
-    Capture, CapturedRecord, ChunkRange, DecodeProgress, KeyOrder, LogDecoder, RecordFlags, RowBatch,
-    SnapshotReader, Source, TableRead,
+    Capture, CapturedRecord, ChunkRange, DecodeProgress, KeyOrder, LogDecoder, RowBatch, SnapshotReader,
+    Source, TableRead,
 };
 pub use table::{Column, ColumnType, Generated, Key, KeyPart, TableSchema};
 pub use table_pair::{ColumnPair, TablePair};

@@ -4,12 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::{
-    ChunkDigest, DigestColumn, Failure, LogEvent, Position, Row, RowCondition, RowDigest, TableMap,
-    TableName, TableSchema, codes,
+    ChunkDigest, DigestColumn, Failure, LogEvent, Position, RecordFlags, Row, RowCondition, RowDigest,
+    TableMap, TableName, TableSchema, codes,
 };
 
 /// A database that rows are read from. Cheap to share; every method may be called at any time and
@@ -85,35 +84,6 @@ pub trait Source: Send + Sync + std::fmt::Debug {
 
     /// A reader of rows, on its own connection.
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure>;
-}
-
-/// What a log record means for transactions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct RecordFlags(pub u8);
-
-impl RecordFlags {
-    /// First record of a transaction.
-    pub const TXN_FIRST: Self = Self(1);
-    /// Last record of a transaction: it is committed.
-    pub const TXN_LAST: Self = Self(2);
-    /// Everything since the last `TXN_FIRST` is void. Has no payload.
-    pub const TXN_ABORT: Self = Self(4);
-    /// The position moved on without data. Has no payload.
-    pub const HEARTBEAT: Self = Self(8);
-    /// State that later records need (for example a format description); not part of a transaction
-    /// and repeated by the source after every reconnect.
-    pub const CONTEXT: Self = Self(16);
-
-    /// Whether all bits of `other` are set.
-    pub const fn has(self, other: Self) -> bool {
-        self.0 & other.0 == other.0
-    }
-
-    /// Both sets of bits.
-    pub const fn with(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
 }
 
 /// A record of a source's log in the source's own format.

@@ -1,4 +1,8 @@
-//! Dates and times as the databases mean them: civil, without a calendar library's opinions.
+//! Dates and times as the databases store them, which includes dates that no calendar has.
+
+use jiff::{SignedDuration, civil};
+
+const EPOCH: civil::DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 
 /// A date. Zero and partial dates (`0000-00-00`, `2024-00-00`, `2024-05-00`) are values of their own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -30,49 +34,42 @@ pub struct CivilDateTime {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Duration(pub i64);
 
+impl CivilDate {
+    /// Whether the proleptic Gregorian calendar has this date.
+    pub fn exists(self) -> bool {
+        self.first_of_month()
+            .is_some_and(|first| (1..=first.days_in_month().cast_unsigned()).contains(&self.day))
+    }
+
+    fn first_of_month(self) -> Option<civil::Date> {
+        civil::Date::new(self.year.try_into().ok()?, self.month.try_into().ok()?, 1).ok()
+    }
+}
+
 impl CivilDateTime {
     /// The civil time in UTC of an instant, given in microseconds since 1970-01-01T00:00:00Z.
     /// `None` outside the years 0 to 9999.
     pub fn from_epoch_micros(micros: i64) -> Option<Self> {
-        let seconds = micros.div_euclid(1_000_000);
-        let fraction = micros.rem_euclid(1_000_000) as u32;
-        let days = seconds.div_euclid(86_400);
-        let of_day = seconds.rem_euclid(86_400) as u32;
-        // Days to civil date in the proleptic Gregorian calendar, by eras of 400 years.
-        let z = days + 719_468;
-        let era = z.div_euclid(146_097);
-        let doe = z.rem_euclid(146_097);
-        let yoe = (doe - doe / 1_460 + doe / 36_524 - doe / 146_096) / 365;
-        let doy = doe - (365 * yoe + yoe / 4 - yoe / 100);
-        let mp = (5 * doy + 2) / 153;
-        let day = (doy - (153 * mp + 2) / 5 + 1) as u8;
-        let month = if mp < 10 { mp + 3 } else { mp - 9 } as u8;
-        let year = yoe + era * 400 + i64::from(month <= 2);
-        let year = u16::try_from(year).ok().filter(|y| *y <= 9_999)?;
+        let at = EPOCH.checked_add(SignedDuration::from_micros(micros)).ok()?;
         Some(Self {
-            date: CivilDate { year, month, day },
-            hour: (of_day / 3_600) as u8,
-            minute: (of_day / 60 % 60) as u8,
-            second: (of_day % 60) as u8,
-            micros: fraction,
+            date: CivilDate {
+                year: at.year().try_into().ok()?,
+                month: at.month().cast_unsigned(),
+                day: at.day().cast_unsigned(),
+            },
+            hour: at.hour().cast_unsigned(),
+            minute: at.minute().cast_unsigned(),
+            second: at.second().cast_unsigned(),
+            micros: at.subsec_nanosecond().cast_unsigned() / 1_000,
         })
     }
 
     /// Microseconds since 1970-01-01T00:00:00Z of this civil time in UTC. `None` for zero and
-    /// partial dates.
+    /// partial dates. Days beyond the end of a month count on into the next.
     pub fn to_epoch_micros(self) -> Option<i64> {
-        let CivilDate { year, month, day } = self.date;
-        if month == 0 || day == 0 {
-            return None;
-        }
-        let y = i64::from(year) - i64::from(month <= 2);
-        let era = y.div_euclid(400);
-        let yoe = y.rem_euclid(400);
-        let m = i64::from(month);
-        let doy = (153 * (if m > 2 { m - 3 } else { m + 9 }) + 2) / 5 + i64::from(day) - 1;
-        let doe = yoe * 365 + yoe / 4 - yoe / 100 + doy;
-        let days = era * 146_097 + doe - 719_468;
-        let seconds = days * 86_400
+        let month = self.date.first_of_month()?.duration_since(EPOCH.date());
+        let seconds = month.as_secs()
+            + i64::from(self.date.day.checked_sub(1)?) * 86_400
             + i64::from(self.hour) * 3_600
             + i64::from(self.minute) * 60
             + i64::from(self.second);

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use oms_changelog::{EncodedPosition, LogId, LogRecord, LogSeq, RecordFlags};
-use oms_core::{Failure, Position, codes};
+use oms_core::{Backoff, Failure, Position, codes};
 use oms_types::ProjectId;
 use tokio::time::sleep;
 
@@ -18,10 +18,10 @@ use super::{
 };
 use crate::ComponentLog;
 
-/// Pause after the first error; doubles with each further one.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// Longest pause.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// Pauses after errors.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), LONGEST_PAUSE);
 
 /// Attempts to find a position in a log that others read, too, and that does not reach back to it.
 const PATIENCE: u32 = 30;
@@ -225,7 +225,7 @@ impl FollowedLog {
             self.border = Border::Encoded(position.clone());
         }
         if let Some(record) = records.last() {
-            let ends = record.position.is_some() || record.flags.contains(RecordFlags::TXN_ABORT);
+            let ends = record.position.is_some() || record.flags.has(RecordFlags::TXN_ABORT);
             self.within = !ends;
             self.next = Some((log_id, record.seq.next()));
             self.last_time_us = record.source_time_us;
@@ -330,10 +330,10 @@ impl FollowedLog {
                 owner(site)
             ));
         }
-        let doubled = FIRST_PAUSE.saturating_mul(1 << self.errors.min(8));
+        let pause = BACKOFF.pause(self.errors);
         self.errors = self.errors.saturating_add(1);
         tokio::select! {
-            () = sleep(doubled.min(LONGEST_PAUSE)) => {}
+            () = sleep(pause) => {}
             () = self.shelf.others().store_left(&self.project, site) => {}
         }
         Ok(())

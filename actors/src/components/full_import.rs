@@ -4,10 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_apply::{
-    CascadeScope, ExistingPolicy, ImportConfig, ImportEnd, ImportReport, ImportTuning, Importer, LeftOut,
-    TableState, Workers,
+    CascadeScope, ExistingPolicy, ImportConfig, ImportEnd, ImportReport, ImportTuning, Importer, TableState,
+    Workers,
 };
 use oms_core::{ClaimToken, Failure, Sink, Source};
+use oms_transform::LeftOut;
 
 use super::{
     incr_sync::left_out_words,

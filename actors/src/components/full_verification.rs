@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_core::{ClaimToken, Failure, Sink, SinkOptions, Source, TableName, TablePair, codes};
+use oms_core::{Backoff, ClaimToken, Failure, Sink, SinkOptions, Source, TableName, TablePair, codes};
 use oms_types::{ComponentId, ComponentKind};
 use oms_verify::{
     Barrier, Charsets, Ended, Results, RunSummary, Scope, SourceAndSink, TableResult, TableStage,
@@ -19,8 +19,7 @@ use crate::{Behavior, Completion, Context, Facts};
 /// How often progress is published.
 const TICK: Duration = Duration::from_millis(250);
 /// How often the destination is asked what was applied.
-const ASK_FIRST: Duration = Duration::from_millis(100);
-const ASK_AT_MOST: Duration = Duration::from_secs(1);
+const ASK: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// How long DDL may take to be applied before a difference in definitions counts.
 const DDL_APPLIED_WITHIN: Duration = Duration::from_secs(60);
 
@@ -186,14 +185,14 @@ struct AppliedBarrier {
 impl Barrier for AppliedBarrier {
     async fn settled(&self) -> Result<(), Failure> {
         let target = self.source.current_position().await?;
-        let mut wait = ASK_FIRST;
+        let mut asked = 0u32;
         loop {
             let applied = self.sink.applied(&self.incr_sync).await?;
             if applied.is_some_and(|a| a.watermark.position >= target) {
                 return Ok(());
             }
-            tokio::time::sleep(wait).await;
-            wait = (wait * 2).min(ASK_AT_MOST);
+            tokio::time::sleep(ASK.pause(asked)).await;
+            asked = asked.saturating_add(1);
         }
     }
 }

@@ -4,13 +4,14 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_apply::{
-    ApplyProgress, CascadeScope, ClimbConfig, CommitOrder, LeftOut, Setback, SyncConfig, SyncEnd, SyncPlan,
+    ApplyProgress, CascadeScope, ClimbConfig, CommitOrder, Setback, SyncConfig, SyncEnd, SyncPlan,
     Synchronizer, resume_or_initialize,
 };
 use oms_core::{
     ApplyCheckpoint, Claim, ClaimToken, ConflictRule, Counters, Failure, Position, Sink, SinkOptions, Source,
     TableMap, TableName, TablePair, codes,
 };
+use oms_transform::LeftOut;
 use oms_types::ProjectId;
 use tokio::sync::watch;
 

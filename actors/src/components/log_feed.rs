@@ -7,7 +7,7 @@ use std::{
 
 use async_trait::async_trait;
 use oms_apply::{EventFeed, EventSource};
-use oms_changelog::{LogId, LogRecord, LogSeq, RecordFlags as LogFlags};
+use oms_changelog::{LogId, LogRecord, LogSeq};
 use oms_core::{
     CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, Position, RecordFlags, Row, Source,
     TableMap,
@@ -118,7 +118,7 @@ impl LogEventFeed {
             let next = logged.seq.next();
             // Made where it is used: moving a record about costs as much as decoding a small one.
             let record = CapturedRecord {
-                flags: captured_flags(logged.flags),
+                flags: logged.flags,
                 source_time_us: logged.source_time_us,
                 position: match &logged.position {
                     Some(position) => Some(position.decode().map_err(failure_of)?),
@@ -170,19 +170,4 @@ fn size(event: &LogEvent) -> usize {
             .sum(),
         _ => 0,
     }
-}
-
-fn captured_flags(logged: LogFlags) -> RecordFlags {
-    let mut flags = RecordFlags::default();
-    for (theirs, ours) in [
-        (LogFlags::TXN_FIRST, RecordFlags::TXN_FIRST),
-        (LogFlags::TXN_LAST, RecordFlags::TXN_LAST),
-        (LogFlags::TXN_ABORT, RecordFlags::TXN_ABORT),
-        (LogFlags::HEARTBEAT, RecordFlags::HEARTBEAT),
-    ] {
-        if logged.contains(theirs) {
-            flags = flags.with(ours);
-        }
-    }
-    flags
 }

@@ -28,7 +28,7 @@ mod verifier;
 
 pub use compare::{Charsets, Utf8Charsets};
 pub use error::VerifyError;
-pub use inspect::{ColumnValues, InspectedDifference, Inspector, KeyValue, PREAMBLE};
+pub use inspect::{ColumnValues, InspectedDifference, Inspector, KeyValue};
 
 pub use options::{Pacing, Preset, Scope, VerifyOptions};
 pub use progress::{TableProgress, TableStage, VerifyProgress};

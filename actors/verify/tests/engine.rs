@@ -616,8 +616,11 @@ fn differences_are_shown_with_values_and_corrections() {
     let (world, pairs) = world_of(&[planted, keyless]);
     let records = MemoryRecords::default();
     let (_, outcome) = runtime().block_on(verify(&records, &world, pairs.clone(), &Setup::new()));
-    let inspector =
-        oms_verify::Inspector::new(std::sync::Arc::new(world.clone()), std::sync::Arc::new(Latin1));
+    let inspector = oms_verify::Inspector::new(
+        std::sync::Arc::new(world.clone()),
+        std::sync::Arc::new(Latin1),
+        std::sync::Arc::new(oms_mysql::MysqlSql),
+    );
     let inspect = |table: usize| {
         let mut shown = runtime()
             .block_on(inspector.inspect(&pairs[table], &outcome[table].1, true))

@@ -5,9 +5,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use oms_core::{
     ClaimToken, ComponentId, Epoch, Failure, Record, RecordWriter, Sink, SinkOptions, SnapshotReader,
-    TableName, TablePair, TableSchema,
+    SqlDialect as _, TableName, TablePair, TableSchema,
 };
 use oms_mysql::{
+    MysqlSql,
     catalog::Catalog,
     connection::{self, Endpoint, Secret, ServerInfo, TlsMode, connect},
     sink::MysqlSink,
@@ -16,8 +17,8 @@ use oms_mysql::{
 use oms_oceanbase::OceanBaseSink;
 use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 use oms_verify::{
-    Difference, Ended, Inspector, PREAMBLE, Results, RunSummary, Scope, Side, Sides, TableResult,
-    Utf8Charsets, Verification, Verifier,
+    Difference, Ended, Inspector, Results, RunSummary, Scope, Side, Sides, TableResult, Utf8Charsets,
+    Verification, Verifier,
 };
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -386,8 +387,8 @@ async fn planted_differences_are_found_and_corrected(kind: ServerKind) {
     assert_eq!(counts("plain"), (12, 8, 0));
     assert_eq!(found.source_only + found.destination_only + found.mismatched, 100);
 
-    let inspector = Inspector::new(bed.sides.clone(), Arc::new(Utf8Charsets));
-    for statement in PREAMBLE.split_inclusive(';') {
+    let inspector = Inspector::new(bed.sides.clone(), Arc::new(Utf8Charsets), Arc::new(MysqlSql));
+    for statement in MysqlSql.preamble().split_inclusive(';') {
         client.query_drop(statement.trim()).await.unwrap();
     }
     // Owners that are killed find together what one owner finds.

@@ -1,11 +1,12 @@
 //! What a project does about foreign keys with CASCADE and SET NULL.
 
-use oms_apply::{CascadeScope, MergedTables};
+use oms_apply::CascadeScope;
 use oms_core::{Failure, PrecheckItem, PrecheckSide, PrecheckStatus, TableName, codes};
 use oms_proto::{
     meta::SelectedObject,
     v1::{self, PartialRows, ProjectSpec},
 };
+use oms_transform::MergedTables;
 
 use super::{both_ways, table_name};
 use crate::{connectors::Connector, selection::choices};

@@ -11,7 +11,6 @@ use oms_actors::{
     DdlDecision, DefinitionPorts, FollowSettings, FollowedSelection, SourceDefinitions, SourceFacts,
     ZoneFacts,
 };
-use oms_apply::TableChoices;
 use oms_core::{Failure, Source, TableName};
 use oms_mysql::{
     catalog::{Catalog, ObjectType, outline},
@@ -26,6 +25,7 @@ use oms_schema::{
     ForeignKeyDefinition, IndexDefinition, IndexKind, IndexPart, PartitionDefinition, PartitionMethod,
     PartitionValues, Partitioning, SchemaTracker, TableDefinition, TrackerRules,
 };
+use oms_transform::TableChoices;
 
 use super::{
     position,

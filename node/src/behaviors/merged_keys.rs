@@ -1,9 +1,9 @@
 //! Looks for keys that several of the tables have which are to become one, before anything is copied.
 
 use mysql_async::prelude::Queryable as _;
-use oms_apply::MergedTables;
 use oms_core::{Failure, PrecheckItem, PrecheckSide, PrecheckStatus, TableName, TableSchema, codes};
 use oms_mysql::connection::{Side, connect, failure};
+use oms_transform::MergedTables;
 
 use super::precheck::listed;
 use crate::connectors::Connector;

@@ -1,7 +1,6 @@
 //! From a record in the metadata to the work of a component.
 
 mod cascades;
-mod charsets;
 mod definitions;
 mod loops;
 mod merged_keys;
@@ -23,7 +22,8 @@ use oms_actors::{
     Behavior, FullImport, FullImportSettings, FullVerification, FullVerificationSettings, IncrSync,
     IncrSyncSettings, Lanes, Live, Mapping, Settle, SharedStore, Shelf, Store, StoreSettings,
 };
-use oms_apply::{ImportTuning, LeftOut, MergedSource, MergedTables, ShapedSource, TextDecoder, Workers};
+use oms_apply::{ImportTuning, Workers};
+use oms_charset::Charsets;
 use oms_core::{ComponentId, ComponentKind, Failure, Position, Sink, Source, TableName, codes};
 use oms_mysql::binlog::OwnWrites;
 use oms_oceanbase::FollowedTables;
@@ -35,13 +35,8 @@ use oms_proto::{
         VerifyScope,
     },
 };
+use oms_transform::{LeftOut, MergedSource, MergedTables, ShapedSource};
 use oms_verify::{Pacing, Preset, Scope, VerifyOptions};
-
-pub(crate) use precheck::precheck_items;
-pub(crate) use publishing::{creates_topics, options as message_options, plan as topic_plan, publication};
-pub(crate) use schema::{SchemaPlanning, shown, summary};
-pub(crate) use shared_topics::item as shared_topics;
-pub(crate) use switchover::{Ends, deferred, hidden_programs, sub_step, way_back_missing};
 
 use crate::{
     connectors::Connector,
@@ -50,6 +45,12 @@ use crate::{
     secrets::Vault,
     selection::{MOST_PUBLISHING_WORKERS, NewTables, choices, conflict_rule},
 };
+
+pub(crate) use precheck::precheck_items;
+pub(crate) use publishing::{creates_topics, options as message_options, plan as topic_plan, publication};
+pub(crate) use schema::{SchemaPlanning, shown, summary};
+pub(crate) use shared_topics::item as shared_topics;
+pub(crate) use switchover::{Ends, deferred, hidden_programs, sub_step, way_back_missing};
 
 /// Most workers that full import starts by itself.
 const MOST_IMPORT_WORKERS: usize = 16;
@@ -526,13 +527,13 @@ fn merged(project: &ProjectRecord) -> MergedTables {
 }
 
 /// Decodes texts for row filters, with the tables that the sinks convert with.
-pub(crate) fn text_decoder() -> Arc<dyn TextDecoder> {
-    Arc::new(charsets::ServerCharsets::default())
+pub(crate) fn text_decoder() -> Arc<dyn Charsets> {
+    Arc::new(oms_charset::ServerCharsets::default())
 }
 
 /// The tables as full verification numbers and decodes them.
 pub(crate) fn server_charsets() -> Arc<dyn oms_verify::Charsets> {
-    Arc::new(charsets::ServerCharsets::default())
+    Arc::new(oms_charset::ServerCharsets::default())
 }
 
 fn steps_include(project: &ProjectRecord, kind: StepKind) -> bool {

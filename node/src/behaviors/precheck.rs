@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_actors::{Behavior, Completion, Context, Mapping};
-use oms_apply::{MergedSource, MergedTables, Shape, ShapedSource};
 use oms_core::{
     Failure, PrecheckItem, PrecheckSide, PrecheckStatus, Source as _, TableName, TableSchema, codes,
 };
@@ -17,6 +16,7 @@ use oms_proto::{
     meta::{QualifiedName, SelectedObject, SetPrecheckItems},
     v1::{self, DdlSynchronization, KafkaOptions, PartialRows, ProjectSpec, StepKind},
 };
+use oms_transform::{MergedSource, MergedTables, Shape, ShapedSource};
 
 use super::{
     cascades, loops, merged_keys, publishing, rocketmq,

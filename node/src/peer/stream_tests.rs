@@ -391,7 +391,7 @@ async fn a_reset_within_a_transaction_costs_nothing() {
     );
     let aborts = seen
         .iter()
-        .filter(|r| r.flags.contains(RecordFlags::TXN_ABORT))
+        .filter(|r| r.flags.has(RecordFlags::TXN_ABORT))
         .count();
     assert_eq!(aborts, 0);
 }

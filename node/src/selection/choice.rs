@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use oms_apply::{AddedColumn, ChangeKinds, Shape, TableShape, TextDecoder, added_column_type, check_syntax};
+use oms_charset::Charsets;
 use oms_core::{Failure, Source, TableName, codes};
 use oms_meta::steps_of;
 use oms_proto::{
     meta::SelectedObject,
     v1::{DdlSynchronization, DmlSelection, PartialRows, ProjectSpec, StepKind, TableSelection},
 };
+use oms_transform::{AddedColumn, ChangeKinds, Shape, TableShape, added_column_type, check_syntax};
 
 /// The kinds of changes that a selection names; none means all.
 fn kinds(dml: &DmlSelection) -> ChangeKinds {
@@ -179,7 +180,7 @@ pub(crate) async fn check_against(
     source: &dyn Source,
     spec: &ProjectSpec,
     selection: &[SelectedObject],
-    texts: &Arc<dyn TextDecoder>,
+    texts: &Arc<dyn Charsets>,
 ) -> Result<BTreeMap<TableName, Shape>, Failure> {
     let mut problems = Vec::new();
     for database in &spec.databases {

@@ -6,8 +6,8 @@
 //! [`KvEngine::sync`]). Callers declare a [`KeySpace`] per kind of record and use the typed methods of
 //! [`TypedKv`] and [`WriteBatch`], so that keys and values are encoded in one place.
 //!
-//! Two engines implement it: [`SledEngine`] for a node's data folder and [`MemoryEngine`] for tests and
-//! simulation, where it also plays power cuts. Both pass the one contract suite in [`testing`].
+//! Two engines implement it: [`SledEngine`] for a node's data folder and `MemoryEngine` for tests and
+//! simulation, where it also plays power cuts. Both pass the one contract suite in `testing` (both behind the feature of that name).
 //!
 //! This is the only crate that names sled.
 
@@ -15,15 +15,18 @@ mod batch;
 mod engine;
 mod error;
 mod header;
+#[cfg(feature = "testing")]
 mod memory;
 mod sled_engine;
 mod space;
+#[cfg(feature = "testing")]
 pub mod testing;
 
 pub use batch::{Operation, WriteBatch};
 pub use engine::{Durability, KvEngine, MAX_KEY_BYTES, MAX_VALUE_BYTES, Order, Record, ScanLimit, TypedKv};
 pub use error::{KvError, KvResult};
 pub use header::DataHeader;
+#[cfg(feature = "testing")]
 pub use memory::MemoryEngine;
 pub use sled_engine::{FileSync, OsFileSync, SledEngine, SledOptions};
 pub use space::{KeyCodec, KeyRange, KeySpace, SpaceId};

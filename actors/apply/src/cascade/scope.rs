@@ -6,8 +6,7 @@ use std::{
 };
 
 use oms_core::{Cascade, CascadeAction, Failure, TableName, TablePair, TableSchema, codes};
-
-use crate::TableShape;
+use oms_transform::TableShape;
 
 /// What of a project decides whether the actions of a foreign key can be known at the destination. The precheck and the
 /// components that run both ask it, so DDL and objects that leave meet the rules of the precheck.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use oms_core::Backoff;
+
 use super::ImportTuning;
 
 /// What is done about rows that are at the destination before the import.
@@ -17,10 +19,8 @@ pub enum ExistingPolicy {
 /// How often transient failures are tried again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetryPolicy {
-    /// Pause before the first repetition; it doubles every time.
-    pub first_delay: Duration,
-    /// The longest pause.
-    pub max_delay: Duration,
+    /// The pauses between attempts.
+    pub backoff: Backoff,
     /// After this time without success the failure stands.
     pub window: Duration,
 }
@@ -65,8 +65,7 @@ impl Default for ImportConfig {
             max_conflicts: 10_000,
             listed_conflicts: 100,
             retry: RetryPolicy {
-                first_delay: Duration::from_millis(100),
-                max_delay: Duration::from_secs(10),
+                backoff: Backoff::new(Duration::from_millis(100), Duration::from_secs(10)),
                 window: Duration::from_secs(3_600),
             },
         }

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 
 use super::{
     ChunkPlan, ExistingPolicy,
-    backoff::Backoff,
     pass::{Connections, Pass, Trouble},
+    retries::Retries,
 };
 
 /// Fewest rows of a chunk, however large they are.
@@ -32,39 +32,39 @@ impl Pass {
         pair: &TablePair,
         connections: &mut Connections,
     ) -> Result<(), Trouble> {
-        let mut backoff = Backoff::new(&self.config.retry);
+        let mut retries = Retries::new(&self.config.retry);
         let taken = loop {
             match self.take(table, pair, connections).await {
                 Ok(taken) => break taken,
                 Err(failure) => {
                     connections.drop_all();
-                    self.again(&mut backoff, failure).await?;
+                    self.again(&mut retries, failure).await?;
                 }
             }
         };
         let Some((number, range)) = taken else {
             return Ok(());
         };
-        backoff.reset();
+        retries.reset();
         loop {
             self.brake.released().await;
             match self.copy_range(table, pair, number, &range, connections).await {
                 Ok(copied) => return self.note(table, pair, &range, &copied).await,
                 Err(failure) => {
                     connections.drop_all();
-                    self.again(&mut backoff, failure).await?;
+                    self.again(&mut retries, failure).await?;
                 }
             }
         }
     }
 
     /// Waits before a repetition, unless the failure stands or ends the pass.
-    pub(super) async fn again(&self, backoff: &mut Backoff, failure: Failure) -> Result<(), Trouble> {
+    pub(super) async fn again(&self, retries: &mut Retries, failure: Failure) -> Result<(), Trouble> {
         if failure.is_transient() {
             self.load.troubles.fetch_add(1, Ordering::Relaxed);
         }
         match Trouble::from(failure) {
-            Trouble::Table(failure) => backoff.pause(failure).await.map_err(Trouble::Table),
+            Trouble::Table(failure) => retries.pause(failure).await.map_err(Trouble::Table),
             pass => Err(pass),
         }
     }

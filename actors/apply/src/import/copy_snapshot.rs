@@ -9,9 +9,9 @@ use tokio::time::Instant;
 
 use super::{
     TableState,
-    backoff::Backoff,
     groups::SnapshotGroup,
     pass::{Connections, Pass, Trouble},
+    retries::Retries,
 };
 
 impl Pass {
@@ -23,7 +23,7 @@ impl Pass {
         connections: &mut Connections,
     ) -> Result<(), Trouble> {
         self.work.exhaust(first);
-        let mut backoff = Backoff::new(&self.config.retry);
+        let mut retries = Retries::new(&self.config.retry);
         loop {
             match self.copy_once(group, connections).await {
                 Ok(()) => {
@@ -34,7 +34,7 @@ impl Pass {
                 }
                 Err(Trouble::Table(failure)) => {
                     connections.drop_all();
-                    self.again(&mut backoff, failure).await?;
+                    self.again(&mut retries, failure).await?;
                 }
                 Err(pass) => return Err(pass),
             }
@@ -135,7 +135,7 @@ impl Pass {
             let receipt = receipt(pair, number, &batch, snapshot);
             self.throttle.pass(receipt.rows, receipt.bytes).await;
             // The rows are still in memory, so a failure to write them does not cost the snapshot.
-            let mut backoff = Backoff::new(&self.config.retry);
+            let mut retries = Retries::new(&self.config.retry);
             loop {
                 self.brake.released().await;
                 let (_, writer) = connections.both(self).await?;
@@ -147,7 +147,7 @@ impl Pass {
                     }
                     Err(failure) => {
                         connections.drop_writer();
-                        self.again(&mut backoff, failure).await?;
+                        self.again(&mut retries, failure).await?;
                     }
                 }
             }

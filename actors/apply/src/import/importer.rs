@@ -8,12 +8,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     ImportConfig, ImportProgress, ImportReport, ImportTuning,
-    backoff::Backoff,
     brake::Brake,
     crew::Crew,
     groups::snapshot_groups,
     load::Load,
     pass::{Pass, ROOM},
+    retries::Retries,
     throttle::Throttle,
     work::Work,
 };
@@ -113,7 +113,7 @@ impl Importer {
             (bytes / mean).clamp(1, most)
         }));
         let throttle = Arc::new(Throttle::new());
-        let mut backoff = Backoff::new(&self.config.retry);
+        let mut retries = Retries::new(&self.config.retry);
         let mut seen = self.counters.read();
         loop {
             let failure = match self.pass(&work, &throttle, cancel).await {
@@ -123,13 +123,13 @@ impl Importer {
             };
             let now = self.counters.read();
             if now != seen {
-                backoff.reset();
+                retries.reset();
                 seen = now;
             }
             tokio::select! {
                 biased;
                 () = cancel.cancelled() => return Ok(ImportEnd::Cancelled),
-                paused = backoff.pause(failure) => paused?,
+                paused = retries.pause(failure) => paused?,
             }
             work.reset().await;
         }

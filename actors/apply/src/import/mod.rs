@@ -1,6 +1,5 @@
 //! Full import: copying the rows that exist.
 
-mod backoff;
 mod brake;
 mod config;
 mod copy_keyed;
@@ -13,6 +12,7 @@ mod pass;
 mod plan;
 mod progress;
 mod report;
+mod retries;
 mod throttle;
 mod tuning;
 mod work;

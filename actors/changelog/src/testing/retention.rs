@@ -134,7 +134,7 @@ pub async fn retention_keeps_transactions_whole(subject: &dyn Subject) {
     let mut reader = log.open_reader(ReadFrom::Start).await.expect("a reader");
     let first = reader.next_batch(1).await.expect("a batch").remove(0);
     assert!(
-        first.seq <= LogSeq(3) && first.flags.contains(RecordFlags::TXN_FIRST),
+        first.seq <= LogSeq(3) && first.flags.has(RecordFlags::TXN_FIRST),
         "{first:?}"
     );
     drop(reader);

@@ -24,8 +24,8 @@ pub(crate) fn connect(
 ) -> Result<(), CodecError> {
     let optional = column.column.nullable;
     let value = match value {
-        Value::Date(date) if !temporal::possible(date) => None,
-        Value::DateTime(at) if !temporal::possible(at.date) => None,
+        Value::Date(date) if !date.exists() => None,
+        Value::DateTime(at) if !at.date.exists() => None,
         Value::Null | Value::Absent if optional || !pen.is_avro() => {
             pen.null();
             return Ok(());

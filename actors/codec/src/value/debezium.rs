@@ -49,7 +49,7 @@ pub(crate) fn debezium(
             None => quoted(out, |out| temporal::date(date, out)),
         },
         Value::Time(span) => number::signed(span.0, out),
-        Value::DateTime(at) => match at.to_epoch_micros().filter(|_| temporal::possible(at.date)) {
+        Value::DateTime(at) => match at.to_epoch_micros().filter(|_| at.date.exists()) {
             Some(micros) => number::signed(micros.div_euclid(1_000), out),
             None => quoted(out, |out| {
                 temporal::date_time(at, b' ', Fraction::Digits(declared_fraction(column)), out);

@@ -136,13 +136,13 @@ pub(crate) fn characters(
     escaped: bool,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
-    if column.charset.extends_ascii() && json::is_plain_ascii(bytes) {
+    if column.charset.is_ascii_compatible() && json::is_plain_ascii(bytes) {
         out.extend_from_slice(bytes);
         return Ok(());
     }
-    let read = column.charset.read(bytes, |text| {
+    let read = column.charset.read(bytes).ok().map(|text| {
         if escaped {
-            json::escape(text, out);
+            json::escape(&text, out);
         } else {
             out.extend_from_slice(text.as_bytes());
         }

@@ -118,7 +118,7 @@ pub(crate) fn sheet(
         Value::DateTime(at) => {
             let fraction = match style {
                 // What the calendar does not have is written as the source has it.
-                _ if !temporal::possible(at.date) => Fraction::Digits(declared_fraction(column)),
+                _ if !at.date.exists() => Fraction::Digits(declared_fraction(column)),
                 Style::Maxwell => Fraction::Digits(6),
                 _ => Fraction::Trimmed,
             };

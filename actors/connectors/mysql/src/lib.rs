@@ -4,10 +4,12 @@
 pub mod binlog;
 pub mod catalog;
 pub mod connection;
+mod dialect;
 pub mod precheck;
 pub mod sink;
 pub mod snapshot;
 mod source;
 mod wire;
 
+pub use dialect::MysqlSql;
 pub use source::MysqlSource;

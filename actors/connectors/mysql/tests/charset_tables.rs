@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_mysql::sink::charset::{Decoder, pack};
+use oms_charset::{Decoder, pack};
 use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 
 const CHARSETS: [(&str, usize); 33] = [

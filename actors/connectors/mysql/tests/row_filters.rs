@@ -3,12 +3,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::binlog_bed::{Bed, Content, apply};
-use oms_apply::{Condition, ShapedSource, TableShape, TextDecoder};
+use oms_charset::{Charsets, Decoder};
 use oms_core::{ChunkRange, KeyOrder, Source, TableMap, TableName};
-use oms_mysql::{MysqlSource, binlog::CaptureOptions, sink::charset::Decoder, snapshot::sql_condition};
+use oms_mysql::{MysqlSource, binlog::CaptureOptions, snapshot::sql_condition};
 use oms_testbed::{ServerKind, ServerOptions};
+use oms_transform::{Condition, ShapedSource, TableShape};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+
+use super::binlog_bed::{Bed, Content, apply};
 
 /// Decoders by the names of their character sets: finding one takes a while.
 struct Decoders(BTreeMap<&'static str, Decoder>);
@@ -20,7 +22,7 @@ impl Decoders {
     }
 }
 
-impl TextDecoder for Decoders {
+impl Charsets for Decoders {
     fn is_known(&self, charset: &str) -> bool {
         self.0.contains_key(charset)
     }
@@ -211,7 +213,7 @@ async fn snapshot_log_and_server_agree(kind: ServerKind, seed: u64, conditions: 
     let records = bed.records(&start, &end).await;
     let plain = bed.tables("d", &["t"]).await;
     let name = TableName::new("d", "t");
-    let texts: Arc<dyn TextDecoder> = Arc::new(Decoders::new());
+    let texts: Arc<dyn Charsets> = Arc::new(Decoders::new());
     let source = Arc::new(MysqlSource::new(bed.endpoint.clone(), CaptureOptions::default()));
     let (mut pushed, mut found) = (0, 0);
     for number in 0..conditions {

@@ -60,7 +60,7 @@ async fn foreign_charsets(bed: &Bed) {
             let row = values::convert(bed, from, "VARCHAR(20) CHARACTER SET utf8mb4", value)
                 .await
                 .expect("converts");
-            let decoder = oms_mysql::sink::charset::Decoder::find(&charset).expect("a known set");
+            let decoder = oms_charset::Decoder::find(&charset).expect("a known set");
             let expected = decoder.decode(bytes).expect("characters");
             assert!(row == one(Value::Text(expected.as_bytes())), "{charset}");
         }

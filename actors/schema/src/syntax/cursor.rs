@@ -1,7 +1,8 @@
 //! A place in a token list.
 
+use oms_sql::{Comments, Dialect};
+
 use super::{
-    dialect::{Comments, Dialect},
     quote,
     token::{Token, TokenKind, tokenize, tokenize_as},
 };
@@ -55,7 +56,7 @@ impl<'a> Cursor<'a> {
             tokens,
             at: 0,
             end,
-            renders: dialect.comments != Comments::Shown,
+            renders: dialect.comments != Comments::Printed,
         };
         (cursor, error)
     }

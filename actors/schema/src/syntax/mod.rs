@@ -1,17 +1,13 @@
 //! Reading what `SHOW CREATE` prints and what clients write.
 
-mod column;
 mod cursor;
 mod database;
 mod ddl;
-mod dialect;
 mod expression;
-mod index;
 mod options;
 mod partition;
 mod quote;
 mod sequence;
-mod table;
 mod text_call;
 mod time_zone;
 mod token;

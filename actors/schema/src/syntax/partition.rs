@@ -1,6 +1,6 @@
 //! The partitions of `SHOW CREATE TABLE`.
 
-use super::{cursor::Cursor, table::option_value, token::TokenKind};
+use super::{cursor::Cursor, options::option_value, token::TokenKind};
 use crate::{
     PartitionDefinition, PartitionMethod, PartitionValues, Partitioning, SchemaError, SubPartitioning,
     SubpartitionDefinition,

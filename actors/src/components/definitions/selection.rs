@@ -5,9 +5,9 @@ use std::{
     sync::Arc,
 };
 
-use oms_apply::TableChoices;
 use oms_core::{Position, TableName, table_rules::folded};
 use oms_schema::DdlSelection;
+use oms_transform::TableChoices;
 
 /// Where a table goes that did not exist when the project was created, if it is selected.
 pub type NewTables = Arc<dyn Fn(&TableName) -> Option<TableName> + Send + Sync>;

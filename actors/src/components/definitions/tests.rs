@@ -1,11 +1,13 @@
 //! Every interruption of a statement ends in the same destination.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use async_trait::async_trait;
-use oms_apply::{AfterDdl, DefinitionHandler as _, EventFeed, EventSource, TableChoices};
+use oms_apply::{AfterDdl, DefinitionHandler as _, EventFeed, EventSource};
 use oms_core::{
     Applier, ApplyCheckpoint, BinlogPosition, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken,
     ComponentId, DdlContext, Definer, Failure, GtidState, LaneId, LaneState, LogEvent, LoggedDdl, Position,
@@ -16,6 +18,7 @@ use oms_schema::{
     ConvertOptions, DatabaseDefinition, DdlStatement, DestinationTraits, Flavor, Renames, SchemaTracker,
     SourceTraits, StatementContext, TableDefinition, TrackerRules,
 };
+use oms_transform::TableChoices;
 use parking_lot::Mutex;
 
 use super::{

@@ -1,8 +1,9 @@
 //! How two columns are compared.
 
+use oms_charset::{Charsets, is_utf8_family};
 use oms_core::{ColumnType, Row, RowBuilder, Value};
 
-use super::{charsets::Charsets, normal_form};
+use super::normal_form;
 use crate::Side;
 
 /// How a pair of columns is compared: as encoded values, or through a form that both have.
@@ -170,13 +171,6 @@ fn has_characters(ty: &ColumnType) -> bool {
         ty,
         ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. }
     )
-}
-
-/// Character sets whose texts are UTF-8 bytes.
-pub(crate) fn is_utf8_family(charset: &str) -> bool {
-    ["utf8", "utf8mb3", "utf8mb4", "ascii"]
-        .iter()
-        .any(|c| charset.eq_ignore_ascii_case(c))
 }
 
 /// Whether equal texts have equal bytes in both.

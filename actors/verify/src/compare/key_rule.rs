@@ -2,10 +2,10 @@
 
 use std::{cmp::Ordering, sync::Arc};
 
+use oms_charset::Charsets;
 use oms_core::{ColumnType, Key, KeyPart, Row, RowBuilder, TablePair, TableSchema};
 
 use super::{
-    charsets::Charsets,
     column_rule::{ColumnRule, Form, same_charset_family},
     key_order::{self, Order},
 };

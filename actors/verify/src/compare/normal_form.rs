@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
-use oms_core::{CivilDateTime, ColumnType, RowBuilder, Value};
+use oms_charset::{Charsets, is_utf8_family};
+use oms_core::{CivilDateTime, ColumnType, RowBuilder, Value, enum_label, set_labels};
 
 use super::{
-    charsets::Charsets,
-    column_rule::{Form, is_utf8_family, same_charset_family, text_charset},
+    column_rule::{Form, same_charset_family, text_charset},
     json,
 };
 use crate::Side;
@@ -40,7 +40,7 @@ pub(super) fn push(
         Form::Text => text(ty, value, charsets)
             .map(|t| put(out, t.as_bytes()))
             .is_some(),
-        Form::Label => match (value, label(ty, value)) {
+        Form::Label => match (value, enum_label(ty, value)) {
             (Value::Enum(0), _) => {
                 out.push(EMPTY_MEMBER);
                 true
@@ -51,7 +51,7 @@ pub(super) fn push(
             }
             _ => false,
         },
-        Form::Labels => match labels(ty, value) {
+        Form::Labels => match set_labels(ty, value) {
             Some(mut labels) => {
                 labels.sort_unstable();
                 out.push(NORMAL);
@@ -155,29 +155,8 @@ pub(crate) fn text<'v>(
         }
         Value::Json(text) => Some(Cow::Borrowed(text)),
         Value::Enum(0) => Some(Cow::Borrowed("")),
-        Value::Enum(_) => label(ty, value).map(Cow::Borrowed),
-        Value::Set(_) => labels(ty, value).map(|l| Cow::Owned(l.join(","))),
-        _ => None,
-    }
-}
-
-/// The label of a valid ENUM member.
-pub(crate) fn label<'t>(ty: &'t ColumnType, value: Value<'_>) -> Option<&'t str> {
-    match (ty, value) {
-        (ColumnType::Enum { members, .. }, Value::Enum(n)) => {
-            members.get(usize::from(n).checked_sub(1)?).map(String::as_str)
-        }
-        _ => None,
-    }
-}
-
-/// The labels of a SET value in the order of the definition.
-pub(crate) fn labels<'t>(ty: &'t ColumnType, value: Value<'_>) -> Option<Vec<&'t str>> {
-    match (ty, value) {
-        (ColumnType::Set { members, .. }, Value::Set(bits)) => (0..64usize)
-            .filter(|bit| bits >> bit & 1 == 1)
-            .map(|bit| members.get(bit).map(String::as_str))
-            .collect(),
+        Value::Enum(_) => enum_label(ty, value).map(Cow::Borrowed),
+        Value::Set(_) => set_labels(ty, value).map(|l| Cow::Owned(l.join(","))),
         _ => None,
     }
 }
@@ -225,13 +204,15 @@ pub(super) fn convert(
         }
         Form::Label => match (value, to) {
             (Value::Enum(0), _) => Some(value),
-            (_, ColumnType::Enum { members, .. }) => label(from, value)
+            (_, ColumnType::Enum { members, .. }) => enum_label(from, value)
                 .and_then(|l| member(members, l))
                 .map(Value::Enum),
             _ => None,
         },
         Form::Labels => match to {
-            ColumnType::Set { members, .. } => labels(from, value).and_then(|l| set(members, l.into_iter())),
+            ColumnType::Set { members, .. } => {
+                set_labels(from, value).and_then(|l| set(members, l.into_iter()))
+            }
             _ => None,
         },
         Form::Moment => match (value, to) {

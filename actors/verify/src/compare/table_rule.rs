@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use oms_charset::Charsets;
 use oms_core::{Row, TablePair};
 use ring::digest;
 
 use super::{
-    charsets::Charsets,
     column_rule::{ColumnRule, Form, form, text_charset},
     digest_plan::DigestPlan,
     key_rule::KeyRule,
@@ -70,7 +70,7 @@ impl TableRule {
             if matches!(form, Form::Text | Form::Json) {
                 for ty in [&from.ty, &to.ty] {
                     let charset = text_charset(ty);
-                    if !super::column_rule::is_utf8_family(charset) && !charsets.is_known(charset) {
+                    if !oms_charset::is_utf8_family(charset) && !charsets.is_known(charset) {
                         let words = format!("character set {charset} of column `{}` is unknown", to.name);
                         return Err(refuse(words));
                     }

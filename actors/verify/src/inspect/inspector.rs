@@ -2,12 +2,9 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use oms_core::{Failure, Row, SnapshotReader, TablePair, Value, json};
+use oms_core::{Failure, Row, SnapshotReader, SqlDialect, TablePair, Value, json};
 
-use super::{
-    literal::{literal, quoted},
-    statement::Correction,
-};
+use super::statement::Correction;
 use crate::{
     Charsets, Difference, DifferenceKey, DifferenceKind, Side, Sides, VerifyError,
     compare::{ColumnRule, KeyRule, RowDigest, TableRule},
@@ -46,7 +43,7 @@ pub struct InspectedDifference {
     pub now: Option<DifferenceKind>,
     /// The columns that differ, or all columns when one side has no such row.
     pub columns: Vec<ColumnValues>,
-    /// Statement for the destination, if one was asked for and is needed. Execute [`super::PREAMBLE`]
+    /// Statement for the destination, if one was asked for and is needed. Execute [`SqlDialect::preamble`]
     /// before it.
     pub correction: Option<String>,
     /// Why there is no statement although one is needed.
@@ -62,12 +59,17 @@ pub struct InspectedDifference {
 pub struct Inspector {
     sides: Arc<dyn Sides>,
     charsets: Arc<dyn Charsets>,
+    dialect: Arc<dyn SqlDialect>,
 }
 
 impl Inspector {
     /// An inspector of the project's databases.
-    pub fn new(sides: Arc<dyn Sides>, charsets: Arc<dyn Charsets>) -> Self {
-        Self { sides, charsets }
+    pub fn new(sides: Arc<dyn Sides>, charsets: Arc<dyn Charsets>, dialect: Arc<dyn SqlDialect>) -> Self {
+        Self {
+            sides,
+            charsets,
+            dialect,
+        }
     }
 
     /// The differences' keys as literals, without reading anything. Digests have none.
@@ -137,7 +139,7 @@ impl Inspector {
         }
         let value = |(column, value): (&ColumnRule, _)| {
             let ty = column.ty(*side);
-            let shown = literal(ty, ty, value, self.charsets.as_ref());
+            let shown = self.dialect.literal(ty, ty, value, self.charsets.as_ref());
             KeyValue {
                 column: column.name.clone(),
                 value: shown.unwrap_or_else(|why| format!("({why})")),
@@ -150,9 +152,13 @@ impl Inspector {
         let ty = column.ty(side);
         let value = row?.get(column.index(side));
         if let Value::Json(text) = value {
-            return Some(quoted(&json::unmarked(text)));
+            return Some(self.dialect.string(&json::unmarked(text)));
         }
-        Some(literal(ty, ty, value, self.charsets.as_ref()).unwrap_or_else(|why| format!("({why})")))
+        Some(
+            self.dialect
+                .literal(ty, ty, value, self.charsets.as_ref())
+                .unwrap_or_else(|why| format!("({why})")),
+        )
     }
 
     fn values(
@@ -177,7 +183,10 @@ impl Inspector {
         destination: Option<Row>,
         with_correction: bool,
     ) -> Result<InspectedDifference, VerifyError> {
-        let write = Correction { rule };
+        let write = Correction {
+            rule,
+            dialect: &*self.dialect,
+        };
         let all: Vec<&ColumnRule> = rule.columns.iter().collect();
         let (now, columns, statement) = match (&source, &destination) {
             (None, None) => (None, Vec::new(), None),
@@ -214,7 +223,10 @@ impl Inspector {
         let DifferenceKey::Digest(digest) = &difference.key else {
             return Err(VerifyError::Internal("a key in a table without one"));
         };
-        let write = Correction { rule };
+        let write = Correction {
+            rule,
+            dialect: &*self.dialect,
+        };
         let (s, d) = (source.get(digest), destination.get(digest));
         let (s_count, d_count) = (s.map_or(0, |(n, _)| *n), d.map_or(0, |(n, _)| *n));
         let (now, statement) = match (s, d) {

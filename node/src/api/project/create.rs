@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use oms_apply::Shape;
 use oms_core::{ComponentKind, Failure, TableName, codes};
 use oms_meta::{MetaCommand, MetaState, switched_over};
 use oms_mysql::{
@@ -16,6 +15,7 @@ use oms_proto::{
         ValidateProjectResponse,
     },
 };
+use oms_transform::Shape;
 use oms_types::ProjectId;
 
 use super::{Projects, ends::check_ends, find};

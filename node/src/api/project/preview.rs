@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, stream};
-use oms_apply::{Shape, TableShape};
 use oms_core::{Failure, TableName};
 use oms_mysql::{
     catalog::{Catalog, Object},
@@ -11,6 +10,7 @@ use oms_mysql::{
     snapshot::sql_condition,
 };
 use oms_proto::v1::{ChosenRows, ObjectKind, PreviewItem, ProjectSpec, UnselectedObject};
+use oms_transform::{Shape, TableShape};
 
 use super::{
     Projects, Streaming,

@@ -10,8 +10,8 @@ use oms_proto::v1::{
 };
 use oms_types::ProjectId;
 use oms_verify::{
-    Difference as Recorded, DifferenceKind as Kind, InspectedDifference, Inspector, KeyValue, PREAMBLE,
-    Results, RunResults, SourceAndSink,
+    Difference as Recorded, DifferenceKind as Kind, InspectedDifference, Inspector, KeyValue, Results,
+    RunResults, SourceAndSink,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -74,7 +74,11 @@ impl Projects {
             return Err(Failure::new(codes::api::NOT_FOUND, words));
         }
         let tables = load_pairs_each(&*source, &*sink, &wanted).await?;
-        let inspector = Inspector::new(Arc::new(SourceAndSink { source, sink }), server_charsets());
+        let inspector = Inspector::new(
+            Arc::new(SourceAndSink { source, sink }),
+            server_charsets(),
+            Arc::new(oms_mysql::MysqlSql),
+        );
         let (out, receiver) = mpsc::channel(BATCH);
         let listing = Listing {
             run,
@@ -121,7 +125,11 @@ impl Listing {
                 left -= batch.len() as u64;
                 for mut difference in self.show(mapping, pair, &batch).await? {
                     if preamble && !difference.correction.is_empty() {
-                        difference.correction = format!("{PREAMBLE}\n{}", difference.correction);
+                        difference.correction = format!(
+                            "{}\n{}",
+                            oms_core::SqlDialect::preamble(&oms_mysql::MysqlSql),
+                            difference.correction
+                        );
                         preamble = false;
                     }
                     if self.out.send(Ok(difference)).await.is_err() {

@@ -4,13 +4,9 @@ use std::collections::BTreeSet;
 
 use oms_core::TableName;
 use oms_mysql::catalog::ProgramDefinition;
+use oms_sql::{Dialect, Token, TokenKind};
 
-use super::{
-    Target,
-    parts::names_charset,
-    quoted,
-    tokens::{Kind, Token, is_at, is_word_character},
-};
+use super::{Target, parts::names_charset, quoted, tokens::is_at};
 
 /// Words after which a name is that of a table.
 const BEFORE_TABLES: [&str; 6] = ["FROM", "JOIN", "INTO", "UPDATE", "TABLE", "TRUNCATE"];
@@ -129,7 +125,7 @@ impl<'a> Rewriter<'a> {
         }
         if stays && to.table.to_lowercase() == name.to_lowercase() {
             // Whatever else it may be, a keyword, a column or a variable, is the same in any case.
-            let bare = token.kind == Kind::Word;
+            let bare = token.kind == TokenKind::Word;
             return Ok(Some(if bare { to.table } else { quoted(&to.table) }));
         }
         if before(&BEFORE_TABLES) {
@@ -145,7 +141,7 @@ impl<'a> Rewriter<'a> {
 
     /// A statement that is prepared from strings cannot be rewritten.
     fn refuse_dynamic_names(&self, tokens: &[Token<'_>], token: &Token<'_>) -> Result<(), String> {
-        if token.kind != Kind::Text || !tokens.iter().any(|t| t.is("PREPARE") || t.is("IMMEDIATE")) {
+        if !token.is_string() || !tokens.iter().any(|t| t.is("PREPARE") || t.is("IMMEDIATE")) {
             return Ok(());
         }
         let changes = |word: &&str| {
@@ -153,7 +149,11 @@ impl<'a> Rewriter<'a> {
             !self.same_there(&self.target.database(word), word)
                 || table.is_some_and(|to| !self.same_there(&to.table, word))
         };
-        match token.text.split(|c| !is_word_character(c)).find(changes) {
+        match token
+            .text
+            .split(|c| !Dialect::CLIENT.is_word_character(c))
+            .find(changes)
+        {
             Some(word) => Err(format!(
                 "it prepares statements from strings with the name `{word}`, which is another at the destination"
             )),

@@ -1,8 +1,9 @@
 //! Where the name, the header and the body are in what `SHOW CREATE` prints of a program.
 
 use oms_mysql::catalog::ProgramDefinition;
+use oms_sql::{Token, TokenKind};
 
-use super::tokens::{Kind, Token, is_at, tokens};
+use super::tokens::{is_at, tokens};
 
 /// Words between the parameters of a procedure and its body.
 const CHARACTERISTICS: [&str; 13] = [
@@ -36,7 +37,7 @@ pub(super) struct Parts<'t> {
 
 impl<'t> Parts<'t> {
     pub(super) fn of(program: &'t ProgramDefinition) -> Option<Self> {
-        let all = tokens(&program.statement, &program.sql_mode);
+        let all = tokens(&program.statement, &program.sql_mode)?;
         let is = |at: usize, word: &str| is_at(&all, Some(at), &[word]);
         // OceanBase prints a definer without quotes.
         let kind = (1..all.len()).find(|&i| is(i, &program.kind) && !is(i - 1, "@") && !is(i + 1, "@"))?;
@@ -112,7 +113,7 @@ impl<'t> Parts<'t> {
 /// Whether the token at this place is the name of a character set in a type.
 pub(super) fn names_charset(tokens: &[Token<'_>], at: usize) -> bool {
     let before = |back: usize, words: &[&str]| is_at(tokens, at.checked_sub(back), words);
-    let is_name = tokens.get(at).is_some_and(|t| t.kind == Kind::Word);
+    let is_name = tokens.get(at).is_some_and(|t| t.kind == TokenKind::Word);
     is_name && (before(1, &["CHARSET"]) || (before(1, &["SET"]) && before(2, &["CHARACTER", "CHAR"])))
 }
 
@@ -133,7 +134,7 @@ fn body_start(kind: &str, tokens: &[Token<'_>]) -> Option<usize> {
                 depth == 0
             })?;
             let mut places = parameters_end + 1..tokens.len();
-            let is_text = |i: usize| tokens.get(i).is_some_and(|t| t.kind == Kind::Text);
+            let is_text = |i: usize| tokens.get(i).is_some_and(|t| t.is_string());
             match kind {
                 "function" => places.find(|&i| is(i, &FUNCTION_BODIES)),
                 _ => places.find(|&i| !is(i, &CHARACTERISTICS) && !is_text(i)),

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_apply::{TableShape, added_column_type};
 use oms_core::{ColumnType, Failure, ObjectKind, ObjectName, TableName, TableSchema};
 use oms_mysql::{
     catalog::{Catalog, Trigger},
@@ -17,6 +16,7 @@ use oms_schema::{
     CharsetRules, CheckPolicy, ColumnChoice, ColumnDefinition, ConvertOptions, DataType, ForeignKeyPolicy,
     IndexPolicy, IntegerKind, MigrationPlan, ObjectError, PlanRequest, Renames, SourceObject, plan,
 };
+use oms_transform::{TableShape, added_column_type};
 
 use super::{
     super::{

@@ -1,10 +1,9 @@
 //! From a statement in the client's character set to UTF-8 that means the same.
 
-use super::{
-    query_event::SessionState,
-    tokens::{begins_string, has_escapes},
-};
-use crate::sink::charset::Decoder;
+use oms_charset::Decoder;
+use oms_sql::Escapes;
+
+use super::{query_event::SessionState, tokens::dialect};
 
 const UTF8: &str = "utf8mb4";
 
@@ -204,7 +203,7 @@ impl<'a> Transcoder<'a> {
 
     /// Reads what follows an opening quote.
     fn quoted(&mut self, quote: u8) {
-        let escapes = has_escapes(char::from(quote), self.sql_mode);
+        let escapes = dialect(self.sql_mode).escapes_in(char::from(quote)) != Escapes::None;
         let (start, was_exact) = (self.out.len(), self.exact);
         let mut value = Vec::new();
         self.out.push(char::from(quote));
@@ -227,7 +226,7 @@ impl<'a> Transcoder<'a> {
             }
             value.extend_from_slice(bytes);
         }
-        if begins_string(char::from(quote), self.sql_mode)
+        if dialect(self.sql_mode).begins_string(char::from(quote))
             && !value.is_ascii()
             && let Some((from, text)) = self.rewritten(start, &value)
         {
@@ -272,7 +271,7 @@ impl<'a> Transcoder<'a> {
 
     fn literal(&self, text: &str) -> String {
         let text = text.replace('\'', "''");
-        match has_escapes('\'', self.sql_mode) {
+        match dialect(self.sql_mode).escapes_in('\'') != Escapes::None {
             true => format!("'{}'", text.replace('\\', "\\\\")),
             false => format!("'{text}'"),
         }

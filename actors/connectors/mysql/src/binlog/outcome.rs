@@ -11,7 +11,7 @@ use super::{
     event_kind::{self, Role},
     query_event::{QueryEvent, begins_with, is_framing},
     savepoints::Savepoints,
-    tokens::{ANSI_QUOTES, Lexer},
+    tokens::{ANSI_QUOTES, Tokens},
 };
 
 /// What a record in memory takes beside its bytes.
@@ -246,6 +246,6 @@ impl Outcomes {
 
 /// Servers write the name of a savepoint in UTF-8, whatever the client speaks.
 fn unquoted(text: &str) -> String {
-    let token = Lexer::new(text, ANSI_QUOTES).last();
+    let token = Tokens::new(text, ANSI_QUOTES).last();
     token.as_ref().and_then(|t| t.name()).unwrap_or(text).to_owned()
 }

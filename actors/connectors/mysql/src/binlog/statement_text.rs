@@ -4,7 +4,7 @@ use super::{
     client_charset,
     event_header::{EventHeader, FLAG_THREAD_SPECIFIC},
     query_event::{QueryEvent, begins_with, is_framing},
-    tokens::{ANSI_QUOTES, Lexer, NO_BACKSLASH_ESCAPES, Token, tokenize},
+    tokens::{ANSI_QUOTES, NO_BACKSLASH_ESCAPES, Token, Tokens, tokenize},
 };
 
 /// The bits of `sql_mode` that act while a statement is parsed: also REAL_AS_FLOAT, PIPES_AS_CONCAT, IGNORE_SPACE, ORACLE,
@@ -46,22 +46,22 @@ impl StatementText {
 
     /// Removes one `SET STATEMENT … FOR`, if the text begins with it.
     fn unwrap_once(&mut self) -> Option<()> {
-        let mut lexer = Lexer::new(&self.text, self.sql_mode);
-        if !(lexer.next()?.is("SET") && lexer.next()?.is("STATEMENT")) {
+        let mut words = Tokens::new(&self.text, self.sql_mode);
+        if !(words.next()?.is("SET") && words.next()?.is("STATEMENT")) {
             return None;
         }
         let (mut depth, mut sets_mode) = (0usize, false);
         loop {
-            match lexer.next()? {
+            match words.next()? {
                 Token::Symbol('(') => depth += 1,
                 Token::Symbol(')') => depth = depth.saturating_sub(1),
                 token if depth == 0 && token.is("FOR") => break,
                 token => sets_mode |= token.name().is_some_and(|n| n.eq_ignore_ascii_case("sql_mode")),
             }
         }
-        let rest = lexer.rest.trim_start();
+        let rest = words.0.rest().trim_start();
         let text = match rest.strip_prefix("*/") {
-            _ if lexer.executed == 0 => rest.to_owned(),
+            _ if !words.0.in_versioned_comment() => rest.to_owned(),
             Some(after) => after.trim_start().to_owned(),
             None => format!("/*! {rest}"),
         };

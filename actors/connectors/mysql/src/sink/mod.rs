@@ -15,7 +15,6 @@ mod batch;
 mod block;
 mod bulk;
 mod cascade;
-pub mod charset;
 mod chunk_writer;
 mod claim;
 mod collision;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use oms_charset::Decoder;
 use oms_core::{Column, ColumnType, Failure, Row, RowBuilder, TableName, TablePair, Value, codes};
 use smallvec::SmallVec;
 
 use super::{
     bulk::BulkInsert,
     cascade::CascadePlan,
-    charset::Decoder,
     collision::{self, CoarseKey},
     dialect::Dialect,
     literal, load,

@@ -345,8 +345,8 @@ fn text<F: Form>(out: &mut Vec<u8>, column: &ColumnPlan, value: &[u8]) -> Result
 fn as_utf8(column: &ColumnPlan, value: &[u8]) -> Result<String, Unfit> {
     let decoder = match &column.text {
         TextPath::Decode(decoder) => Some(decoder.clone()),
-        TextPath::Introducer(charset, _) => super::charset::Decoder::find(charset),
-        TextPath::Utf8 => super::charset::Decoder::find("utf8mb4"),
+        TextPath::Introducer(charset, _) => oms_charset::Decoder::find(charset),
+        TextPath::Utf8 => oms_charset::Decoder::find("utf8mb4"),
     };
     decoder.and_then(|d| d.decode(value).ok()).ok_or(CHARACTER)
 }

@@ -3,7 +3,10 @@
 use oms_core::Generated;
 
 use super::{Reader, Result};
-use crate::{CheckDefinition, ColumnKey, ColumnPosition, ColumnSpec, Flavor, GeneratedColumn, RowPeriod};
+use crate::{
+    CheckDefinition, ColumnKey, ColumnPosition, ColumnSpec, DataType, DefaultValue, Flavor, GeneratedColumn,
+    RowPeriod,
+};
 
 impl Reader<'_> {
     /// A name, a type and attributes.
@@ -39,7 +42,18 @@ impl Reader<'_> {
         } else if self.c.accept("NULL") {
             spec.null = Some(true);
         } else if self.c.accept("DEFAULT") {
-            column.default = Some(self.default_value()?);
+            let value = self.default_value()?;
+            let is_binary = matches!(
+                column.ty,
+                DataType::Binary(_) | DataType::VarBinary(_) | DataType::Blob(_)
+            );
+            if self.printed && is_binary && matches!(&value, DefaultValue::Text(text) if !text.is_ascii()) {
+                // Such bytes do not survive the conversion to the character set of the session.
+                return self
+                    .c
+                    .refuse("(behind a default of binary type) a default of ASCII characters");
+            }
+            column.default = Some(value);
         } else if self.c.accept("ON UPDATE") {
             column.on_update_now = match self.now()? {
                 Some(fraction) => Some(fraction),
@@ -49,7 +63,9 @@ impl Reader<'_> {
             self.generated(spec)?;
         } else if self.c.accept("AUTO_INCREMENT") {
             column.auto_increment = true;
-            spec.null = Some(false);
+            if !self.printed {
+                spec.null = Some(false);
+            }
         } else if self.c.accept("INVISIBLE") {
             column.invisible = true;
         } else if self.c.accept("VISIBLE") {
@@ -142,7 +158,7 @@ impl Reader<'_> {
             None
         };
         let check = self.check(name)?;
-        if self.context.flavor == Flavor::MariaDb && check.name.is_none() {
+        if (self.printed || self.context.flavor == Flavor::MariaDb) && check.name.is_none() {
             spec.column.check = Some(check.expression);
         } else {
             spec.checks.push(check);

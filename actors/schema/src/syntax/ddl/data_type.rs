@@ -320,8 +320,14 @@ impl Reader<'_> {
         self.c.expect_symbol("(")?;
         let mut list = Vec::new();
         loop {
-            // Trailing blanks are no part of a member.
-            list.push(self.c.text()?.trim_end_matches(' ').to_owned());
+            // Servers remove trailing blanks, except from members that are bytes.
+            let member = self.c.text()?;
+            let member = if self.printed {
+                &member
+            } else {
+                member.trim_end_matches(' ')
+            };
+            list.push(member.to_owned());
             if self.c.accept_symbol(")") {
                 return Ok(list);
             }

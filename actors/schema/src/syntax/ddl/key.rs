@@ -2,8 +2,9 @@
 
 use super::{Reader, Result};
 use crate::{
-    ForeignKeySpec, IndexAlgorithm, IndexDefinition, IndexKind, TableElement,
-    syntax::{index, table},
+    ForeignKeyDefinition, ForeignKeySpec, IndexAlgorithm, IndexDefinition, IndexKind, IndexPart,
+    IndexPartKey, ReferenceAction, TableElement,
+    syntax::{cursor::Cursor, unwrap_parentheses},
 };
 
 /// An index about which nothing is said but its kind and name.
@@ -100,12 +101,8 @@ impl Reader<'_> {
     }
 
     /// From REFERENCES on, with the parent's name as the server keeps it.
-    pub(super) fn references(
-        &mut self,
-        name: String,
-        columns: Vec<String>,
-    ) -> Result<crate::ForeignKeyDefinition> {
-        let mut key = table::references(&mut self.c, name, columns)?;
+    pub(super) fn references(&mut self, name: String, columns: Vec<String>) -> Result<ForeignKeyDefinition> {
+        let mut key = references(&mut self.c, name, columns)?;
         if self.context.lower_case_names {
             key.table = key.table.to_lowercase();
             key.database = key.database.map(|database| database.to_lowercase());
@@ -152,8 +149,8 @@ impl Reader<'_> {
     pub(super) fn key_parts(&mut self, index: &mut IndexDefinition) -> Result<()> {
         self.c.expect_symbol("(")?;
         loop {
-            let mut part = index::part(&mut self.c)?;
-            if let crate::IndexPartKey::Expression(text) = &mut part.key {
+            let mut part = key_part(&mut self.c)?;
+            if let IndexPartKey::Expression(text) = &mut part.key {
                 *text = self.without_modes(std::mem::take(text))?;
             }
             index.parts.push(part);
@@ -173,6 +170,15 @@ impl Reader<'_> {
                 index.key_block_size = Some(self.c.integer()?);
             } else if self.c.accept("WITH PARSER") {
                 index.parser = Some(self.c.name()?);
+                if self.printed && self.c.accept("PARSER_PROPERTIES") {
+                    self.c.accept_symbol("=");
+                    self.c.parenthesized()?;
+                }
+            } else if self.printed && self.c.accept("BLOCK_SIZE") {
+                // OceanBase prints how it keeps every index.
+                self.c.accept_symbol("=");
+                self.c.integer::<u64>()?;
+                let _ = self.c.accept("LOCAL") || self.c.accept("GLOBAL");
             } else if self.c.accept("COMMENT") {
                 index.comment = self.c.text()?;
             } else if self.c.accept("INVISIBLE") || self.c.accept("IGNORED") {
@@ -190,4 +196,75 @@ impl Reader<'_> {
             }
         }
     }
+}
+
+fn key_part(c: &mut Cursor<'_>) -> Result<IndexPart> {
+    let key = if c.is_symbol(0, "(") {
+        IndexPartKey::Expression(unwrap_parentheses(&c.parenthesized()?))
+    } else {
+        IndexPartKey::Column(c.name()?)
+    };
+    let mut part = IndexPart {
+        key,
+        prefix: None,
+        descending: false,
+        without_overlaps: false,
+    };
+    if c.accept_symbol("(") {
+        part.prefix = Some(c.integer()?);
+        c.expect_symbol(")")?;
+    }
+    if c.accept("DESC") {
+        part.descending = true;
+    } else {
+        c.accept("ASC");
+    }
+    part.without_overlaps = c.accept("WITHOUT OVERLAPS");
+    Ok(part)
+}
+
+/// From REFERENCES on.
+fn references(c: &mut Cursor<'_>, name: String, columns: Vec<String>) -> Result<ForeignKeyDefinition> {
+    c.expect("REFERENCES")?;
+    let mut database = None;
+    let mut table = c.name()?;
+    if c.accept_symbol(".") {
+        database = Some(std::mem::replace(&mut table, c.name()?));
+    }
+    let referenced = if c.is_symbol(0, "(") {
+        c.names_in_parentheses()?
+    } else {
+        // The primary key of the table.
+        Vec::new()
+    };
+    // InnoDB knows one way to match and accepts the words of the others.
+    let _ = c.accept("MATCH FULL") || c.accept("MATCH PARTIAL") || c.accept("MATCH SIMPLE");
+    let (mut on_delete, mut on_update) = (None, None);
+    loop {
+        if c.accept("ON DELETE") {
+            on_delete = Some(action(c)?);
+        } else if c.accept("ON UPDATE") {
+            on_update = Some(action(c)?);
+        } else {
+            return Ok(ForeignKeyDefinition {
+                name,
+                columns,
+                database,
+                table,
+                referenced,
+                on_delete,
+                on_update,
+            });
+        }
+    }
+}
+
+fn action(c: &mut Cursor<'_>) -> Result<ReferenceAction> {
+    use ReferenceAction::*;
+    for action in [Restrict, Cascade, SetNull, NoAction, SetDefault] {
+        if c.accept(action.words()) {
+            return Ok(action);
+        }
+    }
+    c.refuse("an action")
 }

@@ -1,4 +1,4 @@
-//! Statements as clients write them.
+//! The grammar of DDL, as clients write it and as servers print it.
 
 mod alter;
 mod alter_partition;
@@ -9,34 +9,36 @@ mod default;
 mod key;
 mod options;
 mod other;
+mod printed;
 mod sql_mode;
 mod statement;
 mod view;
 
 use oms_core::TableName;
+use oms_sql::{Comments, Dialect};
+
+use super::cursor::Cursor;
+use crate::{DdlStatement, Flavor, SchemaError, StatementContext};
 
 pub(crate) use data_type::tier_of;
-
-use super::{
-    cursor::Cursor,
-    dialect::{Comments, Dialect},
-};
-use crate::{DdlStatement, SchemaError, StatementContext};
 
 type Result<T> = std::result::Result<T, SchemaError>;
 
 /// Reads one statement.
 pub(crate) fn parse_ddl(source: &str, context: &StatementContext) -> Result<DdlStatement> {
     let dialect = Dialect {
-        ansi_quotes: context.ansi_quotes,
-        backslash_escapes: !context.no_backslash_escapes,
-        comments: Comments::Written {
-            flavor: context.flavor,
+        comments: Comments::ExecutedBy {
+            mariadb: context.flavor == Flavor::MariaDb,
             version: context.version,
         },
+        ..Dialect::CLIENT.with_modes(context.ansi_quotes, context.no_backslash_escapes)
     };
     let (c, error) = Cursor::of_dialect(source, dialect);
-    let mut reader = Reader { c, context };
+    let mut reader = Reader {
+        c,
+        context,
+        printed: false,
+    };
     // What only its first words tell may go on with anything.
     if let Some(other) = reader.other() {
         return Ok(DdlStatement::Other(other));
@@ -56,6 +58,8 @@ pub(crate) fn parse_ddl(source: &str, context: &StatementContext) -> Result<DdlS
 struct Reader<'a> {
     c: Cursor<'a>,
     context: &'a StatementContext,
+    /// The text is output of `SHOW CREATE`: it says what the server keeps, so nothing is normalized.
+    printed: bool,
 }
 
 impl Reader<'_> {

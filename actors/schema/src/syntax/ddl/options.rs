@@ -3,7 +3,11 @@
 use super::{Reader, Result};
 use crate::{
     TableOption,
-    syntax::{options, quote, table::option_value, token::TokenKind},
+    syntax::{
+        options::{self, option_value},
+        quote,
+        token::TokenKind,
+    },
 };
 
 impl Reader<'_> {

@@ -2,10 +2,11 @@
 
 use std::borrow::Cow;
 
+use oms_charset::Charsets;
 use oms_core::{CivilDateTime, Duration, Row, Value};
 
 use super::{
-    TextDecoder, decimal, moment,
+    decimal, moment,
     syntax::{Comparison, Operator},
     value::{Ty, Val},
 };
@@ -113,7 +114,7 @@ const NO_NUMBER: &str = "a text is not a number";
 /// What a row is read with.
 pub(super) struct Reading<'v> {
     pub(super) row: &'v Row,
-    pub(super) texts: &'v dyn TextDecoder,
+    pub(super) texts: &'v dyn Charsets,
 }
 
 fn in_range(n: i128) -> Option<i128> {

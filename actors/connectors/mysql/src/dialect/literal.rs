@@ -2,15 +2,14 @@
 
 use std::fmt::Write as _;
 
-use oms_core::{CivilDate, CivilDateTime, ColumnType, Value, json};
-
-use crate::compare::{Charsets, label, labels, text};
+use oms_charset::{Charsets, is_utf8_family};
+use oms_core::{CivilDate, CivilDateTime, ColumnType, Value, enum_label, json, set_labels};
 
 /// The literal of a value of a column of type `from`, for a column of type `to` (or for people,
 /// with both the same).
 ///
 /// Text is quoted where every server reads it alike, else it is hexadecimal with an introducer.
-/// Times are in UTC; see [`super::PREAMBLE`].
+/// Times are in UTC; see `PREAMBLE`.
 ///
 /// # Errors
 /// What has no exact literal, and why. Never with the value.
@@ -47,7 +46,7 @@ pub(super) fn literal(
                 fraction(micros % 1_000_000)
             )
         }
-        Value::Text(bytes) => match text(from, value, charsets) {
+        Value::Text(bytes) => match text(from, bytes, charsets) {
             Some(text) => quoted(&text),
             None => {
                 let charset = from.charset().unwrap_or("utf8mb4");
@@ -64,8 +63,12 @@ pub(super) fn literal(
         }
         // An empty text would be refused or be another member.
         Value::Enum(0) => "0".into(),
-        Value::Enum(_) => quoted(label(from, value).ok_or("a number that is no member")?),
-        Value::Set(_) => quoted(&labels(from, value).ok_or("bits that are no members")?.join(",")),
+        Value::Enum(_) => quoted(enum_label(from, value).ok_or("a number that is no member")?),
+        Value::Set(_) => quoted(
+            &set_labels(from, value)
+                .ok_or("bits that are no members")?
+                .join(","),
+        ),
         Value::Bytes(bytes) | Value::Geometry(bytes) => hexadecimal(bytes),
     })
 }
@@ -121,12 +124,20 @@ pub(super) fn hexadecimal(bytes: &[u8]) -> String {
     out
 }
 
+/// The characters of a column's bytes, if they are known.
+fn text(ty: &ColumnType, bytes: &[u8], charsets: &dyn Charsets) -> Option<String> {
+    match ty.charset() {
+        Some(charset) if !is_utf8_family(charset) => charsets.decode(charset, bytes),
+        _ => String::from_utf8(bytes.to_vec()).ok(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use oms_core::Duration;
 
     use super::*;
-    use crate::Utf8Charsets;
+    use oms_charset::Utf8Charsets;
 
     fn of(ty: &ColumnType, value: Value<'_>) -> String {
         literal(ty, ty, value, &Utf8Charsets).unwrap()

@@ -7,13 +7,13 @@ use std::{
 };
 
 use async_trait::async_trait;
+use oms_charset::Charsets;
 use oms_core::{
     Capture, Failure, Key, KeyPart, LogDecoder, Position, SnapshotReader, Source, TableMap, TableName,
     TableSchema, codes,
 };
 
 use super::{LeftOut, Shape, TableShape, decoder::ShapedDecoder, reader::ShapedReader};
-use crate::condition::TextDecoder;
 
 /// Most definitions of one table that are remembered: as it is, and as statements of the log changed it.
 const REMEMBERED: usize = 64;
@@ -30,7 +30,7 @@ pub struct ShapedSource {
 
 pub(super) struct SeenTables {
     choice: BTreeMap<TableName, TableShape>,
-    texts: Arc<dyn TextDecoder>,
+    texts: Arc<dyn Charsets>,
     /// The latest last.
     known: Mutex<BTreeMap<TableName, Vec<Arc<Shape>>>>,
     pub(super) left_out: Arc<LeftOut>,
@@ -50,7 +50,7 @@ impl ShapedSource {
     pub fn new(
         inner: Arc<dyn Source>,
         choice: BTreeMap<TableName, TableShape>,
-        texts: Arc<dyn TextDecoder>,
+        texts: Arc<dyn Charsets>,
     ) -> Self {
         Self {
             inner,

@@ -105,10 +105,9 @@ mod tests {
     use oms_core::{RowChange, TableName, TableSchema, Value};
 
     use super::*;
-    use crate::{
-        ChangeKinds, TableShape,
-        condition::{TextDecoder, Utf8Only},
-    };
+    use oms_charset::{Charsets, Utf8Charsets};
+
+    use crate::{ChangeKinds, TableShape};
 
     struct Silent;
 
@@ -145,7 +144,7 @@ mod tests {
             },
             ..TableShape::default()
         };
-        let texts: Arc<dyn TextDecoder> = Arc::new(Utf8Only);
+        let texts: Arc<dyn Charsets> = Arc::new(Utf8Charsets);
         let shape = Shape::new(&no_inserts, Arc::new(table), &texts).unwrap();
         let mut decoder = ShapedDecoder::new(
             Box::new(Silent),

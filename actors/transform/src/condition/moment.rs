@@ -10,10 +10,6 @@ fn number<T: std::str::FromStr>(text: &str, least: usize, most: usize) -> Option
     fits.then(|| text.parse().ok()).flatten()
 }
 
-fn is_leap(year: u16) -> bool {
-    year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-}
-
 /// `2024-02-29`. Days, months and years may be zero, as the servers allow.
 pub(super) fn date(text: &str) -> Option<CivilDate> {
     let mut parts = text.split('-');
@@ -23,14 +19,14 @@ pub(super) fn date(text: &str) -> Option<CivilDate> {
     }
     let year: u16 = number(year, 4, 4)?;
     let (month, day): (u8, u8) = (number(month, 1, 2)?, number(day, 1, 2)?);
-    let days = match month {
-        2 if is_leap(year) || year == 0 => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        0..=12 => 31,
-        _ => return None,
+    let date = CivilDate { year, month, day };
+    // A month of zero has as many days as January.
+    let complete = CivilDate {
+        year,
+        month: month.max(1),
+        day: day.max(1),
     };
-    (day <= days).then_some(CivilDate { year, month, day })
+    complete.exists().then_some(date)
 }
 
 /// `10:20:30.5`: hours, minutes, seconds and microseconds.

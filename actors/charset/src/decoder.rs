@@ -1,16 +1,8 @@
-//! Character sets that a destination may not know, converted to UTF-8 exactly as the servers of the
-//! MySQL family define them.
-//!
-//! `latin1` is cp1252 with its five holes filled by C1 controls, `sjis` is not `cp932`, and so on:
-//! general-purpose converters disagree in places. The tables in `tables.bin` were read from the
-//! servers themselves (`tests/charset_tables.rs` reads them again and compares). A byte sequence on
-//! which MySQL and MariaDB do not agree is in no table and is refused.
+//! Bytes of one character set to UTF-8.
 
-mod tables;
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
-use std::{collections::BTreeMap, sync::Arc};
-
-pub use tables::{pack, unpack};
+use crate::tables;
 
 /// A byte sequence that is no character of its character set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +77,19 @@ impl Decoder {
         }
     }
 
+    /// As [`Decoder::decode`], without copying bytes that are UTF-8 already.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn read<'b>(&self, bytes: &'b [u8]) -> Result<Cow<'b, str>, Undecodable> {
+        match self.form {
+            Form::Utf8 => std::str::from_utf8(bytes)
+                .map(Cow::Borrowed)
+                .map_err(|_| Undecodable),
+            _ => self.decode(bytes).map(Cow::Owned),
+        }
+    }
+
     /// Converts to UTF-8.
     ///
     /// # Errors
@@ -106,7 +111,11 @@ impl Decoder {
             Form::Table { ascii: true, .. } if bytes.is_ascii() => std::str::from_utf8(bytes)
                 .map(str::to_owned)
                 .map_err(|_| Undecodable),
-            Form::Table { codes, gb18030, .. } => by_table(bytes, codes, *gb18030),
+            Form::Table {
+                codes,
+                ascii,
+                gb18030,
+            } => by_table(bytes, codes, *ascii, *gb18030),
         }
     }
 }
@@ -133,10 +142,20 @@ fn utf16(bytes: &[u8], little: bool, surrogates: bool) -> Result<String, Undecod
     }
 }
 
-fn by_table(bytes: &[u8], codes: &BTreeMap<u32, char>, gb18030: bool) -> Result<String, Undecodable> {
+fn by_table(
+    bytes: &[u8],
+    codes: &BTreeMap<u32, char>,
+    ascii: bool,
+    gb18030: bool,
+) -> Result<String, Undecodable> {
     let mut out = String::with_capacity(bytes.len() * 2);
     let mut rest = bytes;
-    'next: while !rest.is_empty() {
+    'next: while let Some((first, after)) = rest.split_first() {
+        if ascii && first.is_ascii() {
+            out.push(char::from(*first));
+            rest = after;
+            continue;
+        }
         let mut code = 0u32;
         // No sequence is the beginning of another, so the shortest that is found is the one.
         for (index, byte) in rest.iter().take(4).enumerate() {
@@ -181,6 +200,7 @@ fn supplementary(code: &[u8; 4]) -> Option<char> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{pack, unpack};
 
     fn decode(charset: &str, bytes: &[u8]) -> Option<String> {
         Decoder::find(charset).unwrap().decode(bytes).ok()

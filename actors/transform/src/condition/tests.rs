@@ -70,7 +70,7 @@ fn table() -> TableSchema {
 /// Latin1 as a server has it, but for the characters between 128 and 159.
 struct Latin1;
 
-impl TextDecoder for Latin1 {
+impl Charsets for Latin1 {
     fn is_known(&self, charset: &str) -> bool {
         charset == "latin1"
     }

@@ -1,4 +1,6 @@
-//! From text to tokens.
+//! Tokens of conditions: those of the lexer, with exact numbers and operators, and without comments.
+
+use oms_sql::{Dialect, Escapes, Lexer};
 
 use super::Mistake;
 
@@ -38,46 +40,46 @@ const SYMBOLS: &[&str] = &[
 
 /// Splits a condition.
 pub(super) fn tokenize(text: &str) -> Result<Vec<Token>, Mistake> {
-    let mut lexer = Lexer { rest: text, at: 1 };
+    let dialect = Dialect {
+        escapes: Escapes::Always,
+        ..Dialect::PRINTED
+    };
+    let mut tokenizer = Tokenizer {
+        lexer: Lexer::new(text, dialect),
+        at: 1,
+    };
     let mut tokens = Vec::new();
+    let mut counted = 0;
     loop {
-        let blank = lexer.rest.len() - lexer.rest.trim_start().len();
-        lexer.take(blank);
-        let at = lexer.at;
-        let kind = lexer.next()?;
+        tokenizer.lexer.take_while(char::is_whitespace);
+        let start = tokenizer.lexer.offset();
+        tokenizer.at += text.get(counted..start).map_or(0, |read| read.chars().count());
+        counted = start;
+        let kind = tokenizer.next()?;
         let done = kind == TokenKind::End;
-        tokens.push(Token { kind, at });
+        tokens.push(Token {
+            kind,
+            at: tokenizer.at,
+        });
         if done {
             return Ok(tokens);
         }
     }
 }
 
-struct Lexer<'t> {
-    rest: &'t str,
+struct Tokenizer<'t> {
+    lexer: Lexer<'t>,
+    /// The number of the token's first character.
     at: usize,
 }
 
-impl<'t> Lexer<'t> {
-    /// Goes behind so many bytes, which end a character.
-    fn take(&mut self, bytes: usize) -> &'t str {
-        let (taken, rest) = self.rest.split_at_checked(bytes).unwrap_or((self.rest, ""));
-        self.rest = rest;
-        self.at += taken.chars().count();
-        taken
-    }
-
-    fn take_while(&mut self, is_part: impl Fn(char) -> bool) -> &'t str {
-        let end = self.rest.find(|c| !is_part(c)).unwrap_or(self.rest.len());
-        self.take(end)
-    }
-
+impl Tokenizer<'_> {
     fn next(&mut self) -> Result<TokenKind, Mistake> {
-        let Some(first) = self.rest.chars().next() else {
+        let Some(first) = self.lexer.rest().chars().next() else {
             return Ok(TokenKind::End);
         };
         let at = self.at;
-        let after = self.rest.chars().nth(1);
+        let after = self.lexer.rest().chars().nth(1);
         match (first, after) {
             ('\'', _) => self.quoted('\'').map(TokenKind::Text),
             ('`', _) => match self.quoted('`')? {
@@ -89,24 +91,24 @@ impl<'t> Lexer<'t> {
                 "double quotes are not used: put names between ` and texts between '",
             )),
             ('x' | 'X', Some('\'')) => {
-                self.take(1);
+                self.lexer.take(1);
                 let digits = self.quoted('\'')?;
                 hexadecimal(&digits, at)
             }
             ('0', Some('x')) => {
-                self.take(2);
-                let digits = self.take_while(|c| c.is_ascii_alphanumeric());
+                self.lexer.take(2);
+                let digits = self.lexer.take_while(|c| c.is_ascii_alphanumeric());
                 hexadecimal(digits, at)
             }
             ('0'..='9', _) | ('.', Some('0'..='9')) => self.number(at),
             (c, _) if c.is_alphabetic() || c == '_' || c == '$' => {
-                let word = self.take_while(|c| c.is_alphanumeric() || c == '_' || c == '$');
+                let word = self.lexer.word();
                 Ok(TokenKind::Word(word.to_owned()))
             }
-            _ => match SYMBOLS.iter().find(|s| self.rest.starts_with(**s)) {
+            _ => match SYMBOLS.iter().find(|s| self.lexer.rest().starts_with(**s)) {
                 Some(&"/*") => Err(Mistake::new(at, "comments are not part of conditions")),
                 Some(symbol) => {
-                    self.take(symbol.len());
+                    self.lexer.take(symbol.len());
                     Ok(TokenKind::Symbol(symbol))
                 }
                 None => Err(Mistake::new(at, format!("unexpected character {first:?}"))),
@@ -115,15 +117,16 @@ impl<'t> Lexer<'t> {
     }
 
     fn number(&mut self, at: usize) -> Result<TokenKind, Mistake> {
-        let whole = self.take_while(|c| c.is_ascii_digit());
-        let fraction = if self.rest.starts_with('.') {
-            self.take(1);
-            Some(self.take_while(|c| c.is_ascii_digit()))
+        let whole = self.lexer.take_while(|c| c.is_ascii_digit());
+        let fraction = if self.lexer.rest().starts_with('.') {
+            self.lexer.take(1);
+            Some(self.lexer.take_while(|c| c.is_ascii_digit()))
         } else {
             None
         };
         if let Some(c) = self
-            .rest
+            .lexer
+            .rest()
             .chars()
             .next()
             .filter(|c| c.is_alphanumeric() || *c == '_')
@@ -141,41 +144,10 @@ impl<'t> Lexer<'t> {
         })
     }
 
-    /// The content of quotes. Doubled quotes stand for one; in texts a backslash takes the next character.
     fn quoted(&mut self, quote: char) -> Result<String, Mistake> {
-        let begin = self.at;
-        self.take(1);
-        let mut content = String::new();
-        loop {
-            let Some(c) = self.rest.chars().next() else {
-                let what = if quote == '`' { "name" } else { "text" };
-                return Err(Mistake::new(begin, format!("the {what} has no closing {quote}")));
-            };
-            self.take(c.len_utf8());
-            if c == quote {
-                if !self.rest.starts_with(quote) {
-                    return Ok(content);
-                }
-                self.take(1);
-                content.push(quote);
-            } else if c == '\\' && quote == '\'' {
-                let Some(escaped) = self.rest.chars().next() else {
-                    continue;
-                };
-                self.take(escaped.len_utf8());
-                match escaped {
-                    'n' => content.push('\n'),
-                    't' => content.push('\t'),
-                    'r' => content.push('\r'),
-                    '0' => content.push('\0'),
-                    'b' => content.push('\u{8}'),
-                    'Z' => content.push('\u{1a}'),
-                    other => content.push(other),
-                }
-            } else {
-                content.push(c);
-            }
-        }
+        let what = if quote == '`' { "name" } else { "text" };
+        let open = |_| Mistake::new(self.at, format!("the {what} has no closing {quote}"));
+        self.lexer.quoted().map_err(open)
     }
 }
 

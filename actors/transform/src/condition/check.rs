@@ -2,10 +2,11 @@
 
 use std::borrow::Cow;
 
+use oms_charset::Charsets;
 use oms_core::{Column, ColumnType, TableSchema};
 
 use super::{
-    Mistake, TextDecoder,
+    Mistake,
     expression::{ColumnRead, Conversion, Expression, Op, TextForm, convert},
     syntax::{Comparison, Node, NodeKind, Operator, Target},
     value::{Ty, Val},
@@ -14,7 +15,7 @@ use super::{
 /// What expressions are checked against. Collects all mistakes.
 pub(super) struct Checker<'t> {
     pub(super) table: &'t TableSchema,
-    pub(super) texts: &'t dyn TextDecoder,
+    pub(super) texts: &'t dyn Charsets,
     pub(super) mistakes: Vec<Mistake>,
 }
 
@@ -565,7 +566,7 @@ fn one_way(left: &Expression, right: &Expression) -> Option<(Option<Conversion>,
 }
 
 /// Of which kind the values of a column are, and how characters are read.
-fn kind(column: &Column, texts: &dyn TextDecoder) -> (Ty, TextForm) {
+fn kind(column: &Column, texts: &dyn Charsets) -> (Ty, TextForm) {
     let plain = TextForm::Utf8;
     match &column.ty {
         ColumnType::Integer { .. } | ColumnType::Year | ColumnType::Bit { .. } => (Ty::Integer, plain),

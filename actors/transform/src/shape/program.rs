@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use oms_charset::Charsets;
 use oms_core::{Column, Failure, Key, KeyPart, Row, RowBuilder, RowCondition, TableName, TableSchema, codes};
 
 use super::{TableShape, column_type::added_column_type, spec::ChangeKinds};
-use crate::condition::{Computed, Condition, NoValue, TextDecoder};
+use crate::condition::{Computed, Condition, NoValue};
 
 /// What is chosen of one table as it is defined at one moment.
 #[derive(Debug)]
@@ -48,7 +49,7 @@ impl Shape {
     pub fn new(
         shape: &TableShape,
         plain: Arc<TableSchema>,
-        texts: &Arc<dyn TextDecoder>,
+        texts: &Arc<dyn Charsets>,
     ) -> Result<Self, Vec<String>> {
         let mut problems = Vec::new();
         let chosen = chosen(shape, &plain, &mut problems);
@@ -254,7 +255,7 @@ impl Program {
         layout: Arc<TableSchema>,
         places: &[usize],
         seen: &TableSchema,
-        texts: &Arc<dyn TextDecoder>,
+        texts: &Arc<dyn Charsets>,
         problems: &mut Vec<String>,
     ) -> Option<Self> {
         let before = problems.len();

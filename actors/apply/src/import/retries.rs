@@ -1,19 +1,17 @@
 //! Pauses between repetitions.
 
-use std::time::Duration;
-
 use oms_core::Failure;
 use tokio::time::{Instant, sleep};
 
 use super::RetryPolicy;
 
 /// Repetitions of one thing that fails. Begins with its first failure.
-pub(super) struct Backoff {
+pub(super) struct Retries {
     policy: RetryPolicy,
-    running: Option<(Instant, Duration)>,
+    running: Option<(Instant, u32)>,
 }
 
-impl Backoff {
+impl Retries {
     pub(super) fn new(policy: &RetryPolicy) -> Self {
         Self {
             policy: policy.clone(),
@@ -28,15 +26,14 @@ impl Backoff {
 
     /// Waits before the next try; gives the failure back when it stands.
     pub(super) async fn pause(&mut self, failure: Failure) -> Result<(), Failure> {
-        let (begun, delay) = self
-            .running
-            .unwrap_or_else(|| (Instant::now(), self.policy.first_delay));
+        let (begun, earlier) = self.running.unwrap_or_else(|| (Instant::now(), 0));
+        let delay = self.policy.backoff.pause(earlier);
         if !failure.is_transient() || begun.elapsed() >= self.policy.window {
             return Err(failure);
         }
         tracing::warn!(code = %failure.code(), delay_ms = delay.as_millis() as u64, "import waits and tries again: {failure}");
         sleep(delay).await;
-        self.running = Some((begun, (delay * 2).min(self.policy.max_delay)));
+        self.running = Some((begun, earlier.saturating_add(1)));
         Ok(())
     }
 }

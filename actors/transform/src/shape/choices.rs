@@ -2,16 +2,16 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+use oms_charset::{Charsets, Utf8Charsets};
 use oms_core::{TableName, TableSchema};
 
 use super::{Shape, TableShape};
-use crate::condition::{TextDecoder, Utf8Only};
 
 /// What is chosen of tables, by their names at the source. Of the others everything is.
 #[derive(Clone)]
 pub struct TableChoices {
     tables: Arc<BTreeMap<TableName, TableShape>>,
-    texts: Arc<dyn TextDecoder>,
+    texts: Arc<dyn Charsets>,
 }
 
 impl fmt::Debug for TableChoices {
@@ -23,13 +23,13 @@ impl fmt::Debug for TableChoices {
 impl Default for TableChoices {
     /// Everything of all tables.
     fn default() -> Self {
-        Self::new(BTreeMap::new(), Arc::new(Utf8Only))
+        Self::new(BTreeMap::new(), Arc::new(Utf8Charsets))
     }
 }
 
 impl TableChoices {
     /// These choices.
-    pub fn new(tables: BTreeMap<TableName, TableShape>, texts: Arc<dyn TextDecoder>) -> Self {
+    pub fn new(tables: BTreeMap<TableName, TableShape>, texts: Arc<dyn Charsets>) -> Self {
         Self {
             tables: Arc::new(tables),
             texts,

@@ -17,37 +17,14 @@ mod value;
 
 use std::{fmt, sync::Arc};
 
-use oms_core::{CivilDateTime, ColumnType, Duration, Row, RowBuilder, RowCondition, TableSchema, Value};
-
 use check::Checker;
 use expression::{Conversion, Expression, Op, Reading, convert};
+use oms_charset::Charsets;
+use oms_core::{CivilDateTime, ColumnType, Duration, Row, RowBuilder, RowCondition, TableSchema, Value};
 use value::{Ty, Val};
 
 pub(crate) use expression::NoValue;
 pub use mistake::Mistake;
-
-/// Decodes character sets as the servers define them.
-pub trait TextDecoder: Send + Sync {
-    /// Whether [`TextDecoder::decode`] knows the character set, by the server's name of it in lower case.
-    fn is_known(&self, charset: &str) -> bool;
-
-    /// The characters; `None` when the bytes are no text of this character set. Nothing is ever replaced.
-    fn decode(&self, charset: &str, bytes: &[u8]) -> Option<String>;
-}
-
-/// Knows no character set besides UTF-8 and ASCII, which need no tables.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Utf8Only;
-
-impl TextDecoder for Utf8Only {
-    fn is_known(&self, _: &str) -> bool {
-        false
-    }
-
-    fn decode(&self, _: &str, _: &[u8]) -> Option<String> {
-        None
-    }
-}
 
 /// Reads a condition or expression and says where its syntax is wrong, without knowing any table.
 ///
@@ -70,7 +47,7 @@ pub(crate) fn columns_read(text: &str) -> Vec<String> {
 #[derive(Clone)]
 pub struct Condition {
     root: Expression,
-    texts: Arc<dyn TextDecoder>,
+    texts: Arc<dyn Charsets>,
 }
 
 impl fmt::Debug for Condition {
@@ -84,7 +61,7 @@ impl Condition {
     ///
     /// # Errors
     /// All mistakes, in the order of the text (of syntax: the first).
-    pub fn new(text: &str, table: &TableSchema, texts: Arc<dyn TextDecoder>) -> Result<Self, Vec<Mistake>> {
+    pub fn new(text: &str, table: &TableSchema, texts: Arc<dyn Charsets>) -> Result<Self, Vec<Mistake>> {
         let node = parse::parse(text).map_err(|m| vec![m])?;
         let mut checker = Checker {
             table,
@@ -156,7 +133,7 @@ fn columns_of(expression: &Expression, columns: &mut Vec<usize>) {
 pub struct Computed {
     root: Expression,
     ty: ColumnType,
-    texts: Arc<dyn TextDecoder>,
+    texts: Arc<dyn Charsets>,
 }
 
 impl fmt::Debug for Computed {
@@ -177,7 +154,7 @@ impl Computed {
         text: &str,
         ty: &ColumnType,
         table: &TableSchema,
-        texts: Arc<dyn TextDecoder>,
+        texts: Arc<dyn Charsets>,
     ) -> Result<Self, Vec<Mistake>> {
         let node = parse::parse(text).map_err(|m| vec![m])?;
         let mut checker = Checker {

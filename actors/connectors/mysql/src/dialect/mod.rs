@@ -1,0 +1,98 @@
+//! The SQL of the MySQL family that is shown to users: values and correction statements.
+
+mod literal;
+
+use oms_charset::Charsets;
+use oms_core::{ColumnType, RowCondition, SqlDialect, TableName, Value};
+use oms_sql::quote_identifier;
+
+use crate::snapshot::sql_condition;
+use literal::{hexadecimal, literal, quoted};
+
+/// What must be executed once on a connection before correction statements: they are UTF-8, their
+/// times are in UTC, zero is a value, and nothing may be cut off silently.
+const PREAMBLE: &str = "SET NAMES utf8mb4;\nSET SESSION time_zone = '+00:00', \
+    SESSION sql_mode = 'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO';";
+
+/// The SQL of MySQL, MariaDB and OceanBase.
+#[derive(Clone, Copy, Debug)]
+pub struct MysqlSql;
+
+impl SqlDialect for MysqlSql {
+    fn preamble(&self) -> &'static str {
+        PREAMBLE
+    }
+
+    fn identifier(&self, name: &str) -> String {
+        quote_identifier(name)
+    }
+
+    fn table(&self, name: &TableName) -> String {
+        name.to_string()
+    }
+
+    fn string(&self, text: &str) -> String {
+        quoted(text)
+    }
+
+    fn literal(
+        &self,
+        from: &ColumnType,
+        to: &ColumnType,
+        value: Value<'_>,
+        charsets: &dyn Charsets,
+    ) -> Result<String, &'static str> {
+        literal(from, to, value, charsets)
+    }
+
+    fn key_condition(
+        &self,
+        column: &str,
+        ty: &ColumnType,
+        value: Value<'_>,
+        charsets: &dyn Charsets,
+    ) -> Result<String, &'static str> {
+        // Members by number: seekdb 1.4 cannot look up their labels in an index.
+        let value = match value {
+            Value::Enum(number) => number.to_string(),
+            Value::Set(bits) => bits.to_string(),
+            _ => literal(ty, ty, value, charsets)?,
+        };
+        Ok(format!("{} = {value}", quote_identifier(column)))
+    }
+
+    fn exact_condition(
+        &self,
+        column: &str,
+        ty: &ColumnType,
+        value: Value<'_>,
+        charsets: &dyn Charsets,
+    ) -> Result<String, &'static str> {
+        let column = quote_identifier(column);
+        let has_bytes = |bytes: &[u8]| {
+            let digits = hexadecimal(bytes);
+            format!("HEX({column}) = {}", digits.strip_prefix('X').unwrap_or(&digits))
+        };
+        let is_text = matches!(
+            ty,
+            ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. }
+        );
+        Ok(match value {
+            Value::Null => format!("{column} IS NULL"),
+            Value::Text(bytes) if is_text => has_bytes(bytes),
+            Value::Bytes(bytes) | Value::Geometry(bytes) => has_bytes(bytes),
+            Value::Enum(number) => format!("CAST({column} AS UNSIGNED) = {number}"),
+            Value::Set(bits) => format!("CAST({column} AS UNSIGNED) = {bits}"),
+            Value::Json(_) => format!("{column} = CAST({} AS JSON)", literal(ty, ty, value, charsets)?),
+            _ => format!("{column} = {}", literal(ty, ty, value, charsets)?),
+        })
+    }
+
+    fn delete_some(&self, table: &TableName, condition: &str, rows: u64) -> String {
+        format!("DELETE FROM {table} WHERE {condition} LIMIT {rows};")
+    }
+
+    fn row_condition(&self, condition: &RowCondition) -> String {
+        sql_condition(condition)
+    }
+}

@@ -1,0 +1,56 @@
+//! The SQL that is shown to users.
+
+use oms_charset::Charsets;
+
+use crate::{ColumnType, RowCondition, TableName, Value};
+
+/// How a database writes names, values and the few clauses that differ between products. Pure.
+///
+/// Literals are exact: executed after [`SqlDialect::preamble`] they store the very value. Errors say why there is none, and never
+/// hold the value.
+pub trait SqlDialect: Send + Sync {
+    /// What must be executed once on a connection before statements with these literals.
+    fn preamble(&self) -> &'static str;
+
+    /// The quoted name of a column.
+    fn identifier(&self, name: &str) -> String;
+
+    /// The quoted name of a table.
+    fn table(&self, name: &TableName) -> String;
+
+    /// A string literal.
+    fn string(&self, text: &str) -> String;
+
+    /// The literal of a value of a column of type `from`, for a column of type `to`.
+    fn literal(
+        &self,
+        from: &ColumnType,
+        to: &ColumnType,
+        value: Value<'_>,
+        charsets: &dyn Charsets,
+    ) -> Result<String, &'static str>;
+
+    /// A condition that finds this value of a key column through its index.
+    fn key_condition(
+        &self,
+        column: &str,
+        ty: &ColumnType,
+        value: Value<'_>,
+        charsets: &dyn Charsets,
+    ) -> Result<String, &'static str>;
+
+    /// A condition that is true for exactly this value, NULL included, whatever the column's collation.
+    fn exact_condition(
+        &self,
+        column: &str,
+        ty: &ColumnType,
+        value: Value<'_>,
+        charsets: &dyn Charsets,
+    ) -> Result<String, &'static str>;
+
+    /// A statement that deletes so many of the rows that meet a condition.
+    fn delete_some(&self, table: &TableName, condition: &str, rows: u64) -> String;
+
+    /// A row filter as it is sent to the server.
+    fn row_condition(&self, condition: &RowCondition) -> String;
+}

@@ -1,0 +1,107 @@
+//! What quotes, comments and white space mean in a text.
+
+use crate::Escapes;
+
+/// How comments are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Comments {
+    /// All are white space, versioned ones too.
+    Skipped,
+    /// The content of every versioned comment (`/*!50100 … */`, `/*M! … */`) is statement text; others are white space.
+    Executed,
+    /// As `Executed`, for the versioned comments that this server executes.
+    ExecutedBy {
+        /// Whether it is MariaDB.
+        mariadb: bool,
+        /// Its version as in versioned comments: 50651, 80036, 101106.
+        version: u32,
+    },
+    /// Output of `SHOW CREATE`: versioned comments are statement text, and any other `/*` is an error.
+    Printed,
+}
+
+/// What quotes, comments and white space mean in a text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Dialect {
+    /// Double quotes enclose identifiers (`ANSI_QUOTES`).
+    pub ansi_quotes: bool,
+    /// What backslashes mean in strings.
+    pub escapes: Escapes,
+    /// How comments are read.
+    pub comments: Comments,
+    /// White space beyond ASCII is skipped before a token. Servers take it for part of a name, unless the client's character
+    /// set says otherwise.
+    pub unicode_spaces: bool,
+}
+
+impl Dialect {
+    /// What a client writes under the default `sql_mode`.
+    pub const CLIENT: Self = Self {
+        ansi_quotes: false,
+        escapes: Escapes::Server,
+        comments: Comments::Executed,
+        unicode_spaces: false,
+    };
+
+    /// What `SHOW CREATE` prints.
+    pub const PRINTED: Self = Self {
+        comments: Comments::Printed,
+        unicode_spaces: true,
+        ..Self::CLIENT
+    };
+
+    /// The same under the two parts of `sql_mode` that decide where a quote ends.
+    #[must_use]
+    pub fn with_modes(self, ansi_quotes: bool, no_backslash_escapes: bool) -> Self {
+        Self {
+            ansi_quotes,
+            escapes: if no_backslash_escapes {
+                Escapes::None
+            } else {
+                Escapes::Server
+            },
+            ..self
+        }
+    }
+
+    /// Whether this quote begins a string, not an identifier.
+    pub fn begins_string(self, quote: char) -> bool {
+        quote == '\'' || quote == '"' && !self.ansi_quotes
+    }
+
+    /// What backslashes mean between such quotes.
+    pub fn escapes_in(self, quote: char) -> Escapes {
+        if self.begins_string(quote) {
+            self.escapes
+        } else {
+            Escapes::None
+        }
+    }
+
+    /// Whether a character may be part of a word without quotes.
+    pub fn is_word_character(self, c: char) -> bool {
+        c.is_alphanumeric() || c == '_' || c == '$' || !c.is_ascii() && self.comments != Comments::Printed
+    }
+
+    /// The number of digits of a versioned comment's version, if its content counts. `inner` follows its `!`.
+    pub(crate) fn executes(self, for_mariadb: bool, inner: &str) -> Option<usize> {
+        let digits = inner.bytes().take_while(u8::is_ascii_digit).count();
+        let (mariadb, version) = match self.comments {
+            Comments::Skipped => return None,
+            Comments::Executed | Comments::Printed => return Some(digits),
+            Comments::ExecutedBy { mariadb, version } => (mariadb, version),
+        };
+        // Five digits, or six; what follows belongs to the text.
+        let digits = if digits < 5 { 0 } else { digits.min(6) };
+        if for_mariadb && !mariadb {
+            return None;
+        }
+        let wanted: u32 = match inner.get(..digits) {
+            Some("") | None => return Some(0),
+            Some(number) => number.parse().ok()?,
+        };
+        // MariaDB leaves what MySQL 5.7 and later brought to MySQL.
+        let is_foreign = mariadb && !for_mariadb && (50_700..=99_999).contains(&wanted);
+        (wanted <= version && !is_foreign).then_some(digits)
+    }
+}

@@ -1,0 +1,12 @@
+//! The lexer of the SQL of the MySQL family.
+//!
+//! Everything that reads SQL text gets white space, comments, quotes and words from the [`Lexer`], so that all agree on where
+//! a string or a comment ends. Grammars that need more, such as numbers and operators, read those from [`Lexer::rest`].
+
+mod dialect;
+mod lexer;
+mod quote;
+
+pub use dialect::{Comments, Dialect};
+pub use lexer::{LexError, Lexer, Token, TokenKind};
+pub use quote::{Escapes, quote_identifier, unquote};

@@ -1,0 +1,63 @@
+//! Quoted strings and identifiers.
+
+/// What a backslash means between quotes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Escapes {
+    /// Itself.
+    None,
+    /// It escapes the next character; `\%` and `\_` keep it, for LIKE.
+    Server,
+    /// It escapes the next character, and is never kept.
+    Always,
+}
+
+/// A name in backticks.
+pub fn quote_identifier(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
+}
+
+/// The content of the quotes that `text` begins with, and their length in bytes. A doubled quote stands for one. `None`: they
+/// are not closed.
+pub fn unquote(text: &str, escapes: Escapes) -> Option<(String, usize)> {
+    let mut chars = text.char_indices().peekable();
+    let (_, quote) = chars.next()?;
+    let mut content = String::new();
+    while let Some((offset, c)) = chars.next() {
+        if c == quote && chars.next_if(|(_, next)| *next == quote).is_none() {
+            return Some((content, offset + c.len_utf8()));
+        }
+        if c != '\\' || escapes == Escapes::None {
+            content.push(c);
+            continue;
+        }
+        match chars.next()?.1 {
+            'n' => content.push('\n'),
+            'r' => content.push('\r'),
+            't' => content.push('\t'),
+            'b' => content.push('\u{8}'),
+            '0' => content.push('\0'),
+            'Z' => content.push('\u{1a}'),
+            wildcard @ ('%' | '_') if escapes == Escapes::Server => content.extend(['\\', wildcard]),
+            other => content.push(other),
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backslashes_mean_what_the_dialect_says() {
+        let content = |escapes| unquote(r"'a''\n\%\' b' rest", escapes);
+        assert_eq!(content(Escapes::Server), Some(("a'\n\\%' b".to_owned(), 13)));
+        assert_eq!(content(Escapes::Always), Some(("a'\n%' b".to_owned(), 13)));
+        assert_eq!(content(Escapes::None), Some((r"a'\n\%\".to_owned(), 10)));
+        assert_eq!(unquote(r"'open\'", Escapes::Server), None);
+        assert_eq!(
+            unquote(&quote_identifier("a`é"), Escapes::None),
+            Some(("a`é".to_owned(), 7))
+        );
+    }
+}

@@ -1,41 +1,41 @@
-//! Supervised component actors: store, full import, incremental synchronization, verification.
+//! The components of projects, and their supervision.
 //!
-//! A component is a [`Behavior`] under a [`ComponentHost`]. The host gives each component an actor of
-//! its own: the actor is the control surface (stop, observe) and the supervisor of one worker, which
-//! moves the data on bounded channels. Rows never travel through a mailbox.
+//! A component is a [`Behavior`], which the [`ComponentFactory`] builds from its project's record. The [`ComponentHost`] gives
+//! each a supervisor actor, which runs it in a worker actor. Rows move on bounded channels, never through a mailbox.
 //!
-//! What happens when a worker ends with an error is decided in one place from the error's
-//! disposition: transient errors and crashes are retried in place with a growing pause until the
-//! [`RetryPolicy`] gives up; everything else ends the component and is reported. A component that was
-//! fenced ends without writing anything more.
+//! A run that fails or panics fails its worker. The supervisor decides by the error's disposition: after transient errors and
+//! crashes it starts another worker, with back-off, until the [`RestartPolicy`] gives up; everything else ends the component and
+//! is reported. A component that was fenced ends without writing anything more. A watchdog restarts one that has work and makes
+//! no progress.
 
 mod behavior;
 mod clock;
 mod context;
-mod host;
+mod factory;
 mod live;
 mod log;
+mod metadata;
 mod observation;
 mod reporter;
-mod retry;
-mod worker;
+mod supervision;
 
 mod components;
 
 pub use behavior::{Behavior, Completion};
 pub use clock::{Clock, SystemClock};
 pub use components::{
-    Alone, AsOf, DdlDecision, DdlEntry, DefinitionPorts, EchoCount, EntryState, EntryStep, FollowSettings,
-    FollowedSelection, FullImport, FullImportSettings, FullVerification, FullVerificationSettings, History,
-    IncrSync, IncrSyncSettings, Lanes, LogConsumer, LogReaders, LogStart, LogStream, Mapping, NewTables,
-    OtherNodes, Reconciling, Settle, SharedStore, Shelf, ShelfGuard, ShelvedLog, SourceDefinitions,
-    SourceFacts, Store, StoreSettings, StoreSite, ZoneFacts, load_pairs_each, log_consumer,
+    Alone, AsOf, DdlDecision, DdlEntry, EchoCount, EntryState, EntryStep, FollowSettings, FollowedSelection,
+    FullImport, FullImportSettings, FullVerification, FullVerificationSettings, History, IncrSync,
+    IncrSyncSettings, LogConsumer, LogReaders, LogStart, LogStream, NewTables, OtherNodes, Reconciling,
+    Settle, SharedStore, Shelf, ShelfGuard, ShelvedLog, Store, StoreSettings, StoreSite, load_pairs_each,
+    log_consumer,
 };
-pub use components::{SchemaCheck, SchemaFindings};
+pub use components::{Ends, precheck_items, shared_topics, sub_step, way_back_missing};
 pub use context::Context;
-pub use host::{ComponentHost, HostError};
+pub use factory::ComponentFactory;
 pub use live::Live;
 pub use log::{ComponentLog, LogLevel, LogLine};
-pub use observation::{Observation, Progress, ProgressCell, RunState, Trouble};
+pub use metadata::{Metadata, MetadataStore};
+pub use observation::{Observation, Progress, ProgressCell, Retrying, RunState, Trouble};
 pub use reporter::{Facts, Reporter};
-pub use retry::RetryPolicy;
+pub use supervision::{ComponentHost, HostError, RestartPolicy};

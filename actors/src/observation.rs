@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oms_core::{ErrorCode, Position};
+use oms_core::{ErrorCode, Failure, Position};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -29,6 +29,29 @@ pub struct Progress {
     pub applied: Option<Position>,
     /// What is being worked on.
     pub detail: String,
+    /// For the watchdog, while the component has work that must advance: a number that changes when it does. `None` while it is
+    /// idle or waits by design.
+    pub work: Option<u64>,
+    /// The error after which it tries again, until it works.
+    pub retrying: Option<Retrying>,
+}
+
+/// An error after which a component tries again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Retrying {
+    /// Its code.
+    pub code: ErrorCode,
+    /// Its text, without the code.
+    pub message: String,
+}
+
+impl From<&Failure> for Retrying {
+    fn from(failure: &Failure) -> Self {
+        Self {
+            code: failure.code(),
+            message: failure.text(),
+        }
+    }
 }
 
 /// The present progress with its rate. One writer, any readers.
@@ -63,6 +86,11 @@ impl ProgressCell {
     /// Changes the progress.
     pub fn update(&self, change: impl FnOnce(&mut Progress)) {
         change(&mut self.inner.lock().progress);
+    }
+
+    /// Tells the watchdog that there is work, and that it has advanced.
+    pub fn advance(&self) {
+        self.update(|p| p.work = Some(p.work.unwrap_or_default().wrapping_add(1)));
     }
 
     /// The progress and its rate in rows and bytes per second, measured over the last second or

@@ -1,11 +1,10 @@
 //! Where durable facts of a component go.
 
 use async_trait::async_trait;
-use oms_core::{Failure, Position, TableName};
-
+use oms_core::{Failure, Mapping, Position, TableName};
 use oms_verify::{RunSummary, TableResult};
 
-use crate::{Mapping, RunState};
+use crate::RunState;
 
 /// Facts that later steps, later owners or users need.
 #[derive(Clone, Debug, PartialEq)]

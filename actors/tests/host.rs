@@ -10,7 +10,7 @@ use std::{
 
 use async_trait::async_trait;
 use oms_actors::{
-    Behavior, Completion, ComponentHost, Context, Facts, Reporter, RetryPolicy, RunState, SystemClock,
+    Behavior, Completion, ComponentHost, Context, Facts, Reporter, RestartPolicy, RunState, SystemClock,
 };
 use oms_core::{ComponentId, Epoch, Failure, codes};
 use parking_lot::Mutex;
@@ -68,12 +68,12 @@ fn id() -> ComponentId {
     "p_1.store".parse().unwrap()
 }
 
-async fn start(behavior: Arc<Scripted>) -> (ComponentHost, mpsc::Receiver<RunState>) {
+async fn start(behavior: Arc<dyn Behavior>) -> (ComponentHost, mpsc::Receiver<RunState>) {
     start_until(behavior, usize::MAX).await
 }
 
-async fn start_until(behavior: Arc<Scripted>, takes: usize) -> (ComponentHost, mpsc::Receiver<RunState>) {
-    let host = ComponentHost::start(Arc::new(SystemClock), RetryPolicy::default())
+async fn start_until(behavior: Arc<dyn Behavior>, takes: usize) -> (ComponentHost, mpsc::Receiver<RunState>) {
+    let host = ComponentHost::start(Arc::new(SystemClock), RestartPolicy::default())
         .await
         .unwrap();
     let (seen, states) = mpsc::channel(16);
@@ -154,7 +154,7 @@ async fn trouble_lasts_until_a_run_is_healthy() {
     assert_eq!(trouble.code, codes::dst::UNREACHABLE);
     // Pauses of 0.2, 0.4, 0.8 and 1.6 s lie between the five errors.
     assert_eq!(trouble.lasting.as_millis() / 100, 30, "{trouble:?}");
-    tokio::time::sleep(RetryPolicy::default().healthy_after).await;
+    tokio::time::sleep(RestartPolicy::default().healthy_after).await;
     assert_eq!(host.observe(&id()).await.unwrap().trouble, None);
 }
 
@@ -196,7 +196,7 @@ impl Behavior for Flaky {
 
 #[tokio::test(start_paused = true)]
 async fn progress_ends_a_trouble() {
-    let host = ComponentHost::start(Arc::new(SystemClock), RetryPolicy::default())
+    let host = ComponentHost::start(Arc::new(SystemClock), RestartPolicy::default())
         .await
         .unwrap();
     let (seen, _keep) = mpsc::channel(16);
@@ -340,4 +340,101 @@ async fn two_epochs_never_overlap_on_a_node() {
     host.stop(&id()).await.unwrap();
     host.run(id(), Epoch(2), behavior, recorder).await.unwrap();
     assert_eq!(host.list(), vec![(id(), Epoch(2))]);
+}
+
+/// Tells the watchdog of its work second by second, and ends after so many seconds of one run.
+struct Slow {
+    runs: AtomicU32,
+    work: fn(u64) -> Option<u64>,
+    takes: u64,
+}
+
+#[async_trait]
+impl Behavior for Slow {
+    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+        self.runs.fetch_add(1, Ordering::SeqCst);
+        for second in 0..self.takes {
+            context.progress.update(|p| p.work = (self.work)(second));
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        Ok(Completion::Done(String::new()))
+    }
+    async fn remove(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+}
+
+fn slow(work: fn(u64) -> Option<u64>, takes: u64) -> Arc<Slow> {
+    Arc::new(Slow {
+        runs: AtomicU32::new(0),
+        work,
+        takes,
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_run_is_restarted_and_a_slow_step_ends_at_last() {
+    let behavior = slow(|_| Some(0), 1_800);
+    let (host, mut states) = start(behavior.clone()).await;
+    assert_eq!(states.recv().await, Some(RunState::Running));
+    tokio::time::sleep(Duration::from_secs(590)).await;
+    assert_eq!(behavior.runs.load(Ordering::SeqCst), 1);
+    tokio::time::sleep(Duration::from_secs(300)).await;
+    let observed = host.observe(&id()).await.unwrap();
+    assert_eq!(observed.progress.retrying.unwrap().code, codes::apply::STALLED);
+    assert_eq!(observed.trouble, None, "a stall moves no component");
+    // Limits of 10 and 20 minutes end two runs; the third has 40.
+    assert_eq!(states.recv().await, Some(RunState::Completed));
+    assert_eq!(behavior.runs.load(Ordering::SeqCst), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_watchdog_leaves_alone_what_is_idle_or_advances() {
+    let idle: fn(u64) -> Option<u64> = |_| None;
+    for work in [idle, |second| Some(second / 500)] {
+        let behavior = slow(work, 7_200);
+        let (_host, mut states) = start(behavior.clone()).await;
+        assert_eq!(states.recv().await, Some(RunState::Running));
+        assert_eq!(states.recv().await, Some(RunState::Completed));
+        assert_eq!(behavior.runs.load(Ordering::SeqCst), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_error_is_shown_while_it_is_retried() {
+    let behavior = scripted(
+        |n| (n < 30).then(|| Failure::new(codes::dst::UNREACHABLE, "gone")),
+        0,
+    );
+    let (host, _states) = start(behavior).await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    let retrying = host.observe(&id()).await.unwrap().progress.retrying.unwrap();
+    assert_eq!(retrying.code, codes::dst::UNREACHABLE);
+    assert!(retrying.message.ends_with("gone"), "{retrying:?}");
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(host.observe(&id()).await.unwrap().progress.retrying, None);
+}
+
+/// Works for two hours, then meets one transient error.
+struct LongLived(AtomicU32);
+
+#[async_trait]
+impl Behavior for LongLived {
+    async fn run(&self, _: &Context) -> Result<Completion, Failure> {
+        if self.0.fetch_add(1, Ordering::SeqCst) > 0 {
+            return Ok(Completion::Done(String::new()));
+        }
+        tokio::time::sleep(2 * RestartPolicy::default().window).await;
+        Err(Failure::new(codes::src::UNREACHABLE, "gone"))
+    }
+    async fn remove(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_error_after_hours_of_work_is_retried() {
+    let (_host, mut states) = start(Arc::new(LongLived(AtomicU32::new(0)))).await;
+    assert_eq!(states.recv().await, Some(RunState::Running));
+    assert_eq!(states.recv().await, Some(RunState::Completed));
 }

@@ -16,8 +16,10 @@ const LAYERS: &[&[&str]] = &[
         "oms-transform",
     ],
     &["oms-apply", "oms-verify", "oms-publish"],
-    &["oms-mysql", "oms-kafka", "oms-rocketmq", "oms-raft"],
-    &["oms-oceanbase", "oms-actors"],
+    &["oms-plan", "oms-mysql", "oms-raft"],
+    &["oms-connector"],
+    &["oms-mysql-control", "oms-kafka", "oms-rocketmq", "oms-actors"],
+    &["oms-oceanbase"],
     &["oms-node"],
     &["oms-cli"],
 ];
@@ -110,20 +112,109 @@ fn dependencies_point_one_way() {
     }
 }
 
+/// The crates under `actors/connectors`.
+fn connectors() -> BTreeSet<String> {
+    let packages = metadata()["packages"].as_array().cloned().expect("packages");
+    let is_connector = |p: &&Value| {
+        p["manifest_path"]
+            .as_str()
+            .expect("a path")
+            .contains("/actors/connectors/")
+    };
+    let names = packages
+        .iter()
+        .filter(is_connector)
+        .map(|p| p["name"].as_str().expect("a name").to_owned());
+    names.filter(|name| !is_for_tests(name)).collect()
+}
+
+/// The Rust files of a directory of the workspace, by their paths from its top, without their tests.
+fn sources(directory: &str) -> BTreeMap<String, String> {
+    let top = std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("the workspace");
+    let (mut found, mut open) = (BTreeMap::new(), vec![top.join(directory)]);
+    while let Some(directory) = open.pop() {
+        for path in std::fs::read_dir(directory)
+            .expect("a directory")
+            .flatten()
+            .map(|e| e.path())
+        {
+            let name = path.strip_prefix(top).expect("within").display().to_string();
+            if path.is_dir() {
+                open.push(path);
+            } else if name.ends_with(".rs") && !name.ends_with("tests.rs") {
+                let text = std::fs::read_to_string(&path).expect("a source");
+                let product = text.split("\nmod tests {").next().unwrap_or_default();
+                found.insert(name, product.to_owned());
+            }
+        }
+    }
+    assert!(!found.is_empty());
+    found
+}
+
 #[test]
-fn replicas_and_workers_meet_only_in_the_node() {
-    let all = dependencies();
-    assert!(!all["oms-actors"].iter().any(|d| {
-        [
-            "oms-raft",
-            "oms-mysql",
-            "oms-oceanbase",
-            "oms-kafka",
-            "oms-rocketmq",
-        ]
-        .contains(&d.as_str())
-    }));
-    assert!(!all["oms-raft"].contains("oms-actors"));
+fn replicas_workers_and_connectors_meet_only_in_the_node() {
+    let (all, connectors) = (dependencies(), connectors());
+    assert!(connectors.contains("oms-kafka"));
+    for (name, uses) in &all {
+        if is_for_tests(name) || connectors.contains(name) {
+            continue;
+        }
+        assert!(
+            name == "oms-node" || uses.is_disjoint(&connectors),
+            "{name} depends on a connector"
+        );
+        assert!(!uses.contains("mysql_async"), "{name} has a database driver");
+    }
+    assert!(!all["oms-actors"].contains("oms-raft") && !all["oms-raft"].contains("oms-actors"));
+}
+
+#[test]
+fn one_file_of_the_node_names_connectors() {
+    let crates: Vec<String> = connectors().iter().map(|name| name.replace('-', "_")).collect();
+    let mut naming = sources("node/src");
+    naming.retain(|_, text| crates.iter().any(|name| text.contains(name)));
+    assert_eq!(naming.into_keys().collect::<Vec<_>>(), ["node/src/registry.rs"]);
+}
+
+#[test]
+fn sql_is_the_connectors() {
+    const VERBS: &str = "SELECT SHOW SET INSERT UPDATE DELETE CREATE ALTER DROP GRANT START XA USE";
+    for (file, text) in sources("node/src").into_iter().chain(sources("actors/plan/src")) {
+        for verb in VERBS.split(' ') {
+            assert!(
+                !text.contains(&format!("\"{verb} ")),
+                "{file} has a statement: {verb}"
+            );
+        }
+    }
+}
+
+#[test]
+fn others_ask_for_capabilities_and_never_for_kinds() {
+    let directories = [
+        "node/src",
+        "actors/src",
+        "actors/plan/src",
+        "actors/connector/src",
+        "raft/meta/src",
+        "cli/src",
+    ];
+    // It has the capabilities of records that earlier releases wrote.
+    let files = directories
+        .into_iter()
+        .flat_map(sources)
+        .filter(|(file, _)| file != "raft/meta/src/capabilities.rs");
+    for (file, text) in files {
+        for named in text.split("DataSourceKind::").skip(1) {
+            let is_neutral = ["Unspecified", "NAMES", "from_name"]
+                .iter()
+                .any(|word| named.starts_with(word));
+            assert!(is_neutral, "{file} names a kind of data source");
+        }
+    }
 }
 
 #[test]

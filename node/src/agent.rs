@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use oms_actors::{ComponentHost, ComponentLog, Context, ProgressCell, Reporter as _, RunState, SystemClock};
+use oms_actors::{
+    ComponentFactory, ComponentHost, ComponentLog, Context, ProgressCell, Reporter as _, RunState,
+    SystemClock,
+};
 use oms_core::{ComponentId, ComponentKind, Epoch, Failure};
 use oms_meta::MetaState;
 use oms_proto::{
@@ -13,7 +16,6 @@ use oms_types::ProjectId;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    behaviors::Behaviors,
     guard::Permission,
     metadata::Metadata,
     removal::{Removal, Removals},
@@ -27,7 +29,7 @@ const STOP: Duration = Duration::from_secs(5);
 pub(crate) struct Agent {
     pub(crate) metadata: Metadata,
     pub(crate) host: Arc<ComponentHost>,
-    pub(crate) behaviors: Behaviors,
+    pub(crate) factory: ComponentFactory,
     pub(crate) removals: Removals,
     pub(crate) permission: Permission,
 }
@@ -148,7 +150,7 @@ impl Agent {
             return Ok(());
         }
         let reporter = self.reporter(id, &w.component);
-        let behavior = self.behaviors.build(id, &w.project, &w.component)?;
+        let behavior = self.factory.build(id, &w.project, &w.component)?;
         if let Err(error) = self
             .host
             .run(id.clone(), Epoch(w.component.epoch), behavior, reporter)
@@ -202,7 +204,7 @@ impl Agent {
             context,
             component: w.component.clone(),
             forced: w.project.release_forced,
-            behavior: self.behaviors.build(id, &w.project, &w.component),
+            behavior: self.factory.build(id, &w.project, &w.component),
         });
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use oms_actors::{ComponentHost, RetryPolicy, Shelf, SystemClock};
+use oms_actors::{ComponentFactory, ComponentHost, RestartPolicy, Shelf, SystemClock};
 use oms_config::NodeConfig;
 use oms_core::{ErrorCode, Failure, codes};
 use oms_kv::{KvEngine, SledEngine};
@@ -20,7 +20,6 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     agent::Agent,
     api::Backend,
-    behaviors::Behaviors,
     controller,
     ending::Ending,
     guard::Guard,
@@ -28,7 +27,7 @@ use crate::{
     identity::{self, Identity},
     join::{self, JoinOptions, Newcomer},
     lease::Lease,
-    leftovers::Leftovers,
+    leftovers::{Leftovers, logs_dir},
     liveness::LivenessTable,
     membership,
     metadata::{Machine, Metadata},
@@ -39,6 +38,7 @@ use crate::{
     secrets::Vault,
     server,
     trust::{Authority, Gate, Incoming, NodeConnect, NodeTls, TLS_LEVEL, all_can},
+    wiring::Wiring,
 };
 
 /// Folder of the metadata in the data folder.
@@ -246,7 +246,7 @@ impl Daemon {
             }
             false => None,
         };
-        let host = ComponentHost::start(Arc::new(SystemClock), RetryPolicy::default())
+        let host = ComponentHost::start(Arc::new(SystemClock), RestartPolicy::default())
             .await
             .map_err(|e| DaemonError::new(codes::api::INTERNAL, e.to_string()))?;
         let host = Arc::new(host);
@@ -262,7 +262,12 @@ impl Daemon {
         });
         let shelf = Arc::new(Shelf::new(elsewhere));
         let liveness = Arc::new(LivenessTable::new(identity.node, lease_length));
+        let wiring = Arc::new(Wiring {
+            metadata: metadata.clone(),
+            vault: vault.clone(),
+        });
         let backend = Backend {
+            wiring: wiring.clone(),
             metadata: metadata.clone(),
             vault: vault.clone(),
             host: host.clone(),
@@ -285,11 +290,10 @@ impl Daemon {
         let agent = Agent {
             metadata: metadata.clone(),
             host: host.clone(),
-            behaviors: Behaviors {
-                metadata: metadata.clone(),
-                vault,
+            factory: ComponentFactory {
+                metadata: wiring,
                 shelf,
-                data_dir: dir.clone(),
+                logs_dir: logs_dir(&dir),
                 reserve_bytes: config.disk_reserve_mb << 20,
             },
             removals: Removals::new(metadata.clone()),

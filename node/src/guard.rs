@@ -93,7 +93,7 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use async_trait::async_trait;
-    use oms_actors::{Behavior, Completion, Context, Facts, Reporter, RetryPolicy, RunState, SystemClock};
+    use oms_actors::{Behavior, Completion, Context, Facts, Reporter, RestartPolicy, RunState, SystemClock};
     use oms_core::{ComponentId, Epoch, Failure};
 
     use super::*;
@@ -142,7 +142,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn nothing_runs_much_longer_than_the_lease() {
         const LEASE: Duration = Duration::from_millis(2_500);
-        let host = ComponentHost::start(Arc::new(SystemClock), RetryPolicy::default());
+        let host = ComponentHost::start(Arc::new(SystemClock), RestartPolicy::default());
         let host = Arc::new(host.await.unwrap());
         let lease = Arc::new(Lease::default());
         let (guard, mut permission) = Guard::new(lease.clone(), host.clone(), LEASE);

@@ -23,12 +23,8 @@ const EVERY: Duration = Duration::from_secs(60);
 /// on with it instead of reading the source again.
 const KEPT: Duration = Duration::from_secs(3_600);
 
-/// Where a node keeps the change log of a project.
-pub(crate) fn log_folder(data_dir: &Path, project: &str) -> PathBuf {
-    logs(data_dir).join(project)
-}
-
-fn logs(data_dir: &Path) -> PathBuf {
+/// Where a node keeps its change logs, each in a directory named by its project.
+pub(crate) fn logs_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("store")
 }
 
@@ -59,7 +55,7 @@ impl Leftovers {
             return;
         };
         let me = self.metadata.node_id();
-        let found: Vec<PathBuf> = folders(&logs(&self.data_dir))
+        let found: Vec<PathBuf> = folders(&logs_dir(&self.data_dir))
             .into_iter()
             .filter(|(project, _)| !is_running(&self.host, project) && is_useless(&state, me, project))
             .map(|(_, folder)| folder)
@@ -170,11 +166,11 @@ mod tests {
     #[test]
     fn folders_are_projects() {
         let data = tempfile::tempdir().unwrap();
-        assert!(folders(&logs(data.path())).is_empty());
+        assert!(folders(&logs_dir(data.path())).is_empty());
         for name in ["p_1", "p_1.discarded"] {
-            std::fs::create_dir_all(log_folder(data.path(), name)).unwrap();
+            std::fs::create_dir_all(logs_dir(data.path()).join(name)).unwrap();
         }
-        let found: Vec<_> = folders(&logs(data.path())).into_iter().map(|f| f.1).collect();
-        assert_eq!(found, [log_folder(data.path(), "p_1")]);
+        let found: Vec<_> = folders(&logs_dir(data.path())).into_iter().map(|f| f.1).collect();
+        assert_eq!(found, [logs_dir(data.path()).join("p_1")]);
     }
 }

@@ -8,8 +8,6 @@
 mod agent;
 mod api;
 mod backup;
-mod behaviors;
-mod connectors;
 mod controller;
 mod daemon;
 mod durable_file;
@@ -28,15 +26,16 @@ mod observer;
 mod office;
 mod peer;
 mod recovery;
+mod registry;
 mod removal;
 mod reporter;
-mod reverse;
 mod secrets;
-mod selection;
 mod server;
 mod trust;
+mod wiring;
 
 pub use daemon::{Daemon, DaemonError, StopReason};
 pub use join::JoinOptions;
 pub use recovery::{Recovered, force_recover, restore_backup};
+pub use registry::CONNECTORS;
 pub use trust::issue_credentials;

@@ -6,7 +6,7 @@ use oms_actors::{ComponentHost, Observation};
 use oms_core::{ComponentId, ComponentKind, Position};
 use oms_proto::{
     meta::{ComponentRecord, ProjectRecord},
-    v1::{Component, Project, StepProgress, StepState},
+    v1::{Component, ErrorInfo, Project, StepProgress, StepState},
 };
 
 use crate::peer::Elsewhere;
@@ -153,6 +153,11 @@ pub(crate) fn step_progress(o: &Observation) -> StepProgress {
         kept_ms: p.kept_ms,
         position: p.position.clone(),
         detail: p.detail.clone(),
+        retrying: p.retrying.as_ref().map(|r| ErrorInfo {
+            code: r.code.to_string(),
+            message: r.message.clone(),
+            ..Default::default()
+        }),
         ..Default::default()
     }
 }

@@ -1,8 +1,8 @@
 //! Facts of components into the metadata.
 
 use async_trait::async_trait;
-use oms_actors::{Facts, Mapping, Reporter, RunState};
-use oms_core::{ComponentId, Epoch, Failure, TableName};
+use oms_actors::{Facts, Reporter, RunState};
+use oms_core::{ComponentId, Epoch, Failure, Mapping, TableName};
 use oms_meta::MetaCommand;
 use oms_proto::{
     meta::{
@@ -11,7 +11,6 @@ use oms_proto::{
     },
     v1::{ComponentState, ErrorInfo, StepState, VerificationResult, VerifiedTable},
 };
-
 use oms_verify::{TableResult, TableVerdict};
 
 use crate::metadata::Metadata;

@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use oms_core::{Failure, codes};
-use oms_mysql::connection::Secret;
+use oms_core::{Failure, Secret, codes};
 use ring::{
     aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
     rand::{SecureRandom as _, SystemRandom},

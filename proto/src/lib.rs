@@ -36,11 +36,17 @@ pub use oms::raft::v1 as raft;
 /// The public API.
 pub use oms::v1;
 
+/// `feature_level` of the parts of a spec.
+#[allow(clippy::all, reason = "generated")]
+mod levels {
+    include!(concat!(env!("OUT_DIR"), "/levels.rs"));
+}
 mod moment;
 mod names;
 mod spec;
 mod status;
 
+pub use spec::SHAREPLEX_ZONE;
 pub use status::{error_of, status_of};
 
 /// The encoded descriptors of all contracts, for server reflection.

@@ -2,9 +2,23 @@
 
 use prost_types::Timestamp;
 
-use crate::v1::{KafkaOptions, ProjectSpec};
+use crate::v1::{DdlSynchronization, KafkaOptions, ProjectSpec};
+
+/// The zone of `shareplex`'s times unless another is chosen.
+pub const SHAREPLEX_ZONE: &str = "+08:00";
 
 impl ProjectSpec {
+    /// Whether DDL of the source is replicated.
+    pub fn replicates_ddl(&self) -> bool {
+        self.incremental
+            .is_some_and(|i| i.ddl() == DdlSynchronization::Follow)
+    }
+
+    /// Whether omsnode's writes are recorded in a journal, so that a reverse project can run at the same time.
+    pub fn is_bidirectional(&self) -> bool {
+        self.incremental.is_some_and(|i| i.both_ways)
+    }
+
     /// Whether rows and changes become messages of a queue.
     pub fn publishes(&self) -> bool {
         self.kafka.is_some() || self.rocketmq.is_some()
@@ -15,7 +29,7 @@ impl KafkaOptions {
     /// The zone of `shareplex`'s times in seconds east of UTC; +08:00 unless another is chosen, `None` if that is no zone.
     pub fn shareplex_zone_seconds(&self) -> Option<i32> {
         let zone = self.shareplex_zone.trim();
-        let zone = if zone.is_empty() { "+08:00" } else { zone };
+        let zone = if zone.is_empty() { SHAREPLEX_ZONE } else { zone };
         // When the epoch began by that zone's clocks.
         let began: Timestamp = format!("1970-01-01T00:00:00{zone}").parse().ok()?;
         i32::try_from(-began.seconds).ok().filter(|_| began.nanos == 0)

@@ -11,7 +11,10 @@
 //!   rows is a [`Claim`], which fences every earlier owner first.
 
 mod backoff;
+mod capabilities;
+mod captured_tables;
 mod cascade;
+mod catalog;
 mod change;
 mod checkpoint;
 mod chunk_ends;
@@ -23,6 +26,8 @@ mod engine;
 mod error;
 mod gtid;
 pub mod json;
+mod loop_filter;
+mod mapping;
 mod members;
 mod message_sink;
 mod name;
@@ -35,6 +40,7 @@ mod records;
 mod row;
 mod row_writer;
 mod schema_registry;
+mod secret;
 mod sink;
 mod source;
 mod table;
@@ -46,7 +52,10 @@ pub mod testing;
 mod value;
 
 pub use backoff::Backoff;
+pub use capabilities::{Capabilities, LoopPrevention, MessageSection};
+pub use captured_tables::{CapturedTables, Selects};
 pub use cascade::{Cascade, CascadeAction, CascadeEdge, CascadeGraph, ParentChange};
+pub use catalog::{CatalogObject, ObjectType};
 pub use change::{DdlContext, LogEvent, LoggedDdl, RowChange, TableMap};
 pub use checkpoint::{AppliedSet, ApplyCheckpoint, LaneState, Watermark};
 pub use chunk_ends::ChunkEnds;
@@ -57,11 +66,16 @@ pub use digest::{ChunkDigest, DigestColumn, DigestForm, RowDigest};
 pub use engine::Engine;
 pub use error::Failure;
 pub use gtid::{Gtid, GtidParseError, MariaDbGtidPosition, MysqlGtidSet};
+pub use loop_filter::LoopFilter;
+pub use mapping::Mapping;
 pub use members::{enum_label, set_labels};
 pub use message_sink::{Message, MessageClaim, MessageProducer, MessageSink, PARTITION_NOTES, TopicPlan};
 pub use name::{ObjectKind, ObjectName, TableName};
 pub use position::{BinlogPosition, GtidState, Position, ScnPosition, ScnStatement};
-pub use precheck::{PrecheckItem, PrecheckSide, PrecheckStatus};
+pub use precheck::{
+    PRECHECK_KEYS, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, PrecheckSteps, Projection,
+    are_connected, listed,
+};
 pub use pressure::{Memstore, PressureGauge, ReplicaLag};
 pub use progress::{Counters, CountersSnapshot};
 pub use record_flags::RecordFlags;
@@ -69,9 +83,10 @@ pub use records::{Record, RecordReader, RecordWriter};
 pub use row::{Row, RowBuilder, RowError};
 pub use row_writer::RowWriter;
 pub use schema_registry::SchemaRegistry;
+pub use secret::Secret;
 pub use sink::{
     Announcement, Applier, ApplyMode, ChunkReceipt, ChunkWriter, Claim, ClaimToken, Definer, DefinitionKind,
-    ExistingRows, LaneId, Origin, RowOp, Sink, SinkOptions, WriteOutcome,
+    ExistingRows, LaneId, META_DATABASE, Origin, RowOp, Sink, SinkOptions, WriteOutcome,
 };
 pub use source::{
     Capture, CapturedRecord, ChunkRange, DecodeProgress, KeyOrder, LogDecoder, RowBatch, SnapshotReader,

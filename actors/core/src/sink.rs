@@ -79,6 +79,9 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     async fn open_snapshot(&self) -> Result<Box<dyn crate::SnapshotReader>, Failure>;
 }
 
+/// The usual name of the hidden database.
+pub const META_DATABASE: &str = "omsnode_meta";
+
 /// Who claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimToken {

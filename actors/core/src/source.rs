@@ -14,7 +14,7 @@ use crate::{
 /// A database that rows are read from. Cheap to share; every method may be called at any time and
 /// from many places at once.
 ///
-/// Nothing here locks tables or writes to the source.
+/// Only [`Source::prepare`] and [`Source::release`] write to the source.
 #[async_trait]
 pub trait Source: Send + Sync + std::fmt::Debug {
     /// The definitions of the tables, in the order asked for.
@@ -37,6 +37,23 @@ pub trait Source: Send + Sync + std::fmt::Debug {
     /// [`TableSchema::cascades`], and changes tell whether these acted.
     async fn logs_cascades(&self) -> Result<bool, Failure> {
         Ok(true)
+    }
+
+    /// Creates what the source needs to keep its changes for this reader, such as a replication slot. The Store calls it before
+    /// it takes the start position, and before every later capture. Idempotent.
+    async fn prepare(&self) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// Removes what [`Source::prepare`] created, when the project is released. Idempotent, also if nothing was prepared; tried
+    /// again until it succeeds or the release is forced.
+    async fn release(&self) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// In words for the user: what [`Source::release`] would remove; `None` if nothing.
+    fn keeps(&self) -> Option<String> {
+        None
     }
 
     /// The end of the log now. Everything committed before the call is before it.

@@ -4,17 +4,16 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_apply::{
-    CascadeScope, ExistingPolicy, ImportConfig, ImportEnd, ImportReport, ImportTuning, Importer, TableState,
-    Workers,
+    CascadeScope, ImportConfig, ImportEnd, ImportReport, ImportTuning, Importer, TableState, Workers,
 };
-use oms_core::{ClaimToken, Failure, Sink, Source};
+use oms_core::{ClaimToken, Failure, Mapping, Sink, Source};
 use oms_transform::LeftOut;
 
 use super::{
     incr_sync::left_out_words,
-    pairs::{Mapping, load_pairs, with_reproduced_keys},
+    pairs::{load_pairs, with_reproduced_keys},
 };
-use crate::{Behavior, Completion, Context, Facts, Live};
+use crate::{Behavior, Completion, Context, Facts, Live, Retrying};
 
 /// How often progress is published.
 const TICK: Duration = Duration::from_millis(250);
@@ -26,16 +25,10 @@ const NAMED: usize = 5;
 pub struct FullImportSettings {
     /// The tables.
     pub tables: Vec<Mapping>,
-    /// Keep rows that are at the destination already, instead of stopping.
-    pub ignore_existing: bool,
-    /// The user went on although destination tables hold rows.
-    pub existing_accepted: bool,
+    /// Sizes and policies.
+    pub config: ImportConfig,
     /// Workers and limits, which may change at any time.
     pub tuning: Live<ImportTuning>,
-    /// Most rows of a chunk.
-    pub chunk_rows: u64,
-    /// Conflicting rows above which a table fails.
-    pub max_conflicts: u64,
     /// Note the end of the source's log afterwards, for incremental synchronization.
     pub log_position: bool,
 }
@@ -75,19 +68,10 @@ impl FullImport {
     }
 
     fn config(&self) -> ImportConfig {
-        let s = &self.settings;
         ImportConfig {
-            tuning: s.tuning.now(),
-            chunk_rows: s.chunk_rows,
-            existing: if s.ignore_existing {
-                ExistingPolicy::Ignore
-            } else {
-                ExistingPolicy::Stop
-            },
-            check_empty: !s.existing_accepted,
+            tuning: self.settings.tuning.now(),
             optional_snapshots: self.cascades.as_ref().is_some_and(|scope| scope.accepted),
-            max_conflicts: s.max_conflicts,
-            ..ImportConfig::default()
+            ..self.settings.config.clone()
         }
     }
 }
@@ -148,6 +132,7 @@ fn publish(context: &Context, importer: &Importer, left_out: Option<&LeftOut>) {
         .filter(|t| t.state == TableState::Running)
         .map(|t| t.table.to_string())
         .collect();
+    let held_back = importer.held_back();
     context.progress.update(|p| {
         p.rows = tables.iter().map(|t| t.rows).sum();
         p.bytes = tables.iter().map(|t| t.bytes).sum();
@@ -162,7 +147,12 @@ fn publish(context: &Context, importer: &Importer, left_out: Option<&LeftOut>) {
         p.total_rows = tables.iter().map(total).sum();
         p.objects = tables.iter().filter(|t| t.state == TableState::Finished).count() as u64;
         p.total_objects = tables.len() as u64;
-        p.detail = match importer.held_back().filter(|_| !running.is_empty()) {
+        p.work = held_back.is_none().then_some(p.rows.wrapping_add(p.objects));
+        p.retrying = importer
+            .progress()
+            .retrying()
+            .map(|(code, message)| Retrying { code, message });
+        p.detail = match held_back.filter(|_| !running.is_empty()) {
             Some(reason) => format!("held back: {reason}"),
             None => running.join(", ") + &left_out_words(left_out),
         };
@@ -198,6 +188,7 @@ fn verdict(report: &ImportReport) -> Result<String, Failure> {
 #[async_trait]
 impl Behavior for FullImport {
     async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+        context.progress.advance();
         let pairs = load_pairs(&*self.source, &*self.sink, &self.settings.tables).await?;
         let scope = self.cascades.as_ref().filter(|_| self.settings.log_position);
         let pairs = with_reproduced_keys(pairs, &*self.source, scope).await?;

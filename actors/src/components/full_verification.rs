@@ -3,18 +3,18 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_core::{Backoff, ClaimToken, Failure, Sink, SinkOptions, Source, TableName, TablePair, codes};
+use oms_connector::{SchemaCheck, SchemaFindings};
+use oms_core::{
+    Backoff, ClaimToken, Failure, Mapping, Sink, SinkOptions, Source, TableName, TablePair, codes,
+};
 use oms_types::{ComponentId, ComponentKind};
 use oms_verify::{
     Barrier, Charsets, Ended, Results, RunSummary, Scope, SourceAndSink, TableResult, TableStage,
     TableVerdict, Verification, Verifier, VerifyOptions, VerifyProgress,
 };
 
-use super::{
-    SchemaCheck, SchemaFindings,
-    pairs::{Mapping, load_pairs_each},
-};
-use crate::{Behavior, Completion, Context, Facts};
+use super::pairs::load_pairs_each;
+use crate::{Behavior, Completion, Context, Facts, ProgressCell};
 
 /// How often progress is published.
 const TICK: Duration = Duration::from_millis(250);
@@ -81,6 +81,7 @@ impl FullVerification {
             source: self.source.clone(),
             sink: self.sink.clone(),
             incr_sync: ComponentId::new(context.id.project().clone(), ComponentKind::IncrSync),
+            progress: context.progress.clone(),
         })
     }
 
@@ -179,6 +180,8 @@ struct AppliedBarrier {
     source: Arc<dyn Source>,
     sink: Arc<dyn Sink>,
     incr_sync: ComponentId,
+    /// Waiting for incremental synchronization is no stall of verification.
+    progress: Arc<ProgressCell>,
 }
 
 #[async_trait]
@@ -191,6 +194,7 @@ impl Barrier for AppliedBarrier {
             if applied.is_some_and(|a| a.watermark.position >= target) {
                 return Ok(());
             }
+            self.progress.advance();
             tokio::time::sleep(ASK.pause(asked)).await;
             asked = asked.saturating_add(1);
         }
@@ -199,8 +203,15 @@ impl Barrier for AppliedBarrier {
 
 async fn follow(context: &Context, progress: Arc<VerifyProgress>) {
     let mut tick = tokio::time::interval(TICK);
+    let mut seen = None;
     loop {
         tick.tick().await;
+        let (tables, read) = (progress.tables(), progress.counters.read());
+        let now = Some((read, tables.iter().map(|t| (t.rows, t.stage)).collect::<Vec<_>>()));
+        if now != seen {
+            seen = now;
+            context.progress.advance();
+        }
         publish(context, &progress);
     }
 }

@@ -4,22 +4,22 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_apply::{
-    ApplyProgress, CascadeScope, ClimbConfig, CommitOrder, Setback, SyncConfig, SyncEnd, SyncPlan,
-    Synchronizer, resume_or_initialize,
+    ApplyProgress, CascadeScope, Setback, SyncConfig, SyncEnd, SyncPlan, Synchronizer, resume_or_initialize,
 };
+use oms_connector::DefinitionPorts;
 use oms_core::{
-    ApplyCheckpoint, Claim, ClaimToken, ConflictRule, Counters, Failure, Position, Sink, SinkOptions, Source,
-    TableMap, TableName, TablePair, codes,
+    ApplyCheckpoint, Claim, ClaimToken, ConflictRule, Counters, Failure, Mapping, Position, Sink,
+    SinkOptions, Source, TableMap, TableName, TablePair, codes,
 };
 use oms_transform::LeftOut;
 use oms_types::ProjectId;
 use tokio::sync::watch;
 
 use super::{
-    definitions::{DdlDecision, DefinitionPorts, FollowedSelection, Follower, Parts, TableList},
+    definitions::{DdlDecision, FollowedSelection, Follower, Parts, TableList},
     followed_log::LogLink,
     log_feed::{LogEventSource, Marks},
-    pairs::{Mapping, load_pairs, with_reproduced_keys},
+    pairs::{load_pairs, with_reproduced_keys},
     reconciled_log::{ReconciledLog, Reconciling},
     shelf::Shelf,
 };
@@ -32,15 +32,6 @@ const NOTE_APPLIED: Duration = Duration::from_secs(5);
 /// Between two looks at the end of the source's log while settling.
 const SETTLE: Duration = Duration::from_millis(100);
 
-/// How many lanes there are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lanes {
-    /// So many.
-    Fixed(u32),
-    /// As many as make it faster, up to this number.
-    Auto(u32),
-}
-
 /// What incremental synchronization works on.
 #[derive(Clone, Debug)]
 pub struct IncrSyncSettings {
@@ -52,10 +43,8 @@ pub struct IncrSyncSettings {
     pub safe_until: Option<Position>,
     /// Tables that were copied in one consistent snapshot, and its position.
     pub snapshots: Vec<(TableName, Position)>,
-    /// Parallel lanes.
-    pub lanes: Lanes,
-    /// In which order transactions become visible.
-    pub commit_order: CommitOrder,
+    /// Lanes, commit order and sizes.
+    pub config: SyncConfig,
     /// It has caught up when the lag is below this.
     pub caught_up: Duration,
     /// Tables of which not all kinds of changes are applied: always in safe mode, because the rows that a change
@@ -180,8 +169,8 @@ impl IncrSync {
         context: &Context,
         progress: watch::Receiver<ApplyProgress>,
         counters: Arc<Counters>,
-        marks: Arc<Marks>,
-        link: Arc<LogLink>,
+        (marks, link): (Arc<Marks>, Arc<LogLink>),
+        list: Option<&TableList>,
         caught_up: &mut bool,
     ) -> Result<(), Failure> {
         let mut tick = tokio::time::interval(TICK);
@@ -199,7 +188,12 @@ impl IncrSync {
             {
                 link.needs_from(log_id, seq).await?;
             }
+            let has_work =
+                (now.transactions_in_flight > 0 || now.streaming) && !list.is_some_and(TableList::in_ddl);
+            // A transaction that is larger than memory advances while it is read.
+            let streamed = if now.streaming { marks.batches() } else { 0 };
             context.progress.update(|p| {
+                p.work = has_work.then_some(watermark.applied.wrapping_add(streamed));
                 p.rows = done.rows;
                 p.bytes = done.bytes;
                 p.objects = done.transactions;
@@ -277,22 +271,16 @@ impl IncrSync {
         }
     }
 
-    /// The most lanes there may be, and whether their number is found out.
-    fn lanes(&self) -> (u32, Option<ClimbConfig>) {
-        match self.settings.lanes {
-            Lanes::Fixed(lanes) => (lanes.max(1), None),
-            Lanes::Auto(most) => (most.max(1), Some(ClimbConfig::default())),
-        }
-    }
-
     async fn claim(&self, context: &Context, pairs: Arc<Vec<TablePair>>) -> Result<Round, Failure> {
         let options = SinkOptions {
             tables: pairs.clone(),
-            lanes: self.lanes().0,
+            lanes: self.settings.config.lanes,
             conflicts: self.settings.conflicts.clone(),
         };
+        context.progress.advance();
         let claim = self.sink.claim(Self::token(context), options).await?;
         let checkpoint = resume_or_initialize(&*claim, &self.settings.start).await?;
+        context.progress.update(|p| p.work = None);
         context.log.info(format!(
             "claimed as {}.{}; continuing behind transaction {} at {}",
             context.epoch,
@@ -370,6 +358,7 @@ impl IncrSync {
         context: &Context,
         synchronizer: &Synchronizer,
         round: Round,
+        list: Option<&TableList>,
         caught_up: &mut bool,
     ) -> Result<Option<SyncEnd>, Failure> {
         let tables = TableMap::new(round.pairs.iter().map(|p| p.source.clone()).collect());
@@ -397,7 +386,14 @@ impl IncrSync {
         let progress = synchronizer.progress();
         let first = round.checkpoint.watermark.position.clone();
         let note = note_applied(context, first, progress.clone());
-        let follow = self.follow(context, progress, synchronizer.counters(), marks, link, caught_up);
+        let follow = self.follow(
+            context,
+            progress,
+            synchronizer.counters(),
+            (marks, link),
+            list,
+            caught_up,
+        );
         tokio::select! {
             end = synchronizer.run(&*round.claim, &feed, round.checkpoint, &context.cancel) => end.map(Some),
             failed = follow => failed.map(|()| None),
@@ -447,13 +443,7 @@ impl IncrSync {
 impl Behavior for IncrSync {
     async fn run(&self, context: &Context) -> Result<Completion, Failure> {
         let settings = &self.settings;
-        let (most, climb) = self.lanes();
-        let config = SyncConfig {
-            lanes: most,
-            climb,
-            commit_order: settings.commit_order,
-            ..SyncConfig::default()
-        };
+        let config = settings.config.clone();
         let config = if settings.publishes {
             config.for_messages(self.sink.heartbeat())
         } else {
@@ -510,7 +500,9 @@ impl Behavior for IncrSync {
                 (None, None) => Synchronizer::new(plan, config.clone()),
             };
             let next = next.mindful_of(self.setback.clone());
-            let end = self.round(context, &next, round, &mut caught_up).await?;
+            let end = self
+                .round(context, &next, round, list.as_deref(), &mut caught_up)
+                .await?;
             synchronizer = Some(next);
             match end {
                 Some(SyncEnd::Redefined(watermark)) => {

@@ -2,7 +2,10 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use async_trait::async_trait;
@@ -42,9 +45,15 @@ pub(crate) struct LogEventSource {
 #[derive(Debug, Default)]
 pub(crate) struct Marks {
     marks: Mutex<VecDeque<(LogId, LogSeq, Position)>>,
+    batches: AtomicU64,
 }
 
 impl Marks {
+    /// How many batches of events were read.
+    pub(crate) fn batches(&self) -> u64 {
+        self.batches.load(Ordering::Relaxed)
+    }
+
     fn push(&self, log_id: LogId, next: LogSeq, position: Position) {
         let mut marks = self.marks.lock().unwrap_or_else(PoisonError::into_inner);
         marks.push_back((log_id, next, position));
@@ -154,6 +163,7 @@ impl EventFeed for LogEventFeed {
             }
             self.decode(&mut events, max_bytes)?;
         }
+        self.marks.batches.fetch_add(1, Ordering::Relaxed);
         // With a margin: growing would move all of them.
         self.usual = events.len() + events.len() / 8;
         Ok(Some(events))

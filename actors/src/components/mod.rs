@@ -8,26 +8,31 @@ mod incr_sync;
 mod log_feed;
 mod other_nodes;
 mod pairs;
+mod precheck;
 mod preview;
 mod reconciled_log;
 mod recorder;
-mod schema_check;
+mod schema_migration;
 mod shared_store;
 mod shelf;
 mod store;
 mod store_log;
+mod switchover;
+mod topic_creation;
 
-pub use definitions::{
-    DdlDecision, DdlEntry, DefinitionPorts, EntryState, EntryStep, FollowedSelection, History, NewTables,
-    SourceDefinitions, SourceFacts, ZoneFacts,
-};
+pub use definitions::{DdlDecision, DdlEntry, EntryState, EntryStep, FollowedSelection, History, NewTables};
 pub use full_import::{FullImport, FullImportSettings};
 pub use full_verification::{FullVerification, FullVerificationSettings};
-pub use incr_sync::{EchoCount, FollowSettings, IncrSync, IncrSyncSettings, Lanes, Settle};
+pub use incr_sync::{EchoCount, FollowSettings, IncrSync, IncrSyncSettings, Settle};
 pub use other_nodes::{Alone, LogConsumer, LogStart, LogStream, OtherNodes, StoreSite, log_consumer};
-pub use pairs::{Mapping, load_pairs_each};
+pub use pairs::load_pairs_each;
+pub(crate) use precheck::{Precheck, cascade_scope};
+pub use precheck::{precheck_items, shared_topics};
 pub use reconciled_log::{AsOf, Reconciling};
-pub use schema_check::{SchemaCheck, SchemaFindings};
+pub(crate) use schema_migration::{Phase, SchemaMigration};
 pub use shared_store::SharedStore;
 pub use shelf::{Shelf, ShelfGuard, ShelvedLog};
 pub use store::{LogReaders, Store, StoreSettings};
+pub(crate) use switchover::Switchover;
+pub use switchover::{Ends, sub_step, way_back_missing};
+pub(crate) use topic_creation::TopicCreation;

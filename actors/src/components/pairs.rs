@@ -3,16 +3,7 @@
 use std::sync::Arc;
 
 use oms_apply::CascadeScope;
-use oms_core::{Failure, Sink, Source, TableName, TablePair, codes};
-
-/// A source table and its destination table.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mapping {
-    /// At the source.
-    pub source: TableName,
-    /// At the destination.
-    pub destination: TableName,
-}
+use oms_core::{Failure, Mapping, Sink, Source, TablePair, codes};
 
 /// Reads the definitions of all tables at both sides and pairs their columns by name.
 ///

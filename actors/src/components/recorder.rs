@@ -72,6 +72,7 @@ impl<'a> Recorder<'a> {
     ///
     /// After an error or a dropped call nothing but a commit may follow.
     pub(super) async fn take(&mut self, batch: impl Iterator<Item = Captured>) -> Result<(), Failure> {
+        self.context.progress.advance();
         let records = self.admit(batch)?;
         let few = self.open.permits.len() <= PREVIEW_RECORDS && self.open.bytes <= PREVIEW_BYTES;
         let Some(preview) = self.preview.filter(|preview| few && preview.is_read()) else {

@@ -149,6 +149,8 @@ impl Store {
     }
 
     async fn capture(&self, context: &Context, shelved: &ShelvedLog) -> Result<(), Failure> {
+        // A source that is idle sends heartbeats, so there always is work.
+        context.progress.advance();
         let log = &shelved.log;
         let mut writer = log.writer().await.map_err(failure_of)?;
         if writer.open_transaction().is_some() {
@@ -330,6 +332,7 @@ pub(crate) fn failure_of(error: ChangeLogError) -> Failure {
 #[async_trait]
 impl Behavior for Store {
     async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+        self.source.prepare().await?;
         let settings = &self.settings;
         let start = settings.start.as_ref().or(self.start.get());
         let needed = match &settings.readers {
@@ -383,6 +386,12 @@ impl Behavior for Store {
     }
 
     async fn remove(&self, _: &Context) -> Result<(), Failure> {
-        store_log::remove_all(&self.settings.dir).await
+        store_log::remove_all(&self.settings.dir).await?;
+        self.source.release().await
+    }
+
+    fn keeps(&self, context: &Context) -> String {
+        let at_source = self.source.keeps().map(|what| format!(", and {what}"));
+        format!("what {} keeps{}", context.id, at_source.unwrap_or_default())
     }
 }

@@ -13,15 +13,17 @@ use std::{
 
 use async_trait::async_trait;
 use oms_actors::{
-    Behavior, ComponentHost, Facts, IncrSync, IncrSyncSettings, Lanes, LogConsumer, LogStart, LogStream,
-    Mapping, OtherNodes, Reporter, RetryPolicy, RunState, Shelf, Store, StoreSettings, StoreSite,
-    SystemClock,
+    Behavior, ComponentHost, Facts, IncrSync, IncrSyncSettings, LogConsumer, LogStart, LogStream, OtherNodes,
+    Reporter, RestartPolicy, RunState, Shelf, Store, StoreSettings, StoreSite, SystemClock,
 };
-use oms_apply::testing::{MemorySink, MemorySource};
+use oms_apply::{
+    SyncConfig,
+    testing::{MemorySink, MemorySource},
+};
 use oms_changelog::{ChangeLogError, LogId, LogReader, LogRecord, LogSeq};
 use oms_core::{
-    Column, ColumnType, ComponentId, Epoch, Failure, Key, KeyPart, Position, Row, RowBuilder, RowChange,
-    Source, TableName, TableSchema, Value, codes,
+    Column, ColumnType, ComponentId, Epoch, Failure, Key, KeyPart, Mapping, Position, Row, RowBuilder,
+    RowChange, Source, TableName, TableSchema, Value, codes,
 };
 use oms_types::ProjectId;
 use parking_lot::Mutex;
@@ -283,7 +285,7 @@ impl Node {
         Self {
             number,
             meta: meta.clone(),
-            host: ComponentHost::start(Arc::new(SystemClock), RetryPolicy::default())
+            host: ComponentHost::start(Arc::new(SystemClock), RestartPolicy::default())
                 .await
                 .unwrap(),
             shelf,
@@ -343,8 +345,10 @@ impl Node {
             safe_until: None,
             always_safe: Vec::new(),
             snapshots: Vec::new(),
-            lanes: Lanes::Fixed(3),
-            commit_order: Default::default(),
+            config: SyncConfig {
+                lanes: 3,
+                ..SyncConfig::default()
+            },
             caught_up: Duration::from_secs(10),
             settle: None,
             log_project: None,

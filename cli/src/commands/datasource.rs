@@ -2,7 +2,11 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand, builder::PossibleValuesParser, builder::TypedValueParser as _};
+use clap::{
+    Args, Subcommand,
+    builder::{PossibleValuesParser, TypedValueParser as _},
+};
+use oms_node::CONNECTORS;
 use oms_proto::v1::{
     Connection, CopyDataSourceRequest, CreateDataSourceRequest, DataSource, DataSourceKind,
     DeleteDataSourceRequest, GetDataSourceRequest, ListDataSourcesRequest, SaslMechanism, ServerFacts,
@@ -151,22 +155,21 @@ struct ConnectionRest {
 
 impl ConnectionRest {
     fn connection(self, kind: DataSourceKind, host: String) -> Result<Connection, CliError> {
-        let kafka = kind == DataSourceKind::Kafka;
-        let (usual, user, tls) = match kind {
-            DataSourceKind::Oceanbase => (2881, "root", TlsMode::Prefer),
-            DataSourceKind::Kafka => (9092, "", TlsMode::Disable),
-            DataSourceKind::Rocketmq => (9876, "", TlsMode::Disable),
-            _ => (3306, "root", TlsMode::Prefer),
-        };
-        if !kafka && self.sasl.is_some() {
-            return Err(CliError::Usage("--sasl belongs to kafka only".to_owned()));
+        let usual = CONNECTORS
+            .descriptor(kind)
+            .map_err(|f| CliError::Usage(f.detail().to_owned()))?;
+        if !usual.sasl && self.sasl.is_some() {
+            return Err(CliError::Usage(format!(
+                "--sasl: {} takes no SASL mechanism",
+                kind.name()
+            )));
         }
         Ok(Connection {
             kind: kind as i32,
             host,
-            port: u32::from(self.port.unwrap_or(usual)),
-            user: self.user.unwrap_or_else(|| user.to_owned()),
-            tls: self.tls.unwrap_or(tls) as i32,
+            port: u32::from(self.port.unwrap_or(usual.default_port)),
+            user: self.user.unwrap_or_else(|| usual.default_user.to_owned()),
+            tls: self.tls.unwrap_or(usual.default_tls) as i32,
             sasl: self.sasl.unwrap_or_default() as i32,
             tls_ca_pem: self.tls_ca.map(certificates).transpose()?.unwrap_or_default(),
             database: self.database.unwrap_or_default(),
@@ -190,11 +193,10 @@ async fn password_of(
     password: &PasswordArgs,
     context: &Context,
 ) -> Result<String, CliError> {
-    let is_queue = matches!(
-        connection.kind(),
-        DataSourceKind::Kafka | DataSourceKind::Rocketmq
-    );
-    if is_queue && connection.user.is_empty() {
+    let needs_none = CONNECTORS
+        .descriptor(connection.kind())
+        .is_ok_and(|d| d.default_user.is_empty());
+    if needs_none && connection.user.is_empty() {
         return Ok(password.explicit(context).await?.unwrap_or_default());
     }
     password.required(context).await
@@ -417,7 +419,7 @@ fn properties(d: &DataSource) -> Table {
     table.property("Kind", c.kind().name());
     table.property("Address", format!("{}:{}", c.host, c.port));
     table.property("User", &c.user);
-    if c.kind() == DataSourceKind::Kafka && !c.user.is_empty() {
+    if CONNECTORS.descriptor(c.kind()).is_ok_and(|d| d.sasl) && !c.user.is_empty() {
         table.property("SASL", c.sasl().name());
     }
     table.property("TLS", c.tls().name());

@@ -34,6 +34,13 @@ pub(crate) fn component_text(c: &Component) -> String {
     }
 }
 
+/// The error of a step whose component keeps trying again.
+pub(crate) fn retrying_text(p: &StepProgress) -> Option<String> {
+    p.retrying
+        .as_ref()
+        .map(|e| format!("retrying after {} {}", e.code, e.message))
+}
+
 fn text_of(p: &StepProgress, filled: Option<u16>, total_rows: u64) -> String {
     let mut parts = Vec::new();
     if let Some(filled) = filled {
@@ -119,7 +126,8 @@ pub(crate) fn step_text(step: &Step, progress: Option<&StepProgress>, now_ms: i6
         StepState::Running | StepState::Monitoring => {
             if let Some(p) = progress {
                 add(&progress_text(p));
-                add(p.detail.lines().next().unwrap_or_default());
+                add(&retrying_text(p)
+                    .unwrap_or_else(|| p.detail.lines().next().unwrap_or_default().to_owned()));
             }
         }
         StepState::Failed => {

@@ -268,6 +268,7 @@ impl project_service_server::ProjectService for Fake {
     ) -> Result<Response<ValidateProjectResponse>, Status> {
         let items = self.called("validate").items.clone();
         Ok(Response::new(ValidateProjectResponse {
+            effective_spec: None,
             items,
             databases: 1,
             tables: 2,
@@ -312,6 +313,9 @@ impl project_service_server::ProjectService for Fake {
     }
     async fn start_project(&self, r: Request<ProjectRequest>) -> Result<Response<Project>, Status> {
         self.change("start", &r.into_inner().project, ProjectState::Running)
+    }
+    async fn get_effective_spec(&self, _: Request<ProjectRequest>) -> Result<Response<ProjectSpec>, Status> {
+        Err(Status::unimplemented("defaults are the node's"))
     }
     async fn pause_project(&self, r: Request<ProjectRequest>) -> Result<Response<Project>, Status> {
         self.change("pause", &r.into_inner().project, ProjectState::Suspend)

@@ -8,12 +8,11 @@ use std::{
 use anyhow::{Context as _, ensure};
 use futures::TryStreamExt as _;
 use mysql_async::prelude::Queryable as _;
-use oms_core::{LogEvent, Position, RecordFlags, Source as _, TableMap, TableName};
-use oms_oceanbase::{FollowedTables, OceanBaseSource};
+use oms_core::{CapturedTables, LogEvent, Position, RecordFlags, Source as _, TableMap, TableName};
+use oms_oceanbase::OceanBaseSource;
+use oms_testbed::{Client, Role, Server, ServerKind};
 
 use super::{BenchOptions, BenchResult, BenchServer, Better, Contest, Figures, Meter};
-use oms_testbed::Client;
-use oms_testbed::{Role, Server, ServerKind};
 
 const OURS: &str = "omsnode, one round";
 const PLAIN: &str = "SELECT * of the table";
@@ -74,7 +73,7 @@ async fn rounds_of(
     let table = TableName::new("bench", "items");
     let source = OceanBaseSource::new(
         BenchServer::endpoint(&server),
-        FollowedTables::these([table.clone()]),
+        CapturedTables::these([table.clone()]),
     );
     let loaded = source.load_tables(&[table]).await?;
     let tables = Arc::new(TableMap::new(loaded.into_iter().map(Arc::new).collect()));

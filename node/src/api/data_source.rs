@@ -2,23 +2,22 @@
 
 use std::time::Instant;
 
-use oms_core::{Failure, codes};
-use oms_meta::{MetaCommand, MetaState};
-use oms_mysql::connection::Secret;
+use oms_core::{Failure, Secret, codes};
+use oms_meta::{MetaCommand, MetaState, RECORDS_CAPABILITIES};
 use oms_proto::{
     meta::{CreateDataSource, DataSourceRecord, DeleteDataSource, UpdateDataSource},
     v1::{
         Connection, CopyDataSourceRequest, CreateDataSourceRequest, DataSource, DataSourceKind,
         DeleteDataSourceRequest, DeleteDataSourceResponse, GetDataSourceRequest, ListDataSourcesRequest,
-        ListDataSourcesResponse, TestDataSourceRequest, TestDataSourceResponse, UpdateDataSourceRequest,
-        data_source_service_server::DataSourceService,
+        ListDataSourcesResponse, ServerFacts, TestDataSourceRequest, TestDataSourceResponse,
+        UpdateDataSourceRequest, data_source_service_server::DataSourceService,
     },
 };
 use oms_types::DataSourceId;
 use tonic::{Request, Response, Status};
 
 use super::{Backend, status};
-use crate::connectors::{Connector, try_connection};
+use crate::{CONNECTORS, wiring::stored_capabilities};
 
 /// The data-source service.
 pub(crate) struct DataSources(pub(crate) Backend);
@@ -27,6 +26,29 @@ impl DataSources {
     async fn stored(&self, name: &str) -> Result<DataSource, Failure> {
         let state = self.0.metadata.latest().await?;
         find(&state, name)
+    }
+
+    /// What is stored of a data source.
+    fn record(
+        &self,
+        state: &MetaState,
+        public: DataSource,
+        password: &Secret,
+    ) -> Result<DataSourceRecord, Failure> {
+        let descriptor = CONNECTORS.descriptor(
+            public
+                .connection
+                .as_ref()
+                .map(Connection::kind)
+                .unwrap_or_default(),
+        )?;
+        // Older nodes know the kinds of their time without being told, and must refuse the others.
+        let recorded = state.feature_level().max(descriptor.feature_level) >= RECORDS_CAPABILITIES;
+        Ok(DataSourceRecord {
+            sealed_password: self.0.vault.seal(&public.id, password)?,
+            capabilities: recorded.then(|| stored_capabilities(descriptor)),
+            public: Some(public),
+        })
     }
 
     /// Tests and stores a new data source.
@@ -66,11 +88,7 @@ impl DataSources {
             facts: Some(facts),
             ..Default::default()
         };
-        let sealed_password = self.0.vault.seal(id.as_str(), &password)?;
-        let record = DataSourceRecord {
-            public: Some(public),
-            sealed_password,
-        };
+        let record = self.record(&state, public, &password)?;
         let body = MetaCommand::CreateDataSource(CreateDataSource { record: Some(record) });
         self.0.metadata.propose(body).await?;
         self.stored(id.as_str()).await
@@ -78,10 +96,8 @@ impl DataSources {
 
     async fn update(&self, request: UpdateDataSourceRequest) -> Result<DataSource, Failure> {
         let state = self.0.metadata.latest().await?;
-        let Connector {
-            mut data_source,
-            endpoint: old,
-        } = Connector::of(&state, &self.0.vault, &request.name)?;
+        let old = self.0.data_source(&state, &request.name)?;
+        let mut data_source = old.record;
         let password = request.password.map_or(old.password, Secret::new);
         let mut connection = data_source.connection.clone().unwrap_or_default();
         let replace = |slot: &mut String, new: Option<String>| {
@@ -104,12 +120,8 @@ impl DataSources {
         }
         data_source.facts = Some(try_connection(&connection, password.clone()).await?);
         data_source.connection = Some(connection);
-        let sealed_password = self.0.vault.seal(&data_source.id, &password)?;
         let id = data_source.id.clone();
-        let record = DataSourceRecord {
-            public: Some(data_source),
-            sealed_password,
-        };
+        let record = self.record(&state, data_source, &password)?;
         let body = MetaCommand::UpdateDataSource(UpdateDataSource {
             record: Some(record),
             expected_version: request.version,
@@ -130,6 +142,15 @@ pub(crate) fn find(state: &MetaState, name: &str) -> Result<DataSource, Failure>
                 format!("data source {name:?} does not exist"),
             )
         })
+}
+
+/// Connects, and says what is there.
+async fn try_connection(connection: &Connection, password: Secret) -> Result<ServerFacts, Failure> {
+    let record = DataSource {
+        connection: Some(connection.clone()),
+        ..Default::default()
+    };
+    CONNECTORS.open(record, password)?.probe().await
 }
 
 fn new_id() -> Result<DataSourceId, Failure> {
@@ -162,9 +183,8 @@ impl DataSourceService for DataSources {
                 Some(connection) => (connection, Secret::new(r.password)),
                 None => {
                     let state = self.0.metadata.latest().await?;
-                    let connector = Connector::of(&state, &self.0.vault, &r.name)?;
-                    let connection = connector.data_source.connection.unwrap_or_default();
-                    (connection, connector.endpoint.password)
+                    let stored = self.0.data_source(&state, &r.name)?;
+                    (stored.record.connection.unwrap_or_default(), stored.password)
                 }
             };
             try_connection(&connection, password).await
@@ -221,16 +241,14 @@ impl DataSourceService for DataSources {
     ) -> Result<Response<DataSource>, Status> {
         let r = request.into_inner();
         let state = self.0.metadata.latest().await.map_err(status)?;
-        let Connector {
-            data_source,
-            endpoint,
-        } = Connector::of(&state, &self.0.vault, &r.name).map_err(status)?;
+        let stored = self.0.data_source(&state, &r.name).map_err(status)?;
+        let data_source = stored.record;
         let connection = data_source.connection.unwrap_or_default();
         let copied = self
             .create(
                 r.new_name,
                 connection,
-                endpoint.password,
+                stored.password,
                 data_source.remarks,
                 data_source.region,
             )

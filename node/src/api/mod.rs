@@ -12,7 +12,13 @@ mod token;
 
 use std::{sync::Arc, time::Duration};
 
-use oms_actors::{ComponentHost, Shelf};
+use admin::Admin;
+use component::Components;
+use data_source::DataSources;
+use forward::Peer;
+use node::Nodes;
+use oms_actors::{ComponentHost, MetadataStore as _, Shelf};
+use oms_connector::DataSource;
 use oms_core::Failure;
 use oms_meta::MetaState;
 use oms_proto::{
@@ -23,19 +29,14 @@ use oms_proto::{
         project_service_server::ProjectServiceServer, token_service_server::TokenServiceServer,
     },
 };
+use project::Projects;
+use token::Tokens;
 use tonic::{Request, Status, transport::server::Router};
 
 use crate::{
     liveness::LivenessTable, metadata::Metadata, observer::Observer, peer::PeerChannels, secrets::Vault,
+    wiring::Wiring,
 };
-
-use admin::Admin;
-use component::Components;
-use data_source::DataSources;
-use forward::Peer;
-use node::Nodes;
-use project::Projects;
-use token::Tokens;
 
 /// Largest message of the public API: spec files and statements of many objects.
 const MAX_MESSAGE: usize = 64 << 20;
@@ -47,6 +48,7 @@ const ELECTION: Duration = Duration::from_secs(5);
 pub(crate) struct Backend {
     pub(crate) metadata: Metadata,
     pub(crate) vault: Arc<Vault>,
+    pub(crate) wiring: Arc<Wiring>,
     pub(crate) host: Arc<ComponentHost>,
     pub(crate) observer: Arc<Observer>,
     pub(crate) cluster_id: String,
@@ -59,6 +61,11 @@ pub(crate) struct Backend {
 }
 
 impl Backend {
+    /// The stored data source of this name or id.
+    fn data_source(&self, state: &MetaState, id: &str) -> Result<DataSource, Failure> {
+        self.wiring.data_source(state, id)
+    }
+
     /// The leader, when it is another node and the call was not passed on already. Waits this long for one.
     async fn leader<T>(&self, request: &Request<T>, wait: Duration) -> Result<Option<Peer>, Failure> {
         if forward::is_forwarded(request) {

@@ -4,7 +4,6 @@ mod changes;
 mod conflicts;
 mod create;
 mod ddl;
-mod ends;
 mod preview;
 mod preview_messages;
 mod results;
@@ -13,9 +12,12 @@ mod several;
 mod switchover;
 mod watch;
 
+use std::pin::Pin;
+
 use futures::Stream;
 use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, MetaState};
+use oms_plan::{effective_spec, spec_of, summary};
 use oms_proto::{
     meta::{ChangeProject, DecideObject, DeleteProject, ProjectChange, ProjectRecord, TuneProject},
     v1::{
@@ -27,17 +29,15 @@ use oms_proto::{
         ListObjectsRequest, ListObjectsResponse, ListPrecheckItemsResponse, ListProjectsRequest,
         ListProjectsResponse, ListTemplatesRequest, ListTemplatesResponse, ListVerifiedTablesResponse,
         ObjectState, PreviewItem, PreviewProjectRequest, Project, ProjectRequest, ProjectSnapshot,
-        PutTemplateRequest, ReleaseProjectRequest, RemoveObjectsRequest, ResumeProjectRequest, SchemaObject,
-        SetProjectRequest, SetProjectResponse, StartSwitchoverRequest, SwitchoverPlan, Template,
-        TuneProjectRequest, ValidateProjectRequest, ValidateProjectResponse, VerifyProjectRequest,
+        ProjectSpec, PutTemplateRequest, ReleaseProjectRequest, RemoveObjectsRequest, ResumeProjectRequest,
+        SchemaObject, SetProjectRequest, SetProjectResponse, StartSwitchoverRequest, SwitchoverPlan,
+        Template, TuneProjectRequest, ValidateProjectRequest, ValidateProjectResponse, VerifyProjectRequest,
         VerifyScope, project_service_server::ProjectService,
     },
 };
-use std::pin::Pin;
 use tonic::{Request, Response, Status};
 
 use super::{Backend, status};
-use crate::behaviors::summary;
 
 type Streaming<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -130,6 +130,16 @@ impl ProjectService for Projects {
             .await
             .map(Response::new)
             .map_err(status)
+    }
+
+    async fn get_effective_spec(
+        &self,
+        request: Request<ProjectRequest>,
+    ) -> Result<Response<ProjectSpec>, Status> {
+        let state = self.0.metadata.latest().await.map_err(status)?;
+        let record = find(&state, &request.into_inner().project).map_err(status)?;
+        let source = create::capabilities(&state, &record.source_id);
+        Ok(Response::new(effective_spec(&spec_of(record), &source)))
     }
 
     async fn list_projects(

@@ -3,9 +3,8 @@
 use std::net::IpAddr;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use oms_core::{Failure, codes};
+use oms_core::{Failure, Secret, codes};
 use oms_meta::MetaCommand;
-use oms_mysql::connection::Secret;
 use oms_proto::{
     meta::{CreateToken, RevokeToken, TokenRecord},
     v1::{

@@ -5,27 +5,14 @@ use oms_proto::{
         DataSourceRecord, ProjectRecord, ReportSwitchover, UpsertObjects, command::Body,
         report_switchover::Outcome as Said,
     },
-    v1::{
-        DataSourceKind, DdlSynchronization, KafkaOptions, ObjectKind, OversizedMessages, ProjectSpec,
-        StepKind, SwitchoverItem, TableSelection,
-    },
+    v1::{ObjectKind, ProjectSpec, StepKind, SwitchoverItem, TableSelection},
 };
 
-use crate::MetaCommand;
+use crate::{MetaCommand, RECORDS_CAPABILITIES, capabilities_of};
 
 /// What this binary can do. Rises when a command, or a field that changes what a command does, is added.
 ///
-/// Every node puts it into what it registers. 1: projects on one node. 2: membership, tokens, frozen components, raised epochs.
-/// 3: preferred regions of the leader, and standing for election when the leader asks; projects that are tuned;
-/// commit order and presets of incremental synchronization. 4: objects that are added and removed, options that are set,
-/// templates; following statements that define tables; filters of rows, choice and mapping of columns, choice of changes;
-/// projects to Kafka and data sources of that kind;
-/// what a conversion loses may stop a project, constraints may wait for the switchover, and objects are recorded with
-/// their conversions and times. 5: reverse projects and switchovers; further options of projects to Kafka.
-/// 6: projects to RocketMQ; rules for conflicts; dialects and further options of messages; connections between nodes under TLS; following
-/// statements about tables of which rows or columns are chosen; a start time, shared change logs, comparing where changes are lost, verifying again and again, and projects to one
-/// Kafka cluster that have tables of one name; switchovers that make the way back, and those of OceanBase; a bound for the lag of replicas.
-/// 7: actions of foreign keys; locks of tables without a key; switchovers that move counters, programs and accounts.
+/// Every node puts it into what it registers. `node/docs/upgrades.md` lists what each level brings.
 pub const FEATURE_LEVEL: u32 = 7;
 
 /// Whether a project chooses rows, columns or changes of its tables, and does not move all of them as they are.
@@ -42,55 +29,18 @@ pub fn chooses_rows_or_columns(spec: &ProjectSpec) -> bool {
         || spec.databases.iter().flat_map(|d| &d.tables).any(shapes)
 }
 
-/// What a spec needs: an older node would pass over its newest words, and do something else than was asked for.
+/// What a spec needs: an older node would ignore its newest options. `spec.proto` has the level of each; here are the
+/// combinations that came later than their parts.
 fn of_spec(spec: &ProjectSpec) -> u32 {
-    let incremental = spec.incremental.unwrap_or_default();
-    let follows = incremental.ddl() == DdlSynchronization::Follow;
-    let chooses = chooses_rows_or_columns(spec);
-    let schema = spec.schema.as_ref();
-    let verify = spec.verify.unwrap_or_default();
-    let needs = [
-        (7, spec.full.is_some_and(|full| full.lock_keyless_tables)),
-        (6, spec.rocketmq.is_some() || spec.conflicts.is_some()),
-        (6, spec.kafka.as_ref().is_some_and(newest_messages)),
-        (6, follows && chooses),
-        (6, incremental.start_at != 0 || spec.share_log),
-        (6, incremental.lost_changes != 0 || incremental.both_ways),
-        (
-            6,
-            verify.again_after_seconds != 0 || verify.max_rows_per_second != 0,
-        ),
-        (6, spec.full.is_some_and(|full| full.max_replica_lag_seconds != 0)),
-        (6, verify.max_bytes_per_second != 0),
-        (5, !spec.reverse_of.is_empty()),
-        (5, spec.kafka.is_some() && follows),
-        (
-            5,
-            spec.kafka
-                .as_ref()
-                .is_some_and(|k| k.oversized != 0 || k.split_bytes != 0),
-        ),
-        (4, spec.kafka.is_some() || follows || chooses || spec.merge_tables),
-        (
-            4,
-            schema.is_some_and(|o| o.lossy != 0 || o.foreign_keys != 0 || o.checks != 0),
-        ),
-        (3, incremental.commit_order != 0 || incremental.concurrency != 0),
-    ];
-    let needed = needs.into_iter().filter(|(_, is)| *is);
-    needed.map(|(level, _)| level).max().unwrap_or(1)
-}
-
-/// Whether messages are chosen that came with level 6.
-fn newest_messages(options: &KafkaOptions) -> bool {
-    options.dialect != 0
-        || options.tombstones != 0
-        || options.encoding != 0
-        || !options.registry.is_empty()
-        || options.heartbeat_seconds != 0
-        || options.shareplex_sequence
-        || !options.shareplex_zone.is_empty()
-        || options.oversized() == OversizedMessages::ClaimCheck
+    let replicates_ddl = spec.replicates_ddl();
+    let combined = if replicates_ddl && chooses_rows_or_columns(spec) {
+        6
+    } else if replicates_ddl && spec.kafka.is_some() {
+        5
+    } else {
+        1
+    };
+    spec.feature_level().max(combined)
 }
 
 fn of_project(record: Option<&ProjectRecord>) -> u32 {
@@ -109,16 +59,11 @@ fn of_project(record: Option<&ProjectRecord>) -> u32 {
     needed.map(|(level, _)| level).max().unwrap_or(1).max(of_spec)
 }
 
-/// What a data source needs: an older node would look for a database there.
+/// What a data source needs: an older node would lack its connector, or forget its capabilities.
 fn of_data_source(record: Option<&DataSourceRecord>) -> u32 {
-    let connection = record
-        .and_then(|r| r.public.as_ref())
-        .and_then(|p| p.connection.as_ref());
-    match connection.map(|c| c.kind()) {
-        Some(DataSourceKind::Rocketmq) => 6,
-        Some(DataSourceKind::Kafka) => 4,
-        _ => 1,
-    }
+    let Some(record) = record else { return 1 };
+    let recorded = record.capabilities.as_ref().map_or(1, |_| RECORDS_CAPABILITIES);
+    capabilities_of(record).feature_level.max(recorded)
 }
 
 /// Whether an older node would forget a part of what is recorded.

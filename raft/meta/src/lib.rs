@@ -7,6 +7,7 @@
 //!   triggered: it may run at any time, on stale views and twice; every command that it proposes
 //!   names what it expects, so a stale one is refused.
 
+mod capabilities;
 mod changes;
 mod command;
 mod component;
@@ -32,13 +33,14 @@ mod tuning;
 mod view;
 mod voters;
 
+pub use capabilities::{RECORDS_CAPABILITIES, capabilities_of};
 pub use command::{MetaCommand, command};
 pub use leadership::{Followers, Handover, LeadershipPolicy, Tenure, successor};
 pub use level::{FEATURE_LEVEL, chooses_rows_or_columns, level_of};
 pub use schedule::{SchedulePolicy, schedule};
 pub use setting::{SETTINGS, SettingEffect};
 pub use state::{MetaState, StateError};
-pub use steps::{component_of, steps_of};
+pub use steps::{component_of, has_step, steps_of};
 pub use switchover::{
     DEFAULT_MAX_LAG_SECONDS, MAX_PROGRAM_ITEMS, SwitchoverOrder, SwitchoverWork, planned_switchover,
     switched_over, switchover_missing, switchover_order,

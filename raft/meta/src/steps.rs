@@ -57,3 +57,8 @@ pub fn component_of(step: StepKind) -> Option<ComponentKind> {
         StepKind::TransferAppSwitch => Some(ComponentKind::Switchover),
     }
 }
+
+/// Whether a project has this step.
+pub fn has_step(spec: &ProjectSpec, kind: StepKind) -> bool {
+    steps_of(spec).iter().any(|s| s.kind() == kind)
+}

@@ -41,6 +41,7 @@ fn name(database: &str, table: &str) -> QualifiedName {
 
 fn data_source() -> DataSourceRecord {
     DataSourceRecord {
+        capabilities: None,
         public: Some(v1::DataSource {
             id: "e_1".into(),
             name: "shop".into(),

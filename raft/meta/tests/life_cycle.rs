@@ -32,6 +32,7 @@ fn data_source(id: &str) -> Body {
     };
     Body::CreateDataSource(CreateDataSource {
         record: Some(DataSourceRecord {
+            capabilities: None,
             public: Some(public),
             sealed_password: vec![1],
         }),

@@ -98,6 +98,7 @@ fn state(level: u32) -> MetaState {
             ..Default::default()
         };
         let record = DataSourceRecord {
+            capabilities: None,
             public: Some(public),
             sealed_password: vec![1],
         };

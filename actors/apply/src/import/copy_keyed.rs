@@ -64,7 +64,10 @@ impl Pass {
             self.load.troubles.fetch_add(1, Ordering::Relaxed);
         }
         match Trouble::from(failure) {
-            Trouble::Table(failure) => retries.pause(failure).await.map_err(Trouble::Table),
+            Trouble::Table(failure) => retries
+                .pause(failure, &self.progress)
+                .await
+                .map_err(Trouble::Table),
             pass => Err(pass),
         }
     }

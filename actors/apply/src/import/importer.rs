@@ -129,7 +129,7 @@ impl Importer {
             tokio::select! {
                 biased;
                 () = cancel.cancelled() => return Ok(ImportEnd::Cancelled),
-                paused = retries.pause(failure) => paused?,
+                paused = retries.pause(failure, &self.progress) => paused?,
             }
             work.reset().await;
         }

@@ -1,8 +1,11 @@
 //! What an import shows of itself.
 
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::{
+    Mutex, PoisonError,
+    atomic::{AtomicU8, AtomicU64, Ordering},
+};
 
-use oms_core::{TableName, TablePair};
+use oms_core::{ErrorCode, Failure, TableName, TablePair};
 
 /// Where a table is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,10 +35,11 @@ pub struct TableProgress {
     pub estimated_rows: u64,
 }
 
-/// The progress of all tables. Raised without locks, read at any time.
+/// The progress of all tables. Read at any time.
 #[derive(Debug)]
 pub struct ImportProgress {
     tables: Vec<Gauges>,
+    retrying: Mutex<Option<(ErrorCode, String)>>,
 }
 
 #[derive(Debug)]
@@ -58,6 +62,7 @@ impl ImportProgress {
         };
         Self {
             tables: tables.iter().map(gauges).collect(),
+            retrying: Mutex::default(),
         }
     }
 
@@ -80,6 +85,18 @@ impl ImportProgress {
             .collect()
     }
 
+    /// The code and text of the error after which the import tries again, until rows arrive.
+    pub fn retrying(&self) -> Option<(ErrorCode, String)> {
+        self.retrying
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    pub(super) fn retry(&self, failure: Option<&Failure>) {
+        *self.retrying.lock().unwrap_or_else(PoisonError::into_inner) = failure.map(|f| (f.code(), f.text()));
+    }
+
     pub(super) fn set(&self, table: usize, rows: u64, bytes: u64) {
         if let Some(t) = self.tables.get(table) {
             t.rows.store(rows, Ordering::Relaxed);
@@ -88,6 +105,7 @@ impl ImportProgress {
     }
 
     pub(super) fn add(&self, table: usize, rows: u64, bytes: u64) {
+        self.retry(None);
         if let Some(t) = self.tables.get(table) {
             t.rows.fetch_add(rows, Ordering::Relaxed);
             t.bytes.fetch_add(bytes, Ordering::Relaxed);

@@ -3,7 +3,7 @@
 use oms_core::Failure;
 use tokio::time::{Instant, sleep};
 
-use super::RetryPolicy;
+use super::{ImportProgress, RetryPolicy};
 
 /// Repetitions of one thing that fails. Begins with its first failure.
 pub(super) struct Retries {
@@ -25,13 +25,14 @@ impl Retries {
     }
 
     /// Waits before the next try; gives the failure back when it stands.
-    pub(super) async fn pause(&mut self, failure: Failure) -> Result<(), Failure> {
+    pub(super) async fn pause(&mut self, failure: Failure, progress: &ImportProgress) -> Result<(), Failure> {
         let (begun, earlier) = self.running.unwrap_or_else(|| (Instant::now(), 0));
         let delay = self.policy.backoff.pause(earlier);
         if !failure.is_transient() || begun.elapsed() >= self.policy.window {
             return Err(failure);
         }
         tracing::warn!(code = %failure.code(), delay_ms = delay.as_millis() as u64, "import waits and tries again: {failure}");
+        progress.retry(Some(&failure));
         sleep(delay).await;
         self.running = Some((begun, earlier.saturating_add(1)));
         Ok(())

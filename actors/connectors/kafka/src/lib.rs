@@ -11,5 +11,5 @@ mod settings;
 #[cfg(feature = "measure")]
 pub use client::{BareKafka, BareSink, ReadyMessage, Watermarks};
 #[cfg(feature = "client")]
-pub use client::{HttpRegistry, KafkaFacts, KafkaSink};
+pub use client::{HttpRegistry, KafkaConnector, KafkaFacts, KafkaSink};
 pub use settings::{KafkaSettings, Mechanism, Sasl, Tls};

@@ -190,11 +190,11 @@ async fn only_the_other_direction_is_left_out(kind: ServerKind) {
     let records = bed.records(&from, &until).await;
 
     let all = decoded(&tables, &from, &records, None).unwrap();
-    let own = OwnWrites::of(&FAMILY.parse().unwrap());
+    let own = OwnWrites(oms_core::LoopFilter::of(&FAMILY.parse().unwrap()));
     let left = decoded(&tables, &from, &records, Some(&own)).unwrap();
     assert_eq!(commits(&all), commits(&left), "transactions keep their numbers");
-    assert_eq!(own.transactions(), ours + more);
-    assert!(own.marks() > own.transactions(), "claims are marked, too");
+    assert_eq!(own.0.transactions(), ours + more);
+    assert!(own.0.markers() > own.0.transactions(), "claims are marked, too");
     let foreign = |id: i64| (1_000_000..2_000_000).contains(&id) || id >= 3_000_000;
     let mut expected = ids(&all);
     let before = expected.len();
@@ -207,10 +207,12 @@ async fn only_the_other_direction_is_left_out(kind: ServerKind) {
     assert_eq!(expected.get(&(0, 1)), Some(&1));
     assert_eq!(expected.get(&(1, 3)), Some(&2));
     // To a project of another family they are the changes of applications.
-    let stranger = OwnWrites::of(&"p_0191d0c0a0b07e3c8f00000000000003".parse().unwrap());
+    let stranger = OwnWrites(oms_core::LoopFilter::of(
+        &"p_0191d0c0a0b07e3c8f00000000000003".parse().unwrap(),
+    ));
     let seen = decoded(&tables, &from, &records, Some(&stranger)).unwrap();
     assert_eq!(ids(&seen), ids(&all));
-    assert_eq!((stranger.transactions(), stranger.marks()), (0, 0));
+    assert_eq!((stranger.0.transactions(), stranger.0.markers()), (0, 0));
 
     marks_by_hand(&mut bed, kind, &tables).await;
 }
@@ -237,11 +239,11 @@ async fn marks_by_hand(bed: &mut Bed, kind: ServerKind, tables: &Arc<TableMap>) 
     ])
     .await;
     let until = bed.position().await;
-    let own = OwnWrites::of(&FAMILY.parse().unwrap());
+    let own = OwnWrites(oms_core::LoopFilter::of(&FAMILY.parse().unwrap()));
     let records = bed.records(&from, &until).await;
     let events = decoded(tables, &from, &records, Some(&own)).unwrap();
     assert_eq!(ids(&events), BTreeMap::from([((0, 12), 1)]));
-    assert_eq!((own.transactions(), own.marks()), (1, 1));
+    assert_eq!((own.0.transactions(), own.0.markers()), (1, 1));
 
     let from = until;
     bed.run(&[

@@ -1,9 +1,9 @@
 //! Prechecks against real servers: a sound pair passes, and each fault is named.
 
-use oms_core::{PrecheckItem, PrecheckStatus, TableName};
+use oms_core::{PrecheckItem, PrecheckPlan, PrecheckStatus, PrecheckSteps, TableName};
 use oms_mysql::{
     connection::{Endpoint, Secret, TlsMode},
-    precheck::{PrecheckPlan, Steps, run},
+    precheck::run,
 };
 use oms_testbed::{Server, ServerKind, ServerOptions};
 
@@ -26,7 +26,7 @@ fn plan(tables: &[(&str, &str)], views: &[(&str, &str)]) -> PrecheckPlan {
     PrecheckPlan {
         tables: tables.iter().map(pair).collect(),
         views: views.iter().map(pair).collect(),
-        steps: Steps {
+        steps: PrecheckSteps {
             schema: true,
             full: true,
             incr: true,

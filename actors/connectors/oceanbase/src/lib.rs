@@ -4,10 +4,12 @@
 //! [`OceanBaseDialect`]: its isolation level, limits and error numbers. It writes no log that can be
 //! followed over SQL, so [`OceanBaseSource`] compares its states at two moments.
 
+mod connector;
 mod dialect;
 mod sink;
 mod source;
 
+pub use connector::OceanBaseConnector;
 pub use dialect::OceanBaseDialect;
 pub use sink::OceanBaseSink;
-pub use source::{FollowedTables, OceanBaseSource, Selects};
+pub use source::OceanBaseSource;

@@ -7,16 +7,19 @@
 
 mod claim;
 mod cluster;
+mod connector;
 mod failure;
 mod journal;
 mod layout;
 mod message;
+mod precheck;
 mod producer;
 mod remoting;
 mod route;
 mod settings;
 mod sink;
 
+pub use connector::RocketmqConnector;
 #[cfg(feature = "audit")]
 pub use message::StoredMessage;
 pub use settings::{Account, RocketmqSettings};

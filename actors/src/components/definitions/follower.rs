@@ -9,6 +9,7 @@ use std::{
 
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DefinitionHandler, EventSource};
+use oms_connector::DefinitionPorts;
 use oms_core::{
     Claim, Failure, LogEvent, LoggedDdl, Position, RecordReader, Sink, TableName, TablePair, TableSchema,
     Watermark, codes,
@@ -22,7 +23,6 @@ use super::{
     entry::{DdlDecision, DdlEntry, EntryState, EntryStep},
     followed::{Followed, Place, is_before, is_under_way, without_phase},
     judgement::{Judge, Judgement, Verdict, is_about, shortened, unusable_key},
-    ports::DefinitionPorts,
     selection::FollowedSelection,
 };
 use crate::{Clock, ComponentLog};

@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use oms_connector::SourceFacts;
 use oms_core::{
     DefinitionKind, Failure, LoggedDdl, TableName, TableSchema, codes,
     table_rules::{KeyProblem, NamePair, key_problems, name_collisions},
@@ -17,7 +18,6 @@ use oms_schema::{
 use super::{
     entry::{DdlEntry, EntryStep},
     followed::{Followed, only_announces, revived, without_phase},
-    ports::SourceFacts,
     selection::{FollowedSelection, TakenNames},
 };
 

@@ -6,7 +6,6 @@ mod entry;
 mod followed;
 mod follower;
 mod judgement;
-mod ports;
 mod selection;
 mod table_list;
 #[cfg(test)]
@@ -15,6 +14,5 @@ mod tests;
 pub use archive::History;
 pub use entry::{DdlDecision, DdlEntry, EntryState, EntryStep};
 pub(crate) use follower::{Follower, Parts};
-pub use ports::{DefinitionPorts, SourceDefinitions, SourceFacts, ZoneFacts};
 pub use selection::{FollowedSelection, NewTables};
 pub(crate) use table_list::TableList;

@@ -1,29 +1,42 @@
 //! Keeping the project's list of tables in step with followed DDL.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DefinitionHandler};
-use oms_core::{Failure, LoggedDdl, TableName, Watermark};
+use oms_core::{Failure, LoggedDdl, Mapping, TableName, Watermark};
 use tokio::sync::Mutex;
 
 use super::Follower;
-use crate::{Facts, Reporter, components::pairs::Mapping};
+use crate::{Facts, Reporter};
 
 /// Follows DDL and reports the tables that came and went, before the checkpoint passes the statement: a verification or a
 /// switchover that begins when the project has caught up must find the tables of that position.
 pub(crate) struct TableList {
     follower: Arc<Follower>,
+    in_ddl: AtomicBool,
     reporter: Arc<dyn Reporter>,
     /// Source and destination of the tables that the metadata has.
     reported: Mutex<BTreeMap<TableName, TableName>>,
 }
 
 impl TableList {
+    /// Whether DDL is being replicated, which may take hours.
+    pub(crate) fn in_ddl(&self) -> bool {
+        self.in_ddl.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn new(follower: Arc<Follower>, reporter: Arc<dyn Reporter>, reported: &[Mapping]) -> Self {
         let reported = reported.iter().map(|m| (m.source.clone(), m.destination.clone()));
         Self {
             follower,
+            in_ddl: AtomicBool::new(false),
             reporter,
             reported: Mutex::new(reported.collect()),
         }
@@ -67,7 +80,9 @@ impl DefinitionHandler for TableList {
     }
 
     async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
+        self.in_ddl.store(true, Ordering::Relaxed);
         let after = self.follower.on_ddl(ddl, watermark).await?;
+        self.in_ddl.store(false, Ordering::Relaxed);
         if after == AfterDdl::Redefined {
             self.report().await?;
         }

@@ -8,6 +8,7 @@ use std::{
 
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DefinitionHandler as _, EventFeed, EventSource};
+use oms_connector::{DefinitionPorts, SourceDefinitions, SourceFacts, ZoneFacts};
 use oms_core::{
     Applier, ApplyCheckpoint, BinlogPosition, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken,
     ComponentId, DdlContext, Definer, Failure, GtidState, LaneId, LaneState, LogEvent, LoggedDdl, Position,
@@ -21,10 +22,7 @@ use oms_schema::{
 use oms_transform::TableChoices;
 use parking_lot::Mutex;
 
-use super::{
-    DdlDecision, DefinitionPorts, EntryState, FollowedSelection, Follower, Parts, SourceDefinitions,
-    SourceFacts, ZoneFacts,
-};
+use super::{DdlDecision, EntryState, FollowedSelection, Follower, Parts};
 use crate::{ComponentLog, SystemClock};
 
 const VERSION: u32 = 101_106;

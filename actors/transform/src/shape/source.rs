@@ -226,6 +226,26 @@ impl Source for ShapedSource {
         self.inner.start_position().await
     }
 
+    async fn position_at(&self, time_us: i64) -> Result<Position, Failure> {
+        self.inner.position_at(time_us).await
+    }
+
+    async fn kept_for(&self, position: &Position) -> Result<Option<std::time::Duration>, Failure> {
+        self.inner.kept_for(position).await
+    }
+
+    async fn prepare(&self) -> Result<(), Failure> {
+        self.inner.prepare().await
+    }
+
+    async fn release(&self) -> Result<(), Failure> {
+        self.inner.release().await
+    }
+
+    fn keeps(&self) -> Option<String> {
+        self.inner.keeps()
+    }
+
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
         self.inner.check_position(position).await
     }

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use oms_proto::v1::{
-    GetProjectRequest, ListProjectsRequest, PrecheckItem, PrecheckStatus, Project, ProjectRequest,
-    ProjectState, StepKind, StepState,
+    GetProjectRequest, ListComponentsRequest, ListProjectsRequest, PrecheckItem, PrecheckStatus, Project,
+    ProjectRequest, ProjectState, StepKind, StepProgress, StepState,
 };
 
 use super::{lifecycle::name_of, state_parser, tune::full_of};
@@ -12,7 +12,7 @@ use crate::{
     error::CliError,
     exit::Exit,
     output::{Human, Table, amount, count},
-    watch::step_name,
+    watch::{retrying_text, step_name},
 };
 
 /// Which projects are listed, and how.
@@ -129,12 +129,17 @@ pub(super) async fn show(context: &Context, name: String) -> Result<Exit, CliErr
         about.property("Changes come back by", words);
     }
     context.out.table(&about)?;
+    let progress = progress_of(context, &project).await?;
     if !project.steps.is_empty() {
         let mut steps = Table::new(&["STEP", "STATE", "STARTED", "TOOK", "RESULT"]);
         for step in &project.steps {
             let result = match &step.error {
                 Some(error) => format!("{} {}", error.code, error.message),
-                None => step.summary.clone(),
+                None => progress
+                    .iter()
+                    .filter(|p| p.kind == step.kind)
+                    .find_map(retrying_text)
+                    .unwrap_or_else(|| step.summary.clone()),
             };
             steps.row([
                 step_name(step.kind()).to_owned(),
@@ -147,13 +152,32 @@ pub(super) async fn show(context: &Context, name: String) -> Result<Exit, CliErr
         context.out.line("")?;
         context.out.table(&steps)?;
     }
-    if let Some(error) = &project.error {
+    if let Some(error) = project
+        .error
+        .as_ref()
+        .or(progress.iter().find_map(|p| p.retrying.as_ref()))
+    {
         context.out.note(&format!(
             "\nomsnode explain {}  says what to do about the error",
             error.code
         ))?;
     }
     Ok(Exit::Ok)
+}
+
+/// The progress of the project's components, which only their nodes know.
+async fn progress_of(context: &Context, project: &Project) -> Result<Vec<StepProgress>, CliError> {
+    let request = ListComponentsRequest {
+        project: project.id.clone(),
+    };
+    let mut client = context.components().await?;
+    let list = client.list_components(request).await.map_err(context.failed())?;
+    Ok(list
+        .into_inner()
+        .components
+        .into_iter()
+        .filter_map(|c| c.progress)
+        .collect())
 }
 
 /// The project that brings changes of this one back, if there is one that is not released.

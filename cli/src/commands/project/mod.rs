@@ -42,6 +42,9 @@ pub(crate) enum ProjectCommand {
     Export {
         /// Name or id
         name: String,
+        /// With every default filled in
+        #[arg(long)]
+        effective: bool,
     },
     /// Create a project from a spec file
     Create {
@@ -246,7 +249,7 @@ pub(crate) async fn run(command: ProjectCommand, context: &Context) -> Result<Ex
     match command {
         C::Validate { file, offline } => lifecycle::validate(context, &file, offline).await,
         C::Preview(arguments) => preview::preview(context, &arguments).await,
-        C::Export { name } => preview::export(context, name).await,
+        C::Export { name, effective } => preview::export(context, name, effective).await,
         C::Create {
             file,
             template,

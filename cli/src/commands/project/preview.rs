@@ -2,8 +2,8 @@
 
 use clap::Args;
 use oms_proto::v1::{
-    GetProjectRequest, ObjectKind, ObjectState, PreviewItem, PreviewProjectRequest, ProjectSpec,
-    SchemaObject, TableSelection, TopicPreview, UnselectedObject,
+    GetProjectRequest, ObjectKind, ObjectState, PreviewItem, PreviewProjectRequest, ProjectRequest,
+    ProjectSpec, SchemaObject, TableSelection, TopicPreview, UnselectedObject,
 };
 
 use super::{
@@ -277,14 +277,19 @@ fn stays(context: &Context, unselected: &[UnselectedObject], comments: bool) -> 
     context.out.table(&table)
 }
 
-pub(super) async fn export(context: &Context, name: String) -> Result<Exit, CliError> {
+pub(super) async fn export(context: &Context, name: String, effective: bool) -> Result<Exit, CliError> {
     let mut client = context.projects().await?;
-    let project = client
-        .get_project(GetProjectRequest { project: name })
-        .await
-        .map_err(context.failed())?
-        .into_inner();
-    let spec = project.spec.unwrap_or_default();
+    let spec = if effective {
+        let answer = client.get_effective_spec(ProjectRequest { project: name }).await;
+        answer.map_err(context.failed())?.into_inner()
+    } else {
+        let answer = client.get_project(GetProjectRequest { project: name }).await;
+        answer
+            .map_err(context.failed())?
+            .into_inner()
+            .spec
+            .unwrap_or_default()
+    };
     if context.out.is_json() {
         context.out.json(&spec)?;
     } else {

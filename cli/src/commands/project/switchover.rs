@@ -1,6 +1,9 @@
 //! `omsnode project switchover`: making the destination the database that applications use.
 
-use clap::{Subcommand, builder::PossibleValuesParser, builder::TypedValueParser as _};
+use clap::{
+    Subcommand,
+    builder::{PossibleValue, PossibleValuesParser, TypedValueParser as _},
+};
 use oms_proto::v1::{
     DecideSwitchoverRequest, GetProjectRequest, Project, ProjectRequest, ProjectState,
     StartSwitchoverRequest, SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverDecision,
@@ -33,7 +36,7 @@ pub(crate) enum SwitchoverCommand {
         #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..=86_400))]
         max_lag: u32,
         /// Make no project that brings changes of the destination back to the source afterwards. The reason is recorded for ever
-        #[arg(long, value_name = "REASON", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        #[arg(long, visible_alias = "no-reverse", value_name = "REASON", value_parser = clap::builder::NonEmptyStringValueParser::new())]
         without_way_back: Option<String>,
         /// Create the accounts that have privileges on what moves at the destination, with their passwords and these privileges
         #[arg(long)]
@@ -114,8 +117,12 @@ fn shown(kind: SwitchStepKind) -> String {
 }
 
 fn step_parser() -> impl clap::builder::TypedValueParser<Value = SwitchStepKind> {
-    PossibleValuesParser::new(SUB_STEPS)
-        .map(|name| SwitchStepKind::from_name(&name.replace('-', "_")).unwrap_or_default())
+    let values =
+        SUB_STEPS.map(|name| PossibleValue::new(name).aliases((name == "way-back").then_some("reverse")));
+    PossibleValuesParser::new(values).map(|name| match name.as_str() {
+        "reverse" => SwitchStepKind::WayBack,
+        name => SwitchStepKind::from_name(&name.replace('-', "_")).unwrap_or_default(),
+    })
 }
 
 pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result<Exit, CliError> {

@@ -4,21 +4,21 @@ use std::collections::BTreeSet;
 
 use oms_core::{Failure, codes};
 use oms_meta::MetaCommand;
+use oms_plan::check_spec;
 use oms_proto::{
     meta::{AddObjects, DecideObjectChange, ProjectRecord, QualifiedName, RemoveObjects},
     v1::{
-        AddObjectsRequest, DataSourceKind, DatabaseSelection, DecideObjectChangeRequest, Project,
-        ProjectSpec, RemoveObjectsRequest,
+        AddObjectsRequest, DatabaseSelection, DecideObjectChangeRequest, Project, ProjectSpec,
+        RemoveObjectsRequest,
     },
 };
 use oms_types::ProjectId;
 
 use super::{
     Projects,
-    create::{Selecting, check_choice},
+    create::{Selecting, capabilities, check_choice},
     find, public,
 };
-use crate::selection::check_spec;
 
 /// Characters of a project's name.
 const NAME: usize = 128;
@@ -43,17 +43,19 @@ impl Projects {
             incremental.start_at = 0;
         }
         spec.databases = beside(&spec, request.databases)?;
-        check_spec(&spec)?;
+        check_spec(&spec, &capabilities(&state, &record.source_id))?;
         let (names, ids) = (spec.clone(), record);
         // By their ids: data sources may have got other names since.
         spec.source.clone_from(&ids.source_id);
         spec.destination.clone_from(&ids.destination_id);
         let (source, _) = self.ends(&state, &spec)?;
-        if source.kind() == DataSourceKind::Oceanbase {
+        if !source.capabilities().shared_log {
+            let product = source.capabilities().product;
             return Err(Failure::new(
                 codes::api::WRONG_STATE,
-                "which tables of an OceanBase source are followed is fixed when the project is created; make another \
-                 project for the new ones",
+                format!(
+                    "which tables of {product} are captured is fixed when the project is created; make another project for the new ones"
+                ),
             ));
         }
         let mut selection = Selecting::of(&spec, &source).await?.resolved.selected;

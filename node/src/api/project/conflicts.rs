@@ -10,7 +10,6 @@ use oms_proto::v1::{
 use oms_types::ProjectId;
 
 use super::{Projects, find, public};
-use crate::connectors::Connector;
 
 /// Conflicts of an answer, unless another number is asked for, and the most of one.
 const LISTED: u32 = 100;
@@ -38,7 +37,9 @@ impl Projects {
             .parse()
             .map_err(|e| Failure::new(codes::api::INTERNAL, format!("{}: {e}", project.id)))?;
         // The destination keeps them, so it does not matter which node is asked.
-        let reader = Connector::of(&state, &self.0.vault, &record.destination_id)?
+        let reader = self
+            .0
+            .data_source(&state, &record.destination_id)?
             .sink()?
             .records(&ComponentId::new(id, ComponentKind::IncrSync))
             .ok_or_else(|| Failure::new(codes::api::INTERNAL, "the destination keeps no records"))?;

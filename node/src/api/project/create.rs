@@ -2,29 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use oms_core::{ComponentKind, Failure, TableName, codes};
+use oms_actors::{precheck_items, shared_topics};
+use oms_connector::DataSource;
+use oms_core::{Capabilities, CatalogObject, ComponentKind, Failure, LoopPrevention, TableName, codes};
 use oms_meta::{MetaCommand, MetaState, switched_over};
-use oms_mysql::{
-    catalog::{Catalog, Object},
-    connection::{ServerInfo, Side, connect},
+use oms_plan::{
+    Resolved, ReverseStart, WantedReverse, add_message_section, check_against, check_ends, check_spec,
+    choices, databases, effective_spec, named_besides, published, published_to_rocketmq, resolve,
+    reverse_record, table_name,
 };
 use oms_proto::{
-    meta::{CreateProject, DataSourceRecord, ProjectRecord, QualifiedName, SelectedObject},
-    v1::{
-        DataSourceKind, KafkaOptions, PartialRows, Project, ProjectSpec, RocketmqOptions,
-        ValidateProjectResponse,
-    },
+    meta::{CreateProject, ProjectRecord, SelectedObject},
+    v1::{Project, ProjectSpec, ValidateProjectResponse},
 };
 use oms_transform::Shape;
 use oms_types::ProjectId;
 
-use super::{Projects, ends::check_ends, find};
-use crate::{
-    behaviors::{precheck_items, shared_topics, text_decoder},
-    connectors::Connector,
-    reverse::{ReverseStart, WantedReverse, folds_names, reverse_record},
-    selection::{Resolved, check_against, check_spec, databases, published, published_to_rocketmq, resolve},
-};
+use super::{Projects, find};
+use crate::CONNECTORS;
 
 impl Projects {
     pub(super) async fn validate(
@@ -34,30 +29,35 @@ impl Projects {
     ) -> Result<ValidateProjectResponse, Failure> {
         let state = self.0.metadata.latest().await?;
         let spec = &self.completed(&state, spec.clone(), offline).await?.spec;
-        check_spec(spec)?;
+        check_spec(spec, &capabilities(&state, &spec.source))?;
         let (source, destination) = self.ends(&state, spec)?;
+        let effective_spec = Some(effective_spec(spec, source.capabilities()));
         if offline {
-            return Ok(ValidateProjectResponse::default());
+            return Ok(ValidateProjectResponse {
+                effective_spec,
+                ..Default::default()
+            });
         }
         let selection = Selecting::of(spec, &source).await?.resolved.selected;
         check_choice(spec, &source, &selection).await?;
         let views = selection.iter().filter(|o| o.view).count() as u64;
         let now_us = self.0.metadata.now_ms().saturating_mul(1_000);
-        let mut items = precheck_items(spec, &source, &destination, &selection, now_us).await;
-        let queue = &destination.data_source.id;
+        let mut items = precheck_items(spec, &source, &destination, &selection, now_us).await?;
+        let queue = &destination.record.id;
         items.extend(shared_topics(&state, spec, queue, &selection, ""));
         Ok(ValidateProjectResponse {
             items,
             databases: databases(spec).len() as u64,
             tables: selection.len() as u64 - views,
             views,
+            effective_spec,
         })
     }
 
     pub(super) async fn create(&self, spec: ProjectSpec) -> Result<Project, Failure> {
         let state = self.0.metadata.latest().await?;
         let Completed { mut spec, reverse } = self.completed(&state, spec, false).await?;
-        check_spec(&spec)?;
+        check_spec(&spec, &capabilities(&state, &spec.source))?;
         if state.project(&spec.name).is_some() {
             return Err(Failure::new(
                 codes::api::ALREADY_EXISTS,
@@ -67,8 +67,8 @@ impl Projects {
         let (source, destination) = self.ends(&state, &spec)?;
         let selection = Selecting::of(&spec, &source).await?.resolved.selected;
         check_choice(&spec, &source, &selection).await?;
-        spec.source.clone_from(&source.data_source.name);
-        spec.destination.clone_from(&destination.data_source.name);
+        spec.source.clone_from(&source.record.name);
+        spec.destination.clone_from(&destination.record.name);
         let (id, reverse_of, log_start) = match reverse {
             Some(reverse) => {
                 let project = reverse.public.unwrap_or_default();
@@ -90,8 +90,8 @@ impl Projects {
                 reverse_of,
                 ..Default::default()
             }),
-            source_id: source.data_source.id,
-            destination_id: destination.data_source.id,
+            source_id: source.record.id,
+            destination_id: destination.record.id,
             selection,
             verify_run: 1,
             log_start,
@@ -109,46 +109,25 @@ impl Projects {
         &self,
         state: &MetaState,
         spec: &ProjectSpec,
-    ) -> Result<(Connector, Connector), Failure> {
-        let source = Connector::of(state, &self.0.vault, &spec.source).map_err(|f| f.context("source"))?;
-        let destination =
-            Connector::of(state, &self.0.vault, &spec.destination).map_err(|f| f.context("destination"))?;
-        source.source(0, PartialRows::Refuse)?;
-        if spec.rocketmq.is_some() && destination.kind() != DataSourceKind::Rocketmq {
-            return Err(Failure::new(
-                codes::api::INVALID_ARGUMENT,
-                format!("rocketmq: {:?} is not rocketmq", destination.data_source.name),
-            ));
+    ) -> Result<(DataSource, DataSource), Failure> {
+        let source = self
+            .0
+            .data_source(state, &spec.source)
+            .map_err(|f| f.context("source"))?;
+        let destination = self
+            .0
+            .data_source(state, &spec.destination)
+            .map_err(|f| f.context("destination"))?;
+        source.as_source()?;
+        check_ends(spec, (source.capabilities(), destination.capabilities()))?;
+        if !spec.publishes() {
+            source.route_to(&destination)?;
         }
-        if destination.kind() == DataSourceKind::Kafka {
-            destination.kafka()?;
-        } else if spec.kafka.is_some() {
-            return Err(Failure::new(
-                codes::api::INVALID_ARGUMENT,
-                format!("kafka: {:?} is not kafka", destination.data_source.name),
-            ));
-        } else if destination.kind() != DataSourceKind::Rocketmq {
-            destination.sink()?;
-        }
-        check_ends(spec, (source.kind(), destination.kind()))?;
-        if spec.share_log && source.kind() == DataSourceKind::Oceanbase {
-            let words = "share_log: an OceanBase source has no log that projects could read together; each compares its own tables";
-            return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
-        }
-        let start_at = spec.incremental.map_or(0, |i| i.start_at);
-        if start_at > self.0.metadata.now_ms() {
+        if spec
+            .incremental
+            .is_some_and(|i| i.start_at > self.0.metadata.now_ms())
+        {
             let words = "incremental.start_at: lies in the future; leave it out to take changes from the start of the project";
-            return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
-        }
-        if start_at != 0 && source.kind() == DataSourceKind::Oceanbase {
-            let words = "incremental.start_at: an OceanBase source has no log that could be searched by time; it is compared with \
-                         what it was like when the project began";
-            return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
-        }
-        // A round gives its changes table by table: a row that passes to a table that is given earlier would be deleted
-        // where it has just been written.
-        if spec.merge_tables && source.kind() == DataSourceKind::Oceanbase {
-            let words = "merge_tables: tables of an OceanBase source cannot be merged into one";
             return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
         }
         Ok((source, destination))
@@ -168,7 +147,15 @@ impl Projects {
         if !spec.reverse_of.is_empty() {
             // What has no way back is said without asking a server.
             let mut reverse = self.reverse(state, spec.clone(), false)?;
-            if !offline && folds_names(&Connector::of(state, &self.0.vault, &reverse.source_id)?).await? {
+            if !offline
+                && self
+                    .0
+                    .data_source(state, &reverse.source_id)?
+                    .as_source()?
+                    .catalog()
+                    .folds_names()
+                    .await?
+            {
                 reverse = self.reverse(state, spec, true)?;
             }
             let spec = reverse.public.as_ref().and_then(|p| p.spec.clone());
@@ -178,14 +165,8 @@ impl Projects {
                 reverse: Some(reverse),
             });
         }
-        let kind = |d: &DataSourceRecord| Some(d.public.as_ref()?.connection.as_ref()?.kind());
-        let destination = state.data_source(&spec.destination).and_then(kind);
-        if destination == Some(DataSourceKind::Kafka) && spec.kafka.is_none() {
-            spec.kafka = Some(KafkaOptions::default());
-        }
-        if destination == Some(DataSourceKind::Rocketmq) && spec.rocketmq.is_none() {
-            spec.rocketmq = Some(RocketmqOptions::default());
-        }
+        let destination = capabilities(state, &spec.destination);
+        add_message_section(&mut spec, &destination);
         Ok(Completed { spec, reverse: None })
     }
 
@@ -197,13 +178,9 @@ impl Projects {
         lower_case: bool,
     ) -> Result<ProjectRecord, Failure> {
         let forward = find(state, &asked.reverse_of)?;
-        let kind = |id: &str| {
-            let connection = state.data_source(id)?.public.as_ref()?.connection.as_ref()?;
-            Some(connection.kind())
-        };
         let kinds = (
-            kind(&forward.source_id).unwrap_or_default(),
-            kind(&forward.destination_id).unwrap_or_default(),
+            &capabilities(state, &forward.source_id),
+            &capabilities(state, &forward.destination_id),
         );
         let mut problems = named_besides(&asked);
         let has_begun = |r: &ProjectRecord| {
@@ -216,8 +193,8 @@ impl Projects {
         };
         let spec = forward.public.as_ref().and_then(|p| p.spec.as_ref());
         let noted = spec.is_some_and(|s| s.incremental.unwrap_or_default().both_ways);
-        if noted && kinds.1 == DataSourceKind::Oceanbase && !has_begun(forward) {
-            let words = "full import is not noted at OceanBase: create the reverse project when the step `incremental` of its project runs";
+        if noted && kinds.1.loop_prevention == LoopPrevention::Journal && !has_begun(forward) {
+            let words = "full import is not recorded in the journal of the destination: create the reverse project when the step `incremental` of its project runs";
             problems.push(words.to_owned());
         }
         let start = match forward.public.as_ref().and_then(switched_over) {
@@ -253,6 +230,15 @@ impl Projects {
     }
 }
 
+/// What the data source of this name or id can do; nothing if there is none.
+pub(super) fn capabilities(state: &MetaState, id: &str) -> Capabilities {
+    let connection = state
+        .data_source(id)
+        .and_then(|d| d.public.as_ref()?.connection.as_ref());
+    let descriptor = connection.and_then(|c| CONNECTORS.descriptor(c.kind()).ok());
+    descriptor.map_or(Capabilities::NONE, |d| d.capabilities)
+}
+
 fn new_id() -> Result<ProjectId, Failure> {
     let random = uuid::Uuid::now_v7().simple().to_string();
     ProjectId::from_suffix(&random).map_err(|e| Failure::new(codes::api::INTERNAL, e.to_string()))
@@ -268,72 +254,43 @@ pub(super) struct Completed {
     pub(super) reverse: Option<ProjectRecord>,
 }
 
-/// What a reverse project's spec must leave to its project, and does not.
-fn named_besides(asked: &ProjectSpec) -> Vec<String> {
-    let named = [
-        ("source", !asked.source.is_empty()),
-        ("destination", !asked.destination.is_empty()),
-        ("steps", asked.steps.is_some()),
-        ("databases", !asked.databases.is_empty()),
-        ("rules", asked.rules.is_some()),
-        ("schema", asked.schema.is_some()),
-        ("full", asked.full.is_some()),
-        ("verify", asked.verify.is_some()),
-        ("conflicts", asked.conflicts.is_some()),
-        ("merge_tables", asked.merge_tables),
-        ("kafka", asked.kafka.is_some()),
-        ("rocketmq", asked.rocketmq.is_some()),
-    ];
-    let words = |(field, _)| format!("{field}: follows from `reverse_of`, and is not named beside it");
-    named.into_iter().filter(|(_, is)| *is).map(words).collect()
-}
-
 /// What is chosen of the selected tables, checked against them as they are.
 pub(super) async fn check_choice(
     spec: &ProjectSpec,
-    source: &Connector,
+    source: &DataSource,
     selection: &[SelectedObject],
 ) -> Result<BTreeMap<TableName, Shape>, Failure> {
-    let reads = source.source(0, PartialRows::Refuse)?;
+    let tables = selection.iter().filter(|o| !o.view);
+    let tables = tables.filter_map(|o| {
+        Some((
+            table_name(o.source.as_ref()?),
+            table_name(o.destination.as_ref()?),
+        ))
+    });
     if let Some(options) = &spec.kafka {
-        let name = |n: &QualifiedName| TableName::new(&n.database, &n.table);
-        let tables = selection
-            .iter()
-            .filter(|o| !o.view)
-            .filter_map(|o| Some((name(o.source.as_ref()?), name(o.destination.as_ref()?))));
         published(options, tables)?;
     } else if let Some(options) = &spec.rocketmq {
-        let name = |n: &QualifiedName| TableName::new(&n.database, &n.table);
-        let tables = selection
-            .iter()
-            .filter(|o| !o.view)
-            .filter_map(|o| Some((name(o.source.as_ref()?), name(o.destination.as_ref()?))));
         published_to_rocketmq(options, tables)?;
     }
-    check_against(&*reads, spec, selection, &text_decoder()).await
+    let names: Vec<TableName> = choices(spec, selection).into_keys().collect();
+    let definitions = match names.is_empty() {
+        true => Vec::new(),
+        false => source.reader()?.load_tables(&names).await?,
+    };
+    check_against(spec, selection, definitions)
 }
 
 /// What a spec selects among what the source has.
 pub(super) struct Selecting {
     pub(super) resolved: Resolved,
     /// All objects of the databases that the spec names.
-    pub(super) existing: BTreeMap<String, Vec<Object>>,
+    pub(super) existing: BTreeMap<String, Vec<CatalogObject>>,
 }
 
 impl Selecting {
     /// Asks the source what there is and resolves the selection.
-    pub(super) async fn of(spec: &ProjectSpec, source: &Connector) -> Result<Self, Failure> {
-        let mut conn = connect(&source.endpoint, Side::Source).await?;
-        let info = ServerInfo::probe(&mut conn, Side::Source).await?;
-        let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
-        let there = catalog.databases().await?;
-        let mut existing: BTreeMap<String, Vec<Object>> = BTreeMap::new();
-        for wanted in databases(spec) {
-            if there.iter().any(|d| d.name == wanted) {
-                let objects = catalog.objects(&wanted).await?;
-                existing.insert(wanted, objects);
-            }
-        }
+    pub(super) async fn of(spec: &ProjectSpec, source: &DataSource) -> Result<Self, Failure> {
+        let existing = source.as_source()?.catalog().objects(&databases(spec)).await?;
         let resolved = resolve(spec, &existing)?;
         Ok(Self { resolved, existing })
     }

@@ -16,7 +16,6 @@ use oms_publish::NoteRecords;
 use oms_types::ProjectId;
 
 use super::{Projects, find, public};
-use crate::connectors::Connector;
 
 /// Statements of an answer, unless another number is asked for.
 const LISTED: u32 = 100;
@@ -42,10 +41,10 @@ impl Projects {
             .id
             .parse()
             .map_err(|e| Failure::new(codes::api::INTERNAL, format!("{}: {e}", project.id)))?;
-        let destination = Connector::of(&state, &self.0.vault, &record.destination_id)?;
+        let destination = self.0.data_source(&state, &record.destination_id)?;
         let component = ComponentId::new(id, ComponentKind::IncrSync);
         if let Some(spec) = project.spec.as_ref().filter(|spec| spec.publishes()) {
-            let reader = Arc::new(NoteRecords::new(destination.queue(spec)?, component));
+            let reader = Arc::new(NoteRecords::new(destination.as_queue()?.sink(spec), component));
             return Ok((record.clone(), History::new(reader)));
         }
         let reader = destination

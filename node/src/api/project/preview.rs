@@ -1,25 +1,17 @@
 //! What a project would do, before there is one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, stream};
-use oms_core::{Failure, TableName};
-use oms_mysql::{
-    catalog::{Catalog, Object},
-    connection::{ServerInfo, Side, connect},
-    snapshot::sql_condition,
-};
+use oms_connector::DataSource;
+use oms_core::{CatalogObject, Failure, SqlDialect, TableName};
+use oms_plan::{check_spec, choices, summary};
 use oms_proto::v1::{ChosenRows, ObjectKind, PreviewItem, ProjectSpec, UnselectedObject};
 use oms_transform::{Shape, TableShape};
 
 use super::{
     Projects, Streaming,
-    create::{Selecting, check_choice},
-};
-use crate::{
-    behaviors::{SchemaPlanning, shown, summary},
-    connectors::Connector,
-    selection::{check_spec, choices},
+    create::{Selecting, capabilities, check_choice},
 };
 
 impl Projects {
@@ -28,7 +20,7 @@ impl Projects {
     pub(super) async fn preview(&self, spec: ProjectSpec) -> Result<Streaming<PreviewItem>, Failure> {
         let state = self.0.metadata.latest().await?;
         let spec = self.completed(&state, spec, false).await?.spec;
-        check_spec(&spec)?;
+        check_spec(&spec, &capabilities(&state, &spec.source))?;
         if spec.publishes() {
             let items = self.preview_messages(&state, &spec).await?;
             return Ok(stream::iter(items.into_iter().map(Ok)).boxed());
@@ -57,14 +49,12 @@ impl Projects {
         }
         unselected.extend(programs(&source, existing.keys()).await?);
 
-        let planning = SchemaPlanning {
-            source,
-            destination,
-            spec,
-            selection: resolved.selected,
-        };
-        let (plan, _) = planning.plan().await?;
-        let sizes: BTreeMap<(&str, &str), &Object> = existing
+        let plan = source
+            .route_to(&destination)?
+            .plan_schema(&spec, &resolved.selected)
+            .await?;
+        let dialect = source.as_source()?.dialect();
+        let sizes: BTreeMap<(&str, &str), &CatalogObject> = existing
             .iter()
             .flat_map(|(database, objects)| {
                 objects
@@ -73,8 +63,7 @@ impl Projects {
             })
             .collect();
         let mut items = Vec::with_capacity(plan.objects.len() + unselected.len());
-        for planned in &plan.objects {
-            let mut object = shown(planned);
+        for mut object in plan.objects {
             if !creates {
                 object.statements.clear();
             }
@@ -83,7 +72,7 @@ impl Projects {
                 .filter(|_| object.kind() == ObjectKind::Table);
             let name = TableName::new(&object.database, &object.table);
             let choice = (object.kind() == ObjectKind::Table)
-                .then(|| Some(chosen(listed.get(&name)?, shapes.get(&name)?)))
+                .then(|| Some(chosen(listed.get(&name)?, shapes.get(&name)?, &*dialect)))
                 .flatten();
             items.push(PreviewItem {
                 choice,
@@ -107,7 +96,7 @@ impl Projects {
 }
 
 /// What is chosen of a table, for people and for lists.
-pub(super) fn chosen(choice: &TableShape, shape: &Shape) -> ChosenRows {
+pub(super) fn chosen(choice: &TableShape, shape: &Shape, dialect: &dyn SqlDialect) -> ChosenRows {
     let mut notes = Vec::new();
     let (plain, seen) = (shape.plain(), shape.seen());
     let moves = |index: usize| {
@@ -144,7 +133,10 @@ pub(super) fn chosen(choice: &TableShape, shape: &Shape) -> ChosenRows {
     if choice.filter.is_some() {
         notes.push("only rows for which the filter is true arrive".to_owned());
         notes.push(match shape.push_down() {
-            Some(condition) => format!("the source is asked for rows with {}", sql_condition(condition)),
+            Some(condition) => format!(
+                "the source is asked for rows with {}",
+                dialect.row_condition(condition)
+            ),
             None => "the source is asked for all rows: it might understand the filter otherwise".to_owned(),
         });
     }
@@ -175,23 +167,19 @@ pub(super) fn stays(kind: &str, database: &str, name: &str, reason: &str) -> Uns
 
 /// The programs of the databases that move: none of them does before the switchover.
 pub(super) async fn programs(
-    source: &Connector,
+    source: &DataSource,
     databases: impl Iterator<Item = &String>,
 ) -> Result<Vec<UnselectedObject>, Failure> {
-    let mut conn = connect(&source.endpoint, Side::Source).await?;
-    let info = ServerInfo::probe(&mut conn, Side::Source).await?;
-    let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
+    let databases: Vec<String> = databases.cloned().collect();
     let mut found = Vec::new();
-    for database in databases.collect::<BTreeSet<_>>() {
-        for program in catalog.programs(database).await? {
-            let reason = match program.kind.as_str() {
-                "trigger" => {
-                    "triggers are not created at the destination before the switchover: what they wrote at the source arrives as rows"
-                }
-                _ => "programs in the server do not move before the switchover, which creates them",
-            };
-            found.push(stays(&program.kind, database, &program.name, reason));
-        }
+    for routine in source.as_source()?.catalog().routines(&databases).await? {
+        let reason = match routine.kind.as_str() {
+            "trigger" => {
+                "triggers are not created at the destination before the switchover: what they wrote at the source arrives as rows"
+            }
+            _ => "stored routines and events do not move before the switchover, which creates them",
+        };
+        found.push(stays(&routine.kind, &routine.database, &routine.name, reason));
     }
     Ok(found)
 }

@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use oms_actors::Mapping;
 use oms_codec::Encoder;
-use oms_core::{Failure, TableName, TableSchema};
+use oms_connector::DataSource;
+use oms_core::{Failure, Mapping, TableName, TableSchema};
 use oms_meta::{MetaState, steps_of};
+use oms_plan::{choices, creates_topics, message_options, publication, topic_plan};
 use oms_proto::v1::{
     ChosenRows, DdlSynchronization, ErrorInfo, KafkaOptions, MessageFormat, MessagePartition, MessagePreview,
-    ObjectKind, ObjectName, ObjectState, PartialRows, PreviewItem, ProjectSpec, SchemaObject, StepKind,
-    TopicPreview,
+    ObjectKind, ObjectName, ObjectState, PreviewItem, ProjectSpec, SchemaObject, StepKind, TopicPreview,
 };
 use oms_publish::{Publication, PublishedTable, example};
 
@@ -17,11 +17,6 @@ use super::{
     Projects,
     create::{Selecting, check_choice},
     preview::{chosen, programs, stays},
-};
-use crate::{
-    behaviors::{creates_topics, message_options, publication, topic_plan},
-    connectors::Connector,
-    selection::choices,
 };
 
 impl Projects {
@@ -54,10 +49,11 @@ impl Projects {
             }
         }
         unselected.extend(programs(&source, existing.keys()).await?);
-        let publication = publication(spec, &options, &source.connection(), mappings)?;
+        let (origin, dialect) = source.as_source().map(|s| (s.message_origin(), s.dialect()))?;
+        let publication = publication(spec, &options, &origin, mappings)?;
         let topics = topics(spec, &options, &publication, &destination).await?;
         let names: Vec<TableName> = publication.tables.iter().map(|t| t.source.clone()).collect();
-        let plain = source.source(0, PartialRows::Refuse)?.load_tables(&names).await?;
+        let plain = source.reader()?.load_tables(&names).await?;
         let missing = missing(spec, &publication);
         let now_ms = self.0.metadata.now_ms();
         let mut items = Vec::new();
@@ -72,7 +68,7 @@ impl Projects {
                 partitions,
                 Arc::new(move || now_ms),
             );
-            let choice = shape.and_then(|shape| Some(chosen(listed.get(&table.source)?, shape)));
+            let choice = shape.and_then(|shape| Some(chosen(listed.get(&table.source)?, shape, &*dialect)));
             items.push(item(&options, table, &schema, of_table, choice, &missing));
         }
         let mut all: Vec<PreviewItem> = topics
@@ -96,9 +92,9 @@ async fn topics(
     spec: &ProjectSpec,
     options: &KafkaOptions,
     publication: &Publication,
-    destination: &Connector,
+    destination: &DataSource,
 ) -> Result<BTreeMap<String, TopicPreview>, Failure> {
-    let queue = destination.queue(spec)?;
+    let queue = destination.as_queue()?.sink(spec);
     let mut all = BTreeMap::<String, TopicPreview>::new();
     for table in &publication.tables {
         let name = ObjectName {

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use futures::StreamExt as _;
-use oms_actors::{Mapping, load_pairs_each};
-use oms_core::{ComponentId, ComponentKind, Failure, TablePair, codes};
-use oms_proto::v1::{
-    ColumnDifference, ColumnValue, Difference, DifferenceKind, ListDifferencesRequest, PartialRows,
-};
+use oms_actors::load_pairs_each;
+use oms_core::{ComponentId, ComponentKind, Failure, Mapping, TablePair, codes};
+use oms_plan::{chosen, mappings, server_charsets};
+use oms_proto::v1::{ColumnDifference, ColumnValue, Difference, DifferenceKind, ListDifferencesRequest};
 use oms_types::ProjectId;
 use oms_verify::{
     Difference as Recorded, DifferenceKind as Kind, InspectedDifference, Inspector, KeyValue, Results,
@@ -18,11 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::{Projects, Streaming, find, public};
-use crate::{
-    api::status,
-    behaviors::{chosen, mappings, server_charsets},
-    connectors::Connector,
-};
+use crate::api::status;
 
 /// Differences that are read, inspected and sent together.
 const BATCH: usize = 100;
@@ -31,6 +26,8 @@ const BATCH: usize = 100;
 struct Listing {
     run: RunResults,
     inspector: Inspector,
+    /// Comes before the first correction statement.
+    preamble: &'static str,
     tables: Vec<(Mapping, Result<TablePair, Failure>)>,
     request: ListDifferencesRequest,
     out: mpsc::Sender<Result<Difference, Status>>,
@@ -44,10 +41,10 @@ impl Projects {
         let state = self.0.metadata.latest().await?;
         let record = find(&state, &request.project)?;
         let project = public(record)?;
-        let source =
-            Connector::of(&state, &self.0.vault, &record.source_id)?.source(0, PartialRows::Refuse)?;
+        let source = self.0.data_source(&state, &record.source_id)?.reader()?;
         let (source, _) = chosen(source, record);
-        let sink = Connector::of(&state, &self.0.vault, &record.destination_id)?.sink()?;
+        let destination = self.0.data_source(&state, &record.destination_id)?;
+        let (sink, dialect) = (destination.sink()?, destination.as_destination()?.dialect());
         let id: ProjectId = project
             .id
             .parse()
@@ -77,12 +74,13 @@ impl Projects {
         let inspector = Inspector::new(
             Arc::new(SourceAndSink { source, sink }),
             server_charsets(),
-            Arc::new(oms_mysql::MysqlSql),
+            dialect.clone(),
         );
         let (out, receiver) = mpsc::channel(BATCH);
         let listing = Listing {
             run,
             inspector,
+            preamble: dialect.preamble(),
             tables,
             request,
             out,
@@ -125,11 +123,7 @@ impl Listing {
                 left -= batch.len() as u64;
                 for mut difference in self.show(mapping, pair, &batch).await? {
                     if preamble && !difference.correction.is_empty() {
-                        difference.correction = format!(
-                            "{}\n{}",
-                            oms_core::SqlDialect::preamble(&oms_mysql::MysqlSql),
-                            difference.correction
-                        );
+                        difference.correction = format!("{}\n{}", self.preamble, difference.correction);
                         preamble = false;
                     }
                     if self.out.send(Ok(difference)).await.is_err() {

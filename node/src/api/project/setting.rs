@@ -2,6 +2,7 @@
 
 use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, SETTINGS, SettingEffect};
+use oms_plan::{check_ends, check_spec};
 use oms_proto::{
     meta::SetProject,
     v1::{ProjectSpec, ProjectState, SetProjectRequest, SetProjectResponse, Setting, SettingChange},
@@ -9,8 +10,7 @@ use oms_proto::{
 use oms_types::ComponentKind;
 use serde_json::{Map, Value};
 
-use super::{Projects, ends::check_ends, find, public};
-use crate::{connectors::Connector, selection::check_spec};
+use super::{Projects, create::capabilities, find, public};
 
 impl Projects {
     pub(super) async fn set(&self, request: SetProjectRequest) -> Result<SetProjectResponse, Failure> {
@@ -27,10 +27,13 @@ impl Projects {
         }
         let old = project.spec.clone().unwrap_or_default();
         let (new, changes, restart) = changed(&old, project.state(), &request.settings)?;
-        check_spec(&new)?;
         let record = find(&state, &request.project)?;
-        let kind = |id: &str| Connector::of(&state, &self.0.vault, id).map(|end| end.kind());
-        check_ends(&new, (kind(&record.source_id)?, kind(&record.destination_id)?))?;
+        let ends = (
+            &capabilities(&state, &record.source_id),
+            &capabilities(&state, &record.destination_id),
+        );
+        check_spec(&new, ends.0)?;
+        check_ends(&new, ends)?;
         if request.dry_run || changes.is_empty() {
             let project = Some(project);
             return Ok(SetProjectResponse { project, changes });

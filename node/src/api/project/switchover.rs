@@ -1,7 +1,9 @@
 //! Switchovers.
 
+use oms_actors::{Ends, sub_step, way_back_missing};
 use oms_core::Failure;
 use oms_meta::{MetaCommand, planned_switchover, switchover_missing};
+use oms_plan::deferred;
 use oms_proto::{
     meta::{DecideSwitchover, ProjectRecord, StartSwitchover, WantedWayBack},
     v1::{
@@ -11,7 +13,6 @@ use oms_proto::{
 };
 
 use super::{Projects, find, public};
-use crate::behaviors::{Ends, deferred, hidden_programs, sub_step, way_back_missing};
 
 /// What a restart of incremental synchronization takes.
 const RESTART_MS: u64 = 1_000;
@@ -42,14 +43,14 @@ impl Projects {
             let mut missing = switchover_missing(&state, record, &wanted);
             let can_begin = missing.is_empty();
             if can_begin {
-                let ends = Ends::of(&state, &self.0.vault, record)?;
-                match hidden_programs(&ends).await {
+                let ends = Ends::of(&*self.0.wiring, &state, record)?;
+                match ends.server_objects()?.hidden().await {
                     Ok(hidden) => missing.extend(hidden),
                     Err(failure) => missing.push(failure.text()),
                 }
             }
             if can_begin && wanted.way_back.as_ref().is_some_and(|w| w.left_out.is_empty()) {
-                let ends = Ends::of(&state, &self.0.vault, record)?;
+                let ends = Ends::of(&*self.0.wiring, &state, record)?;
                 let now_us = self.0.metadata.now_ms().saturating_mul(1_000);
                 let of_way_back = way_back_missing(&state, &ends, now_us).await;
                 missing.extend(of_way_back.into_iter().map(|m| format!("for the way back: {m}")));

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use futures::{Stream, stream};
 use oms_core::{Failure, codes};
-use oms_proto::v1::{CaughtUpProgress, PartialRows, ProjectSnapshot, ProjectState};
+use oms_proto::v1::{CaughtUpProgress, ProjectSnapshot, ProjectState};
 use tonic::Status;
 
 use super::{Projects, Streaming, find, public};
-use crate::{api::status, connectors::Connector};
+use crate::api::status;
 
 /// How often progress is shown.
 const EVERY: Duration = Duration::from_secs(1);
@@ -66,8 +66,7 @@ impl Projects {
                 ),
             ));
         }
-        let source =
-            Connector::of(&state, &self.0.vault, &record.source_id)?.source(0, PartialRows::Refuse)?;
+        let source = self.0.data_source(&state, &record.source_id)?.reader()?;
         let target = source.current_position().await?;
         let projects = self.clone();
         let stream = stream::unfold(Some((projects, project.id, target, true)), |seat| async move {

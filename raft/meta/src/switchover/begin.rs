@@ -3,14 +3,15 @@
 use oms_proto::{
     meta::{ProjectRecord, StartSwitchover},
     v1::{
-        DataSourceKind, Project, ProjectState, Step, StepKind, StepState, SwitchStep, SwitchStepKind,
-        SwitchStepState, Switchover, SwitchoverSkip, SwitchoverState,
+        Project, ProjectState, Step, StepKind, StepState, SwitchStep, SwitchStepKind, SwitchStepState,
+        Switchover, SwitchoverSkip, SwitchoverState,
     },
 };
 use oms_types::codes;
 
 use super::{MAX_TEXT, ORDER, REMEMBERED, forward_stopped, note, shown, under_way};
 use crate::{
+    capabilities_of,
     project::bump,
     state::{MetaState, Outcome, project_name, refuse},
     steps::is_passed,
@@ -44,24 +45,20 @@ pub fn switchover_missing(
     } else {
         missing.extend(missing_of(project));
     }
-    let kind = |id: &str| {
-        let public = state.data_source(id).and_then(|d| d.public.as_ref());
-        public.and_then(|p| p.connection.as_ref()).map(|c| c.kind())
-    };
-    let from_oceanbase = kind(&record.source_id) == Some(DataSourceKind::Oceanbase);
+    let source = state.data_source(&record.source_id).map(capabilities_of);
     // Nodes below level 6 would refuse what is allowed here, and know nothing of what is refused.
-    if wanted.way_back.is_none() && from_oceanbase {
-        missing.push(
-            "the source is OceanBase, whose log is made of rounds; only projects from MySQL and MariaDB switch over"
-                .to_owned(),
-        );
+    if let Some(source) = source
+        .as_ref()
+        .filter(|s| s.net_changes && wanted.way_back.is_none())
+    {
+        missing.push(format!(
+            "the source is {}, which has no log; only projects from MySQL and MariaDB switch over",
+            source.product
+        ));
     }
     if wanted.way_back.is_some() {
-        if from_oceanbase && wanted.set_read_only {
-            missing.push(
-                "the source is OceanBase, which is not set read-only: stop its writers, and confirm that they have stopped"
-                    .to_owned(),
-            );
+        if let Some(source) = source.filter(|s| wanted.set_read_only && !s.write_freeze) {
+            missing.push(format!("the source is {}, which is not set read-only: stop its writers, and confirm that they have stopped", source.product));
         }
         let other = state
             .way_back(project)
@@ -73,11 +70,12 @@ pub fn switchover_missing(
             ));
         }
     }
-    if kind(&record.destination_id) == Some(DataSourceKind::Kafka) {
-        missing.push("the destination is Kafka, which applications cannot be switched to".to_owned());
-    }
-    if kind(&record.destination_id) == Some(DataSourceKind::Rocketmq) {
-        missing.push("the destination is RocketMQ, which applications cannot be switched to".to_owned());
+    let destination = state.data_source(&record.destination_id).map(capabilities_of);
+    if let Some(queue) = destination.filter(|d| d.messages) {
+        missing.push(format!(
+            "the destination is {}, which applications cannot be switched to",
+            queue.product
+        ));
     }
     missing
 }

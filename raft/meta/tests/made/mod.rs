@@ -130,6 +130,7 @@ impl Cluster {
         };
         self.propose(Body::CreateDataSource(CreateDataSource {
             record: Some(DataSourceRecord {
+                capabilities: None,
                 public: Some(public),
                 sealed_password: vec![1],
             }),

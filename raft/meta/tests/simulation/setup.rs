@@ -106,6 +106,7 @@ pub(crate) fn world(seed: u64, breach: Option<Breach>) -> World {
                 ..Default::default()
             };
             let record = Some(DataSourceRecord {
+                capabilities: None,
                 public: Some(public),
                 sealed_password: vec![1],
             });

@@ -1,11 +1,6 @@
 //! Which transactions of a log were written by the other direction of a link.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
-};
-
-use oms_core::{Column, ColumnType, ProjectId, RowChange, TableName, TableSchema, Value, codes};
+use oms_core::{Column, ColumnType, LoopFilter, ProjectId, RowChange, TableName, TableSchema, Value, codes};
 
 use super::{error::EventError, table_map::TableMapEvent, table_plan::TablePlan};
 use crate::sink::{FENCE_TABLE, META_DATABASE};
@@ -15,37 +10,11 @@ use crate::sink::{FENCE_TABLE, META_DATABASE};
 ///
 /// A project reads one of two databases, and its family writes there only in the other direction: what the family wrote is an echo.
 #[derive(Clone, Debug)]
-pub struct OwnWrites {
-    family: Arc<str>,
-    transactions: Arc<AtomicU64>,
-    marks: Arc<AtomicU64>,
-}
+pub struct OwnWrites(pub LoopFilter);
 
 impl OwnWrites {
-    /// Those of a project's family ([`ProjectId::family`]).
-    pub fn of(project: &ProjectId) -> Self {
-        Self {
-            family: project.family().into(),
-            transactions: Arc::default(),
-            marks: Arc::default(),
-        }
-    }
-
-    /// Transactions with changes of the followed tables that were left out since this was made, those twice that were read twice.
-    pub fn transactions(&self) -> u64 {
-        self.transactions.load(Ordering::Relaxed)
-    }
-
-    /// Transactions that carried a mark of the family, with changes of the followed tables or without.
-    pub fn marks(&self) -> u64 {
-        self.marks.load(Ordering::Relaxed)
-    }
-
     pub(super) fn count(&self, left_out: bool) {
-        self.marks.fetch_add(1, Ordering::Relaxed);
-        if left_out {
-            self.transactions.fetch_add(1, Ordering::Relaxed);
-        }
+        self.0.count(left_out);
     }
 
     /// How rows of the fence table are read, if it is that.
@@ -84,7 +53,7 @@ impl OwnWrites {
         let project = std::str::from_utf8(project).ok();
         // What is no id of ours was not written by us.
         let project = project.and_then(|p| p.parse::<ProjectId>().ok());
-        Ok(project.is_some_and(|p| p.family() == &*self.family))
+        Ok(project.is_some_and(|p| p.family() == self.0.project().family()))
     }
 }
 

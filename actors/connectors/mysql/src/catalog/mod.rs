@@ -10,7 +10,8 @@ mod programs;
 mod tables;
 
 pub use definitions::ViewDefinition;
-pub use objects::{Database, ForeignKey, ForeignKeyRule, Object, ObjectType, Partitioning, Trigger};
+pub use objects::{Database, ForeignKey, ForeignKeyRule, Partitioning, Trigger};
+pub use oms_core::{CatalogObject, ObjectType};
 pub use outline::{Outline, OutlineIndex, outline};
 pub use programs::{Program, ProgramDefinition, TRIGGER_GUARD};
 

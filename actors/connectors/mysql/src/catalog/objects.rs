@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{Failure, TableName};
+use oms_core::{CatalogObject, Failure, ObjectType, TableName};
 
 use super::{Catalog, number, optional_text, text};
 
@@ -17,38 +17,6 @@ pub struct Database {
     pub collation: String,
     /// Whether it belongs to the server itself and is never migrated.
     pub system: bool,
-}
-
-/// What an entry of a database is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ObjectType {
-    /// A base table.
-    Table,
-    /// A view.
-    View,
-    /// Anything else, in the server's words (`SEQUENCE`, `SYSTEM VERSIONED`, ...).
-    Other(String),
-}
-
-/// A table, view or similar.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Object {
-    /// Its name.
-    pub name: TableName,
-    /// What it is.
-    pub object_type: ObjectType,
-    /// Storage engine; empty for views.
-    pub engine: String,
-    /// The server's estimate of the number of rows.
-    pub estimated_rows: u64,
-    /// The server's estimate of the bytes of data.
-    pub estimated_bytes: u64,
-    /// Default collation; empty for views.
-    pub collation: String,
-    /// Options as the server lists them, for example `partitioned`.
-    pub options: String,
-    /// Comment.
-    pub comment: String,
 }
 
 /// What happens to referring rows.
@@ -160,7 +128,7 @@ impl Catalog<'_> {
     }
 
     /// All tables and views of a database, by name. Internal tables of OceanBase are left out.
-    pub async fn objects(&mut self, database: &str) -> Result<Vec<Object>, Failure> {
+    pub async fn objects(&mut self, database: &str) -> Result<Vec<CatalogObject>, Failure> {
         let query = "SELECT table_name AS a, table_type AS b, engine AS c, table_rows AS d, data_length AS e, \
                      table_collation AS f, create_options AS g, table_comment AS h, table_schema AS i \
                      FROM information_schema.tables WHERE table_schema = ? ORDER BY table_name";
@@ -178,7 +146,7 @@ impl Catalog<'_> {
                     other => ObjectType::Other(other.to_owned()),
                 };
                 let view = object_type == ObjectType::View;
-                Object {
+                CatalogObject {
                     name: TableName::new(text(row, 8), text(row, 0)),
                     object_type,
                     engine: text(row, 2),

@@ -1,6 +1,6 @@
 //! Where a server is and how to log in.
 
-use std::fmt;
+use oms_core::Secret;
 
 /// A server's address and account.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,26 +40,4 @@ pub enum Side {
     Source,
     /// Writes.
     Destination,
-}
-
-/// A text that must not be shown.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Secret(String);
-
-impl Secret {
-    /// Hides a text.
-    pub fn new(text: impl Into<String>) -> Self {
-        Self(text.into())
-    }
-
-    /// The text itself, for the one place that needs it.
-    pub fn expose(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("***")
-    }
 }

@@ -8,9 +8,10 @@ mod reach;
 mod server_info;
 mod session;
 
-pub use endpoint::{Endpoint, Secret, Side, TlsMode};
+pub use endpoint::{Endpoint, Side, TlsMode};
 pub use failure::failure;
 pub(crate) use failure::{Meaning, io_meaning};
+pub use oms_core::Secret;
 pub use open::{CONNECT_TIMEOUT, connect};
 pub(crate) use reach::{lost, unless_lost};
 pub(crate) use server_info::variables;

@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 
 use mysql_async::{Conn, Error};
-use oms_core::{Failure, PrecheckSide, TableName, TableSchema, codes};
+use oms_core::{Failure, PrecheckPlan, PrecheckSide, TableName, TableSchema, codes};
 
 use super::{
     ledger::{Ledger, listed},
     objects::folded,
-    plan::PrecheckPlan,
     privileges,
 };
 use crate::catalog::Catalog;

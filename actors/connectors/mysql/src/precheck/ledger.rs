@@ -1,8 +1,6 @@
 //! Collecting items.
 
-use oms_core::{ErrorCode, Failure, PrecheckItem, PrecheckSide, PrecheckStatus};
-
-use super::keys::KEYS;
+use oms_core::{ErrorCode, Failure, PRECHECK_KEYS, PrecheckItem, PrecheckSide, PrecheckStatus};
 
 /// At most this many names are listed in one message.
 const LISTED: usize = 20;
@@ -131,7 +129,7 @@ impl Ledger {
         message: String,
         action: &str,
     ) {
-        debug_assert!(KEYS.binary_search(&key).is_ok(), "{key} is not listed");
+        debug_assert!(PRECHECK_KEYS.binary_search(&key).is_ok(), "{key} is not listed");
         self.items.push(PrecheckItem {
             key,
             side,

@@ -3,12 +3,9 @@
 use std::collections::BTreeMap;
 
 use mysql_async::{Conn, Error, Row, prelude::Queryable};
-use oms_core::{PrecheckSide, codes};
+use oms_core::{PrecheckPlan, PrecheckSide, codes};
 
-use super::{
-    ledger::{Ledger, listed},
-    plan::PrecheckPlan,
-};
+use super::ledger::{Ledger, listed};
 use crate::connection::{Flavor, ServerInfo, variables};
 
 const KEY: &str = "DB_INCR_LOG";

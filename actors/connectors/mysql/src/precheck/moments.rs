@@ -1,9 +1,9 @@
 //! A source that shows its rows as they were: OceanBase.
 
 use mysql_async::{Conn, Error, Row, prelude::Queryable};
-use oms_core::{PrecheckSide, codes};
+use oms_core::{PrecheckPlan, PrecheckSide, codes};
 
-use super::{ledger::Ledger, plan::PrecheckPlan};
+use super::ledger::Ledger;
 
 const LOG: &str = "DB_INCR_LOG";
 const PRIVILEGE: &str = "DB_ACCOUNT_INCR_READ_PRIVILEGE";

@@ -7,21 +7,21 @@ use std::{
     sync::Arc,
 };
 
-pub(super) use oms_core::table_rules::folded;
 use oms_core::{
-    ColumnType, Failure, PrecheckSide, TableName, TablePair, TableSchema, codes,
+    ColumnType, Failure, PrecheckPlan, PrecheckSide, TableName, TablePair, TableSchema, codes,
     table_rules::{KeyProblem, key_problems, name_collisions},
 };
 
 use super::{
     foreign_keys,
     ledger::{Ledger, listed},
-    plan::PrecheckPlan,
 };
 use crate::{
-    catalog::{Catalog, Database, Object, ObjectType},
+    catalog::{Catalog, CatalogObject, Database, ObjectType},
     connection::{Flavor, ServerInfo},
 };
+
+pub(super) use oms_core::table_rules::folded;
 
 /// Columns that one destination table may have (OceanBase: 4096 minus its hidden ones).
 const COLUMN_LIMIT: usize = 4_092;
@@ -207,7 +207,7 @@ fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: 
 async fn views(
     catalog: &mut Catalog<'_>,
     plan: &PrecheckPlan,
-    existing: &BTreeMap<TableName, Object>,
+    existing: &BTreeMap<TableName, CatalogObject>,
     fold: bool,
     ledger: &mut Ledger,
 ) -> Result<(), Failure> {
@@ -369,7 +369,11 @@ fn collisions(plan: &PrecheckPlan, fold: bool, ledger: &mut Ledger) {
     );
 }
 
-fn find<'o>(objects: &'o BTreeMap<TableName, Object>, name: &TableName, fold: bool) -> Option<&'o Object> {
+fn find<'o>(
+    objects: &'o BTreeMap<TableName, CatalogObject>,
+    name: &TableName,
+    fold: bool,
+) -> Option<&'o CatalogObject> {
     objects.get(name).or_else(|| {
         let wanted = folded(name, fold);
         objects
@@ -384,7 +388,7 @@ async fn existing(
     databases: Vec<&str>,
     side: PrecheckSide,
     ledger: &mut Ledger,
-) -> Result<BTreeMap<TableName, Object>, Failure> {
+) -> Result<BTreeMap<TableName, CatalogObject>, Failure> {
     let known = catalog.databases().await?;
     let fold = catalog.folds_case().await?;
     let exists = |name: &str| {

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mysql_async::{Conn, Error, prelude::Queryable};
-use oms_core::{PrecheckSide, TableSchema, codes};
+use oms_core::{PrecheckPlan, PrecheckSide, TableSchema, codes};
 
-use super::{ledger::Ledger, plan::PrecheckPlan};
+use super::ledger::Ledger;
 use crate::connection::{Endpoint, ServerInfo};
 
 const BOTH: PrecheckSide = PrecheckSide::Both;

@@ -1,12 +1,11 @@
 //! Privileges, named one by one.
 
 use mysql_async::{Conn, Error, Row, prelude::Queryable};
-use oms_core::{PrecheckSide, TableName, TableSchema, codes};
+use oms_core::{PrecheckPlan, PrecheckSide, TableName, TableSchema, codes};
 
 use super::{
     grants::Grants,
     ledger::{Ledger, listed},
-    plan::PrecheckPlan,
 };
 use crate::{
     catalog::quoted,

@@ -1,14 +1,13 @@
 //! All items of one project.
 
 use mysql_async::Conn;
-use oms_core::{Failure, PrecheckItem, PrecheckSide};
+use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide};
 
 use super::{
     foreign_keys,
     ledger::Ledger,
     log, moments, objects,
     pair::{self, End},
-    plan::PrecheckPlan,
     privileges, visibility,
 };
 use crate::{

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use mysql_async::{Conn, Error, prelude::Queryable as _};
-use oms_core::{Failure, PrecheckSide, TableName};
+use oms_core::{Failure, PrecheckPlan, PrecheckSide, TableName};
 
-use super::{grants::Grants, ledger::Ledger, plan::PrecheckPlan, privileges::account_name};
+use super::{grants::Grants, ledger::Ledger, privileges::account_name};
 use crate::{
     catalog::quoted,
     connection::{Flavor, ServerInfo, Side, failure},

@@ -1,11 +1,10 @@
 //! The hidden tables.
 
+pub use oms_core::META_DATABASE;
 use oms_core::TableName;
 
 use super::literal;
 
-/// The usual name of the hidden database.
-pub const META_DATABASE: &str = "omsnode_meta";
 /// The table that every transaction of a sink changes first.
 pub(crate) const FENCE_TABLE: &str = "fence_v1";
 /// The table of what was written, where both directions of a link run and no log tells them apart.

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use async_trait::async_trait;
-use oms_core::{Capture, CapturedRecord, Failure, Position, ProjectId, ScnPosition, codes};
+use oms_core::{Capture, CapturedRecord, CapturedTables, Failure, Position, ProjectId, ScnPosition, codes};
 use oms_mysql::connection::Endpoint;
 use tokio::{
     sync::mpsc,
@@ -14,7 +14,6 @@ use tokio::{
 use super::{
     round::Break,
     rounds::{Made, Rounds},
-    tables::FollowedTables,
 };
 
 /// Records that may wait to be taken; each has about 256 KiB.
@@ -38,7 +37,7 @@ impl RoundCapture {
     /// Begins behind a position that was checked.
     pub(super) fn start(
         endpoint: Endpoint,
-        (tables, own): (FollowedTables, Option<ProjectId>),
+        (tables, own): (CapturedTables, Option<ProjectId>),
         from: ScnPosition,
     ) -> Self {
         let (sender, records) = mpsc::channel(WAITING);
@@ -76,7 +75,7 @@ impl Capture for RoundCapture {
 
 async fn follow(
     endpoint: &Endpoint,
-    followed: (&FollowedTables, Option<&ProjectId>),
+    followed: (&CapturedTables, Option<&ProjectId>),
     from: ScnPosition,
     records: &mpsc::Sender<Result<CapturedRecord, Failure>>,
 ) -> Result<Infallible, Break> {

@@ -17,15 +17,16 @@ mod round;
 mod rounds;
 mod shape;
 mod statement;
-mod tables;
 
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use capture::RoundCapture;
+use decoder::RoundDecoder;
 use mysql_async::Conn;
 use oms_core::{
-    Capture, Failure, LogDecoder, Position, ProjectId, ScnPosition, SnapshotReader, Source, TableMap,
-    TableName, TableSchema, codes,
+    Capture, CapturedTables, Failure, LogDecoder, Position, ProjectId, ScnPosition, SnapshotReader, Source,
+    TableMap, TableName, TableSchema, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -33,29 +34,25 @@ use oms_mysql::{
     precheck::undo_retention,
     snapshot::MysqlSnapshotReader,
 };
-
-use capture::RoundCapture;
-use decoder::RoundDecoder;
 use reader::OceanBaseReader;
-pub use tables::{FollowedTables, Selects};
 
 /// Reads from a tenant of OceanBase in MySQL mode, or from seekdb, over SQL alone.
 ///
 /// The log of this source is made by looking: each transaction of it is a *round*, the net difference of the followed
 /// tables between two system change numbers. Positions compare by number; they also hold what the tables were like, and where that
-/// differs nothing is read (`OMS-SRC-0019`). With [`FollowedTables::Selected`] the log has the statements that define, too, each behind
+/// differs nothing is read (`OMS-SRC-0019`). With [`CapturedTables::Selected`] the log has the statements that define, too, each behind
 /// the rows that it found and in front of those that it left, and goes on.
 #[derive(Clone, Debug)]
 pub struct OceanBaseSource {
     endpoint: Endpoint,
-    tables: FollowedTables,
+    tables: CapturedTables,
     as_of: Option<ScnPosition>,
     own: Option<ProjectId>,
 }
 
 impl OceanBaseSource {
     /// A source at this address that follows these tables. Nothing is opened yet.
-    pub fn new(endpoint: Endpoint, tables: FollowedTables) -> Self {
+    pub fn new(endpoint: Endpoint, tables: CapturedTables) -> Self {
         Self {
             endpoint,
             tables,
@@ -103,7 +100,7 @@ impl OceanBaseSource {
             return Err(Failure::new(codes::src::LOG_PURGED, words));
         }
         let shape = shape::read(&mut conn, &self.tables).await?;
-        if self.tables.follows_definitions() {
+        if self.tables.has_ddl() {
             // What became of them since is found on the way. Whether their rows of then are kept, these tell for all.
             shape::storage(&mut conn, &self.tables, Some(from.scn)).await?;
         } else {
@@ -121,7 +118,7 @@ impl OceanBaseSource {
     /// Refuses a moment of which rows cannot be read by the definitions of now.
     async fn shows(&self, conn: &mut Conn, as_of: &ScnPosition) -> Result<(), Failure> {
         let shape = shape::read(conn, &self.tables).await?;
-        if !self.tables.follows_definitions() {
+        if !self.tables.has_ddl() {
             return shape.must_be(as_of);
         }
         // Tables that came since are none of its.

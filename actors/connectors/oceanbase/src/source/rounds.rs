@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::{
-    CapturedRecord, Failure, ProjectId, ScnPosition, ScnStatement, TableName, TableSchema, codes,
+    CapturedRecord, CapturedTables, Failure, ProjectId, ScnPosition, ScnStatement, TableName, TableSchema,
+    codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -24,7 +25,6 @@ use super::{
     round::{Break, Connections, compare},
     shape::{self, Columns, Shape},
     statement::{Between, Reading, Scope, delta_probe, scopes, scopes_behind},
-    tables::FollowedTables,
 };
 
 /// With a delta scan rows are counted in the second round and in each that is so many rounds behind: on a table that was written
@@ -41,7 +41,7 @@ type Compared = Vec<(Scope, Option<u64>)>;
 
 /// Follows a source from a position on.
 pub(super) struct Rounds<'s> {
-    tables: &'s FollowedTables,
+    tables: &'s CapturedTables,
     /// The project, if what its family writes there is left out.
     own: Option<&'s ProjectId>,
     records: &'s Records,
@@ -71,7 +71,7 @@ impl<'s> Rounds<'s> {
     /// Begins behind a position that was checked.
     pub(super) async fn open(
         endpoint: &Endpoint,
-        (tables, own): (&'s FollowedTables, Option<&'s ProjectId>),
+        (tables, own): (&'s CapturedTables, Option<&'s ProjectId>),
         from: ScnPosition,
         records: &'s Records,
     ) -> Result<Self, Failure> {
@@ -86,7 +86,7 @@ impl<'s> Rounds<'s> {
         };
         let info = ServerInfo::probe(&mut connections.other, Side::Source).await?;
         let shape = shape::read(&mut connections.other, tables).await?;
-        if !tables.follows_definitions() {
+        if !tables.has_ddl() {
             shape.must_be(&from)?;
         }
         let reading = find_reading(&mut connections.other, shape.names().next()).await?;
@@ -136,11 +136,7 @@ impl<'s> Rounds<'s> {
             .await;
         match loaded {
             Ok(schemas) => Ok(Some(schemas.into_iter().map(Arc::new).collect())),
-            Err(failure)
-                if failure.code() == codes::src::TABLE_MISSING && self.tables.follows_definitions() =>
-            {
-                Ok(None)
-            }
+            Err(failure) if failure.code() == codes::src::TABLE_MISSING && self.tables.has_ddl() => Ok(None),
             Err(failure) => Err(failure),
         }
     }
@@ -170,7 +166,7 @@ impl<'s> Rounds<'s> {
         // What the tables are like is asked for behind the round's end and behind its last read: whatever was
         // done to them before either shows.
         let now = self.look().await?;
-        if !self.tables.follows_definitions() {
+        if !self.tables.has_ddl() {
             return self.round(to, &now).await;
         }
         let all = operations::read(&mut self.connections.other, self.from.scn, self.lower_case).await?;
@@ -224,7 +220,7 @@ impl<'s> Rounds<'s> {
             .await;
         let failed = explicable(done)?;
         // Rows of a table that is redefined meanwhile do not add up, or are refused: that is the reason to tell then.
-        if self.tables.follows_definitions() {
+        if self.tables.has_ddl() {
             if self.was_defined(&known, failed.as_ref()).await? {
                 outlet.void().await?;
                 let fresh = compared.into_iter().map(|(scope, _)| (scope, None));

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use mysql_async::{Conn, prelude::Queryable as _};
-use oms_core::{Failure, ScnPosition, TableName, codes};
+use oms_core::{CapturedTables, Failure, ScnPosition, TableName, codes};
 use oms_mysql::connection::{Side, failure};
 
-use super::{moment, tables::FollowedTables};
+use super::moment;
 
 /// Storage of tables and of their partitions. A table that is truncated, rebuilt or made again under its name, and a
 /// partition that comes, goes or is truncated, has other numbers here.
@@ -38,7 +38,7 @@ pub(super) type Storage = BTreeMap<(String, String), String>;
 ///
 /// # Errors
 /// `OMS-SRC-0011` names those of a fixed list that are not there; `OMS-SRC-0005` when the dictionary may not be read.
-pub(super) async fn read(conn: &mut Conn, tables: &FollowedTables) -> Result<Shape, Failure> {
+pub(super) async fn read(conn: &mut Conn, tables: &CapturedTables) -> Result<Shape, Failure> {
     let mut found: BTreeMap<TableName, TableShape> = BTreeMap::new();
     for (name, storage) in storage(conn, tables, None).await? {
         let columns = Vec::new();
@@ -57,7 +57,7 @@ pub(super) async fn read(conn: &mut Conn, tables: &FollowedTables) -> Result<Sha
     }
     // One that came or went between the two questions is not there.
     found.retain(|_, shape| !shape.columns.is_empty());
-    if let FollowedTables::These(wanted) = tables {
+    if let CapturedTables::These(wanted) = tables {
         let missing = wanted.iter().filter(|name| !found.contains_key(name));
         let missing: Vec<String> = missing.map(TableName::to_string).collect();
         if !missing.is_empty() {
@@ -73,7 +73,7 @@ pub(super) async fn read(conn: &mut Conn, tables: &FollowedTables) -> Result<Sha
 /// `OMS-SRC-0008` for a moment that is not kept any more.
 pub(super) async fn storage(
     conn: &mut Conn,
-    tables: &FollowedTables,
+    tables: &CapturedTables,
     as_of: Option<u64>,
 ) -> Result<BTreeMap<TableName, Storage>, Failure> {
     let mut found: BTreeMap<TableName, Storage> = BTreeMap::new();
@@ -112,7 +112,7 @@ pub(super) type Columns = BTreeMap<TableName, Vec<ColumnThen>>;
 ///
 /// # Errors
 /// `OMS-SRC-0008` for a moment that is not kept any more.
-pub(super) async fn columns(conn: &mut Conn, tables: &FollowedTables, scn: u64) -> Result<Columns, Failure> {
+pub(super) async fn columns(conn: &mut Conn, tables: &CapturedTables, scn: u64) -> Result<Columns, Failure> {
     let mut found = Columns::new();
     let Some(list) = databases(tables) else {
         return Ok(found);
@@ -147,7 +147,7 @@ fn at_source(e: mysql_async::Error) -> Failure {
 }
 
 /// The databases as a list of SQL; `None` if there is none.
-fn databases(tables: &FollowedTables) -> Option<String> {
+fn databases(tables: &CapturedTables) -> Option<String> {
     let all: Vec<String> = tables.databases().into_iter().map(literal).collect();
     (!all.is_empty()).then(|| format!("({})", all.join(", ")))
 }

@@ -13,16 +13,15 @@ mod writer;
 
 use std::{sync::Arc, time::Duration};
 
-use oms_core::{Source as _, TableMap, TableName};
-use oms_mysql::connection::{Endpoint, Secret, TlsMode};
-use oms_oceanbase::{FollowedTables, OceanBaseSource};
-use oms_testbed::{Server, ServerKind, ServerOptions};
-use tokio_util::sync::CancellationToken;
-
 use disturbance::Disturbance;
 use follower::Follower;
 use ledger::{Ledger, State};
+use oms_core::{CapturedTables, Source as _, TableMap, TableName};
+use oms_mysql::connection::{Endpoint, Secret, TlsMode};
+use oms_oceanbase::OceanBaseSource;
+use oms_testbed::{Server, ServerKind, ServerOptions};
 use tables::{DATABASE, Table};
+use tokio_util::sync::CancellationToken;
 use writer::{Writer, Writers};
 
 const WRITERS: usize = 3;
@@ -41,10 +40,10 @@ fn source(server: &Server, definitions: Definitions) -> OceanBaseSource {
         tls_ca_pem: String::new(),
     };
     let tables = match definitions {
-        Definitions::Stop => FollowedTables::these(names()),
+        Definitions::Stop => CapturedTables::these(names()),
         Definitions::Follow => {
             let selects = |table: &TableName| names().contains(table);
-            FollowedTables::selected([DATABASE.to_owned()], Arc::new(selects))
+            CapturedTables::selected([DATABASE.to_owned()], Arc::new(selects))
         }
     };
     OceanBaseSource::new(endpoint, tables)

@@ -40,6 +40,9 @@ area! {
     CONFLICT = "OMS-APPLY-0014", StopAndAsk, "a row was changed at both ends and no rule decides",
         "The project has a rule for conflicts that does not decide about this one, or that cannot be kept for one of its tables.",
         "Make the row equal at both ends and resume. Where the rule fits no table, create the project with another one (`conflicts`), or without these tables.";
+    STALLED = "OMS-APPLY-0015", Retry, "the component made no progress and was restarted",
+        "It had work and did not advance for ten minutes. It continues from its last checkpoint, and gets twice as long each time.",
+        "If it repeats, look for locks and long transactions at both databases (SHOW PROCESSLIST), and at the component's log.";
     CRASHED = "OMS-APPLY-0010", Bug, "the component crashed again and again",
         "Its worker ended abnormally several times in a row on this node.",
         "Another node takes the component over if there is one. Report it with the component's log.";

@@ -1,12 +1,12 @@
 //! Storage engines of the source's tables.
 
-use oms_core::{Engine, Failure, PrecheckSide, TableSchema, codes};
+use oms_core::{Engine, Failure, PrecheckPlan, PrecheckSide, TableSchema, codes};
 
 use crate::{
     catalog::Catalog,
     connection::{Side, failure},
     precheck::{
-        Grants, PrecheckPlan,
+        Grants,
         ledger::{Ledger, listed},
     },
 };

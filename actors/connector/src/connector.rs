@@ -1,0 +1,94 @@
+//! A kind of data source, and one data source of it.
+
+use std::{any::Any, sync::Arc};
+
+use async_trait::async_trait;
+use oms_core::{Capabilities, Failure, Secret};
+use oms_proto::v1::{Connection, DataSourceKind, ServerFacts, SourceWrites, TlsMode};
+
+use crate::{DataSource, DestinationDatabase, Queue, Route, SourceDatabase};
+
+/// What is known of a kind of data source without connecting.
+#[derive(Clone, Copy, Debug)]
+pub struct Descriptor {
+    /// Its value in the API.
+    pub kind: DataSourceKind,
+    /// The feature level from which nodes have the connector.
+    pub feature_level: u32,
+    /// What it can do.
+    pub capabilities: Capabilities,
+    /// The port that the command line assumes.
+    pub default_port: u16,
+    /// The user that it assumes; empty where none is needed, and then no password either.
+    pub default_user: &'static str,
+    /// The encryption that it assumes.
+    pub default_tls: TlsMode,
+    /// Whether a connection may name a SASL mechanism.
+    pub sasl: bool,
+}
+
+/// One kind of data source.
+pub trait Connector: Send + Sync {
+    /// What is known of the kind.
+    fn descriptor(&self) -> &Descriptor;
+
+    /// A data source of this kind. Connects to nothing. The host is not empty and the port is one.
+    ///
+    /// # Errors
+    /// `OMS-API-0001` for settings that this kind cannot have.
+    fn open(&self, connection: &Connection, password: &Secret) -> Result<Arc<dyn Database>, Failure>;
+}
+
+/// One data source. Holds no connection: every call opens its own, so it may be called from many places at once. A role that is
+/// `None` is refused when a project asks for it.
+#[async_trait]
+pub trait Database: Any + Send + Sync {
+    /// Connects, and says what is there.
+    ///
+    /// # Errors
+    /// Those of connecting; `OMS-API-0001` when the server is of another kind.
+    async fn probe(&self) -> Result<ServerFacts, Failure>;
+
+    /// Reading rows and changes.
+    fn as_source(&self) -> Option<&dyn SourceDatabase> {
+        None
+    }
+
+    /// Writing rows.
+    fn as_destination(&self) -> Option<&dyn DestinationDatabase> {
+        None
+    }
+
+    /// Writing messages. There exactly if [`Capabilities::messages`] says so.
+    fn as_queue(&self) -> Option<&dyn Queue> {
+        None
+    }
+
+    /// Stopping writes. There exactly if [`Capabilities::write_freeze`] says so.
+    fn write_freeze(&self) -> Option<&dyn WriteFreeze> {
+        None
+    }
+
+    /// The route between two databases, of which this is one. The source is asked first, then the destination, so a new
+    /// connector brings its routes in both directions.
+    fn route(&self, _source: &DataSource, _destination: &DataSource) -> Option<Arc<dyn Route>> {
+        None
+    }
+}
+
+/// Stops the writes of applications for a switchover. Every call may be repeated.
+#[async_trait]
+pub trait WriteFreeze: Send + Sync {
+    /// How writes are allowed now. It is recorded before [`WriteFreeze::freeze`].
+    async fn current(&self) -> Result<SourceWrites, Failure>;
+
+    /// When this has returned, every committed write is in the log and no application commits another. With `reverse`, this
+    /// account can still write.
+    ///
+    /// # Errors
+    /// `OMS-SWITCH-0004` when the account may not, or locks of others prevent it.
+    async fn freeze(&self, reverse: bool) -> Result<(), Failure>;
+
+    /// Allows writes as before, and says what was done.
+    async fn restore(&self, before: &SourceWrites) -> Result<String, Failure>;
+}

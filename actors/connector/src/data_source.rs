@@ -1,0 +1,105 @@
+//! A stored data source, opened by its connector.
+
+use std::{any::Any, sync::Arc};
+
+use oms_core::{Capabilities, Failure, Secret, Sink, Source, codes};
+use oms_proto::v1::{self, ServerFacts};
+
+use crate::{
+    Database, Descriptor, DestinationDatabase, Queue, Route, SinkSettings, SourceDatabase, SourceOptions,
+    WriteFreeze,
+};
+
+/// A data source that can be connected to. Cheap to clone. Asking for a role that it lacks gives `OMS-API-0001`.
+#[derive(Clone)]
+pub struct DataSource {
+    /// As the API shows it.
+    pub record: v1::DataSource,
+    /// Its password.
+    pub password: Secret,
+    pub(crate) descriptor: Descriptor,
+    pub(crate) database: Arc<dyn Database>,
+}
+
+impl DataSource {
+    /// What is known of its kind.
+    pub fn descriptor(&self) -> &Descriptor {
+        &self.descriptor
+    }
+
+    /// What it can do.
+    pub fn capabilities(&self) -> &Capabilities {
+        &self.descriptor.capabilities
+    }
+
+    /// The connector's own type, for a route that knows it.
+    pub fn downcast<T: Database>(&self) -> Option<&T> {
+        (&*self.database as &dyn Any).downcast_ref()
+    }
+
+    /// Connects, and says what is there.
+    pub async fn probe(&self) -> Result<ServerFacts, Failure> {
+        self.database.probe().await
+    }
+
+    /// Reading rows and changes.
+    pub fn as_source(&self) -> Result<&dyn SourceDatabase, Failure> {
+        self.database
+            .as_source()
+            .ok_or_else(|| self.lacks("cannot be a source yet"))
+    }
+
+    /// Writing rows.
+    pub fn as_destination(&self) -> Result<&dyn DestinationDatabase, Failure> {
+        self.database
+            .as_destination()
+            .ok_or_else(|| match self.capabilities().messages {
+                Some(_) => self.lacks("holds messages and no rows"),
+                None => self.lacks("cannot be a destination yet"),
+            })
+    }
+
+    /// Writing messages.
+    pub fn as_queue(&self) -> Result<&dyn Queue, Failure> {
+        self.database
+            .as_queue()
+            .ok_or_else(|| self.lacks("takes no messages"))
+    }
+
+    /// Stopping writes.
+    pub fn write_freeze(&self) -> Result<&dyn WriteFreeze, Failure> {
+        self.database
+            .write_freeze()
+            .ok_or_else(|| self.lacks("cannot be set read-only"))
+    }
+
+    /// A source for definitions, positions and present rows.
+    pub fn reader(&self) -> Result<Arc<dyn Source>, Failure> {
+        self.as_source()?.source(SourceOptions::default())
+    }
+
+    /// A sink with the default settings.
+    pub fn sink(&self) -> Result<Arc<dyn Sink>, Failure> {
+        Ok(self.as_destination()?.sink(SinkSettings::default()))
+    }
+
+    /// The route from this database to another.
+    pub fn route_to(&self, destination: &Self) -> Result<Arc<dyn Route>, Failure> {
+        self.as_source()?;
+        destination.as_destination()?;
+        let offered = |end: &Self| end.database.route(self, destination);
+        offered(self).or_else(|| offered(destination)).ok_or_else(|| {
+            let (from, to) = (self.capabilities().product, destination.capabilities().product);
+            let detail = format!("omsnode cannot migrate from {from} to {to}; choose another destination");
+            Failure::new(codes::api::INVALID_ARGUMENT, detail)
+        })
+    }
+
+    fn lacks(&self, what: &str) -> Failure {
+        let (name, kind) = (&self.record.name, self.descriptor.kind.name());
+        Failure::new(
+            codes::api::INVALID_ARGUMENT,
+            format!("{name:?} is {kind}, which {what}"),
+        )
+    }
+}

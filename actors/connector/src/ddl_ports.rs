@@ -1,0 +1,144 @@
+//! What following definitions asks of both servers.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use oms_core::{CivilDateTime, DdlContext, Failure, Position, TableName};
+use oms_schema::{
+    ConvertOptions, DestinationTraits, Flavor, SchemaTracker, SourceTraits, StatementContext, TableDefinition,
+};
+
+/// What statements of the log are read with.
+#[derive(Clone, Debug)]
+pub struct SourceFacts {
+    /// The family of the server.
+    pub flavor: Flavor,
+    /// Its version as versioned comments say it.
+    pub version: u32,
+    /// What its definitions leave unsaid.
+    pub traits: SourceTraits,
+    /// Character set and collation by the number of the collation.
+    pub collations: BTreeMap<u16, (String, String)>,
+    /// `explicit_defaults_for_timestamp`, where the log does not tell.
+    pub explicit_timestamps: bool,
+    /// What its time zone `SYSTEM` is.
+    pub system_zone: String,
+    /// How far that is ahead of UTC, in seconds, if that does not change with the seasons.
+    pub system_offset_s: Option<i32>,
+    /// Whether names of databases and tables are kept in lower case.
+    pub lower_case_names: bool,
+}
+
+impl SourceFacts {
+    /// What a statement was run under.
+    pub fn context(&self, database: &str, logged: &DdlContext) -> StatementContext {
+        let mut context = StatementContext::new(self.flavor, self.version).with_sql_mode(logged.sql_mode);
+        if !database.is_empty() {
+            context = context.in_database(database);
+        }
+        context.explicit_timestamps = logged.explicit_timestamps.unwrap_or(self.explicit_timestamps);
+        context.time_zone = logged.time_zone.clone().filter(|zone| {
+            let is_system = zone.eq_ignore_ascii_case("SYSTEM");
+            !is_utc(if is_system { &self.system_zone } else { zone })
+        });
+        context.offset_s = match context.time_zone.as_deref() {
+            None => Some(0),
+            Some(zone) if zone.eq_ignore_ascii_case("SYSTEM") => self.system_offset_s,
+            Some(zone) => offset(zone),
+        };
+        context.auto_increment = logged.auto_increment;
+        context.now_us = logged.now_us;
+        context.server_charset = logged
+            .server_collation
+            .and_then(|number| self.collations.get(&number).cloned());
+        context.lower_case_names = self.lower_case_names;
+        context
+    }
+}
+
+/// What the source says of a time zone.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ZoneFacts {
+    /// The times that were asked about, in microseconds since the epoch; without those that are no TIMESTAMP.
+    pub instants: BTreeMap<String, i64>,
+    /// How far the zone is ahead of UTC in the last year of TIMESTAMP, in seconds; `None` if it is not known.
+    pub offset_s: Option<i32>,
+    /// The year since which it has had that offset, if it had others before. With daylight saving time: in the future.
+    pub offset_since: Option<i32>,
+}
+
+impl ZoneFacts {
+    /// Completes the context of a statement that ran in the zone.
+    pub fn complete(self, context: &mut StatementContext) {
+        let year = CivilDateTime::from_epoch_micros(context.now_us).map_or(0, |now| i32::from(now.date.year));
+        context.instants = self.instants;
+        // Beyond the next years: the offset changes with the seasons.
+        if self.offset_since.is_some_and(|since| since > year + 2) {
+            context.offset_s = None;
+        } else if self.offset_since.is_none_or(|since| since <= year) {
+            context.offset_s = self.offset_s.or(context.offset_s);
+        }
+        context.offset_since = self.offset_since;
+    }
+}
+
+/// Whether a server means UTC by this name of a time zone.
+fn is_utc(zone: &str) -> bool {
+    const NAMES: [&str; 7] = ["+00:00", "-00:00", "UTC", "GMT", "Etc/UTC", "Universal", "Zulu"];
+    NAMES.iter().any(|name| name.eq_ignore_ascii_case(zone))
+}
+
+/// The seconds of a time zone that is written as `+08:00`.
+fn offset(zone: &str) -> Option<i32> {
+    let (sign, rest) = match zone.split_at_checked(1)? {
+        ("+", rest) => (1, rest),
+        ("-", rest) => (-1, rest),
+        _ => return None,
+    };
+    let (hours, minutes) = rest.split_once(':')?;
+    let (hours, minutes): (i32, i32) = (hours.parse().ok()?, minutes.parse().ok()?);
+    Some(sign * (hours * 3600 + minutes * 60))
+}
+
+/// The definitions that the source shows.
+#[derive(Clone, Debug)]
+pub struct SourceDefinitions {
+    /// The databases and their tables. Tables that cannot be read are not in it.
+    pub tracker: SchemaTracker,
+    /// Tables that are there and cannot be read, with the reason.
+    pub unreadable: Vec<(TableName, String)>,
+    /// The end of the log, asked for when all was read.
+    pub read_at: Position,
+}
+
+/// What following definitions asks of both servers.
+#[async_trait]
+pub trait DefinitionPorts: Send + Sync {
+    /// What statements of the source's log are read with, asked now.
+    async fn facts(&self) -> Result<SourceFacts, Failure>;
+
+    /// All definitions of the databases, as they are now.
+    async fn read_source(&self, databases: &[String]) -> Result<SourceDefinitions, Failure>;
+
+    /// Whether the source has this table now.
+    async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure>;
+
+    /// What a time zone of the source's sessions is, and what these texts are as times in it.
+    async fn time_zone(&self, zone: &str, times: &[String]) -> Result<ZoneFacts, Failure>;
+
+    /// Whether a query finds a row at the destination, in a session in UTC.
+    async fn finds_row(&self, query: &str) -> Result<bool, Failure>;
+
+    /// What the destination accepts.
+    async fn destination(&self) -> Result<DestinationTraits, Failure>;
+
+    /// Tables of the destination as far as [`oms_schema::DdlFact`]s ask for them: names of columns, keys,
+    /// constraints and partitions. `None` for one that is not there.
+    async fn look_up(
+        &self,
+        tables: &[TableName],
+    ) -> Result<BTreeMap<TableName, Option<TableDefinition>>, Failure>;
+
+    /// What the user decided about conversions.
+    fn options(&self) -> ConvertOptions;
+}

@@ -1,0 +1,25 @@
+//! What a connector implements, and the registry of connectors. `node/docs/adding-a-connector.md` is the guide.
+//!
+//! A [`Connector`] stands for one kind of data source and opens a [`Database`], which has the roles that the kind can play:
+//! [`SourceDatabase`], [`DestinationDatabase`], [`Queue`]. What needs both ends at once is a [`Route`]. Everything else in
+//! omsnode holds a [`DataSource`], and asks it for a role or for its capabilities.
+
+mod connector;
+mod data_source;
+mod ddl_ports;
+mod destination;
+mod queue;
+mod registry;
+mod route;
+mod schema_check;
+mod source;
+
+pub use connector::{Connector, Database, Descriptor, WriteFreeze};
+pub use data_source::DataSource;
+pub use ddl_ports::{DefinitionPorts, SourceDefinitions, SourceFacts, ZoneFacts};
+pub use destination::{CreateError, DdlWait, DestinationDatabase, SchemaSession, SinkSettings};
+pub use queue::{Queue, server_list};
+pub use registry::Registry;
+pub use route::{ObjectsReport, Route, SchemaPlan, ServerObjects};
+pub use schema_check::{SchemaCheck, SchemaFindings};
+pub use source::{Catalog, PreparedTransactions, Routine, SourceDatabase, SourceOptions};

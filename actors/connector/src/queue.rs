@@ -1,0 +1,45 @@
+//! A message queue as a destination.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use oms_core::{Failure, Mapping, MessageSink, PrecheckItem, SchemaRegistry, codes};
+use oms_proto::v1::{Connection, ProjectSpec};
+
+/// A message queue as a destination. Specs have been checked, and have this queue's section.
+#[async_trait]
+pub trait Queue: Send + Sync {
+    /// Writes a project's messages. Connects to nothing yet.
+    fn sink(&self, spec: &ProjectSpec) -> Arc<dyn MessageSink>;
+
+    /// The schema registry that the spec names, if any.
+    ///
+    /// # Errors
+    /// When its address is none.
+    fn schema_registry(&self, _spec: &ProjectSpec) -> Result<Option<Arc<dyn SchemaRegistry>>, Failure> {
+        Ok(None)
+    }
+
+    /// The prechecks of the queue and of these tables' topics. Changes nothing.
+    async fn precheck(&self, spec: &ProjectSpec, tables: Vec<Mapping>) -> Vec<PrecheckItem>;
+}
+
+/// `host:port` of each server that the connection's `host` lists; `what` names one in errors.
+///
+/// # Errors
+/// `OMS-API-0001` for an entry that is no address.
+pub fn server_list(connection: &Connection, what: &str) -> Result<Vec<String>, Failure> {
+    let address = |server: &str| {
+        let (host, port) = server.rsplit_once(':').unwrap_or((server, "1"));
+        let is_port = port.parse::<u16>().is_ok_and(|p| p != 0);
+        if host.trim().is_empty() || host.trim().contains(char::is_whitespace) || !is_port {
+            let detail = format!("{server:?} is not `host` or `host:port` of {what}");
+            return Err(Failure::new(codes::api::INVALID_ARGUMENT, detail));
+        }
+        Ok(match server.contains(':') {
+            true => server.trim().to_owned(),
+            false => format!("{}:{}", server.trim(), connection.port),
+        })
+    };
+    connection.host.split(',').map(address).collect()
+}

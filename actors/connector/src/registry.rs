@@ -1,0 +1,63 @@
+//! The connectors of a binary.
+
+use oms_core::{Failure, Secret, codes};
+use oms_proto::v1::{self, DataSourceKind, SaslMechanism};
+
+use crate::{Connector, DataSource, Descriptor};
+
+/// The connectors of a binary, one for each kind.
+#[derive(Clone, Copy)]
+pub struct Registry(pub &'static [&'static dyn Connector]);
+
+impl Registry {
+    fn connector(self, kind: DataSourceKind) -> Result<&'static dyn Connector, Failure> {
+        let found = self.0.iter().find(|c| c.descriptor().kind == kind);
+        found.copied().ok_or_else(|| {
+            let known: Vec<&str> = self.0.iter().map(|c| c.descriptor().kind.name()).collect();
+            invalid(format!(
+                "the kind is missing or not known here: one of {}",
+                known.join(", ")
+            ))
+        })
+    }
+
+    /// What is known of a kind.
+    ///
+    /// # Errors
+    /// `OMS-API-0001` for a kind without a connector.
+    pub fn descriptor(self, kind: DataSourceKind) -> Result<&'static Descriptor, Failure> {
+        self.connector(kind).map(Connector::descriptor)
+    }
+
+    /// Checks the settings of a data source and opens it. Connects to nothing.
+    ///
+    /// # Errors
+    /// `OMS-API-0001` for a kind without a connector, and for settings that the kind cannot have.
+    pub fn open(self, record: v1::DataSource, password: Secret) -> Result<DataSource, Failure> {
+        let connection = record.connection.clone().unwrap_or_default();
+        if connection.host.trim().is_empty() {
+            return Err(invalid("the host is empty".to_owned()));
+        }
+        if !(1..=u32::from(u16::MAX)).contains(&connection.port) {
+            return Err(invalid(format!("{} is not a port: 1 to 65535", connection.port)));
+        }
+        let connector = self.connector(connection.kind())?;
+        let descriptor = *connector.descriptor();
+        if connection.sasl() != SaslMechanism::Unspecified && !descriptor.sasl {
+            return Err(invalid(format!(
+                "sasl: {} takes no SASL mechanism",
+                descriptor.kind.name()
+            )));
+        }
+        Ok(DataSource {
+            database: connector.open(&connection, &password)?,
+            record,
+            password,
+            descriptor,
+        })
+    }
+}
+
+fn invalid(detail: String) -> Failure {
+    Failure::new(codes::api::INVALID_ARGUMENT, detail)
+}

@@ -1,0 +1,73 @@
+//! What verification finds out about tables and definitions before it compares rows.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use oms_core::{Failure, Mapping, TableName};
+
+/// Compares the set of tables and their definitions.
+#[async_trait]
+pub trait SchemaCheck: Send + Sync {
+    /// Reads both sides as they are now and changes neither. What cannot be read for good is among the remarks.
+    ///
+    /// # Errors
+    /// Failures of the connections.
+    async fn compare(&self) -> Result<SchemaFindings, Failure>;
+}
+
+/// How the tables of both sides differ.
+#[derive(Clone, Debug, Default)]
+pub struct SchemaFindings {
+    /// Tables that the selection covers and the project does not list, and that the destination has: their rows are compared.
+    pub unlisted: Vec<Mapping>,
+    /// Those that the destination does not have.
+    pub missing: Vec<Mapping>,
+    /// What differs in definitions, by the table's name at the source.
+    pub differing: BTreeMap<TableName, String>,
+    /// Differences that are the user's decision or do no harm, and what could not be compared.
+    pub remarks: Vec<String>,
+}
+
+impl SchemaFindings {
+    /// Whether the sides are not equal.
+    pub fn differ(&self) -> bool {
+        !self.missing.is_empty() || !self.differing.is_empty()
+    }
+
+    /// Keeps the differences that were there before the destination caught up, too. The others may be DDL that is still to be applied.
+    pub fn confirmed_by(mut self, earlier: &Self) -> Self {
+        let mut changing = Vec::new();
+        self.missing.retain(|table| {
+            let same = earlier.missing.contains(table);
+            changing.extend((!same).then(|| table.source.clone()));
+            same
+        });
+        self.differing.retain(|table, _| {
+            let same = earlier.differing.contains_key(table);
+            changing.extend((!same).then(|| table.clone()));
+            same
+        });
+        let remark = |table| format!("{table} was created or altered just now: verify again");
+        self.remarks.extend(changing.iter().map(remark));
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_outlasts_the_barrier_is_a_difference() {
+        let findings = |names: &[&str]| SchemaFindings {
+            differing: names
+                .iter()
+                .map(|n| (TableName::new("d", *n), String::new()))
+                .collect(),
+            ..SchemaFindings::default()
+        };
+        let found = findings(&["stays", "new"]).confirmed_by(&findings(&["stays", "applied"]));
+        assert_eq!(found.differing, findings(&["stays"]).differing);
+        assert_eq!(found.remarks.len(), 1);
+    }
+}

@@ -1,0 +1,127 @@
+//! A database as a source.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use async_trait::async_trait;
+use oms_core::{
+    CapturedTables, CatalogObject, ClaimToken, Failure, LoopFilter, Position, PrecheckItem, PrecheckPlan,
+    PrecheckSide, Source, SqlDialect, TableName, TableSchema,
+};
+use oms_plan::MessageOrigin;
+use oms_schema::ConvertOptions;
+
+use crate::{DataSource, DefinitionPorts};
+
+/// How a source is read. The default reads definitions, positions and present rows.
+#[derive(Clone, Debug)]
+pub struct SourceOptions {
+    /// Tells this reader from others at the server; the same after a restart and on another node. 0: it will not capture.
+    pub reader_id: u32,
+    /// The tables whose changes are needed.
+    pub tables: CapturedTables,
+    /// Row images that lack columns are delivered instead of refused.
+    pub partial_rows: bool,
+    /// Where capture began: a source with `as_of_reads` gives its rows as they were there.
+    pub as_of: Option<Position>,
+    /// Leaves out what the opposite direction wrote. Only for a source with loop prevention.
+    pub loop_filter: Option<LoopFilter>,
+    /// Tables without transactions may be locked for a consistent read.
+    pub lock_tables: bool,
+}
+
+impl Default for SourceOptions {
+    fn default() -> Self {
+        Self {
+            reader_id: 0,
+            tables: CapturedTables::these([]),
+            partial_rows: false,
+            as_of: None,
+            loop_filter: None,
+            lock_tables: false,
+        }
+    }
+}
+
+/// A database as a source.
+#[async_trait]
+pub trait SourceDatabase: Send + Sync {
+    /// Reads rows and changes. Connects to nothing yet.
+    ///
+    /// # Errors
+    /// When `as_of` is no position of this source.
+    fn source(&self, options: SourceOptions) -> Result<Arc<dyn Source>, Failure>;
+
+    /// What it holds.
+    fn catalog(&self) -> &dyn Catalog;
+
+    /// Its SQL.
+    fn dialect(&self) -> Arc<dyn SqlDialect>;
+
+    /// How messages name it.
+    fn message_origin(&self) -> MessageOrigin;
+
+    /// The prechecks of the source alone, for a project to a queue. Changes nothing. A connection that fails is the failed item
+    /// `RDB_CONNECT`.
+    async fn precheck(&self, plan: &PrecheckPlan) -> Vec<PrecheckItem>;
+
+    /// The item `LOOP_TEST` of a reverse project: whether what `writer` writes to these tables is kept from coming back. May write
+    /// to omsnode's own tables, and leaves nothing there.
+    async fn loop_test(&self, writer: ClaimToken, side: PrecheckSide, tables: &[TableName]) -> PrecheckItem;
+
+    /// Two-phase transactions that are prepared, and so may commit after writes have stopped.
+    async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure>;
+
+    /// What DDL replication asks of both ends; `None` where DDL cannot be replicated to this destination. `log` tells positions.
+    fn ddl_ports(
+        &self,
+        _destination: &DataSource,
+        _log: Arc<dyn Source>,
+        _options: ConvertOptions,
+    ) -> Option<Arc<dyn DefinitionPorts>> {
+        None
+    }
+}
+
+/// Whether a source has prepared transactions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PreparedTransactions {
+    /// It has none.
+    None,
+    /// It has some; how many, and where they are listed.
+    Some(String),
+    /// The account cannot see them; why, and what to grant.
+    Hidden(String),
+}
+
+/// What a database holds, as it is now and as far as the account sees it. Reads only.
+#[async_trait]
+pub trait Catalog: Send + Sync {
+    /// The tables and views of each of these databases, by name. A database that does not exist has no entry.
+    async fn objects(&self, databases: &[String]) -> Result<BTreeMap<String, Vec<CatalogObject>>, Failure>;
+
+    /// The triggers, stored routines and events of these databases.
+    async fn routines(&self, databases: &[String]) -> Result<Vec<Routine>, Failure>;
+
+    /// Whether names of databases and tables are stored in lower case. Changes then have them so, too.
+    async fn folds_names(&self) -> Result<bool, Failure>;
+
+    /// Whether one key is in several of these tables, among the first and the last `sample` keys of each. All are defined like
+    /// `table`; without a key the answer is no.
+    async fn have_common_keys(
+        &self,
+        table: &TableSchema,
+        tables: &[TableName],
+        sample: u32,
+    ) -> Result<bool, Failure>;
+}
+
+/// A trigger, stored routine or event.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Routine {
+    /// `trigger`, `function`, `procedure` or `event`.
+    pub kind: String,
+    /// Its database.
+    pub database: String,
+    /// Its name.
+    pub name: String,
+}

@@ -1,0 +1,195 @@
+//! One server of the family, in its roles.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use mysql_async::prelude::Queryable as _;
+use oms_connector::{
+    Catalog, DataSource, Database, DdlWait, DefinitionPorts, DestinationDatabase, PreparedTransactions,
+    Route, SchemaSession, SinkSettings, SourceDatabase, SourceOptions, WriteFreeze,
+};
+use oms_core::{
+    Capabilities, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Secret, Sink, Source,
+    SqlDialect, TableName, codes,
+};
+use oms_mysql::{
+    MysqlSql,
+    connection::{Endpoint, Flavor, Side, TlsMode, failure},
+    precheck::run_source,
+};
+use oms_plan::MessageOrigin;
+use oms_proto::v1::{self, Connection, ServerFacts};
+use oms_schema::ConvertOptions;
+
+use crate::{FamilyMember, ddl::Definitions, loop_test, route::FamilyRoute, schema, server::Server};
+
+/// A server of the family.
+#[derive(Clone)]
+pub(crate) struct FamilyDatabase {
+    pub(crate) endpoint: Endpoint,
+    member: Arc<dyn FamilyMember>,
+}
+
+/// As [`oms_connector::Connector::open`], for a member of the family.
+pub fn open(
+    member: Arc<dyn FamilyMember>,
+    connection: &Connection,
+    password: &Secret,
+) -> Result<Arc<dyn Database>, Failure> {
+    let no_port = |_| {
+        Failure::new(
+            codes::api::INVALID_ARGUMENT,
+            format!("{} is not a port", connection.port),
+        )
+    };
+    let endpoint = Endpoint {
+        host: connection.host.trim().to_owned(),
+        port: connection.port.try_into().map_err(no_port)?,
+        user: connection.user.clone(),
+        password: password.clone(),
+        tls: match connection.tls() {
+            v1::TlsMode::Unspecified | v1::TlsMode::Disable => TlsMode::Disable,
+            v1::TlsMode::Prefer => TlsMode::Prefer,
+            v1::TlsMode::Require => TlsMode::Require,
+            v1::TlsMode::Verify => TlsMode::Verify,
+        },
+        tls_ca_pem: connection.tls_ca_pem.clone(),
+    };
+    Ok(Arc::new(FamilyDatabase { endpoint, member }))
+}
+
+impl FamilyDatabase {
+    pub(crate) fn capabilities(&self) -> &Capabilities {
+        &self.member.descriptor().capabilities
+    }
+}
+
+#[async_trait]
+impl Database for FamilyDatabase {
+    async fn probe(&self) -> Result<ServerFacts, Failure> {
+        let Server { mut conn, info, side } = Server::open(&self.endpoint, Side::Source).await?;
+        if info.flavor != self.member.flavor() {
+            let Endpoint { host, port, .. } = &self.endpoint;
+            let (is, kind) = (info.flavor.name(), self.member.descriptor().kind.name());
+            let detail = format!(
+                "the server at {host}:{port} is {is} ({}), not {kind}",
+                info.version
+            );
+            return Err(Failure::new(codes::api::INVALID_ARGUMENT, detail));
+        }
+        let query = "SELECT @@global.time_zone, @@global.character_set_server";
+        let row: Option<(String, String)> = conn.query_first(query).await.map_err(|e| failure(e, side))?;
+        let (time_zone, charset) = row.unwrap_or_default();
+        Ok(ServerFacts {
+            flavor: info.flavor.name().to_owned(),
+            version: info.version,
+            time_zone,
+            charset,
+        })
+    }
+
+    fn as_source(&self) -> Option<&dyn SourceDatabase> {
+        Some(self)
+    }
+
+    fn as_destination(&self) -> Option<&dyn DestinationDatabase> {
+        Some(self)
+    }
+
+    fn write_freeze(&self) -> Option<&dyn WriteFreeze> {
+        self.capabilities().write_freeze.then_some(self)
+    }
+
+    fn route(&self, source: &DataSource, destination: &DataSource) -> Option<Arc<dyn Route>> {
+        Some(Arc::new(FamilyRoute {
+            source: source.downcast::<Self>()?.clone(),
+            destination: destination.downcast::<Self>()?.clone(),
+        }))
+    }
+}
+
+#[async_trait]
+impl SourceDatabase for FamilyDatabase {
+    fn source(&self, options: SourceOptions) -> Result<Arc<dyn Source>, Failure> {
+        self.member.source(self.endpoint.clone(), options)
+    }
+
+    fn catalog(&self) -> &dyn Catalog {
+        self
+    }
+
+    fn dialect(&self) -> Arc<dyn SqlDialect> {
+        Arc::new(MysqlSql)
+    }
+
+    fn message_origin(&self) -> MessageOrigin {
+        self.member.message_origin(&self.endpoint)
+    }
+
+    async fn precheck(&self, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
+        run_source(&self.endpoint, plan).await
+    }
+
+    async fn loop_test(&self, writer: ClaimToken, side: PrecheckSide, tables: &[TableName]) -> PrecheckItem {
+        loop_test::item(writer, self, side, tables).await
+    }
+
+    async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure> {
+        if self.member.flavor() == Flavor::OceanBase {
+            return Ok(PreparedTransactions::None);
+        }
+        let mut server = Server::open(&self.endpoint, Side::Source).await?;
+        Ok(match server.rows("XA RECOVER").await? {
+            Ok(prepared) if prepared.is_empty() => PreparedTransactions::None,
+            Ok(prepared) => PreparedTransactions::Some(format!("XA RECOVER lists {}", prepared.len())),
+            Err(refusal) => PreparedTransactions::Hidden(format!(
+                "whether the source has prepared XA transactions is not known; GRANT XA_RECOVER_ADMIN shows them ({refusal})"
+            )),
+        })
+    }
+
+    fn ddl_ports(
+        &self,
+        destination: &DataSource,
+        log: Arc<dyn Source>,
+        options: ConvertOptions,
+    ) -> Option<Arc<dyn DefinitionPorts>> {
+        let destination = match destination.capabilities().messages {
+            Some(_) => None,
+            None => Some(destination.downcast::<Self>()?.endpoint.clone()),
+        };
+        Some(Arc::new(Definitions {
+            source: self.endpoint.clone(),
+            destination,
+            log,
+            options,
+        }))
+    }
+}
+
+#[async_trait]
+impl DestinationDatabase for FamilyDatabase {
+    fn sink(&self, settings: SinkSettings) -> Arc<dyn Sink> {
+        self.member.sink(self.endpoint.clone(), settings)
+    }
+
+    fn dialect(&self) -> Arc<dyn SqlDialect> {
+        Arc::new(MysqlSql)
+    }
+
+    async fn schema_session(&self) -> Result<Box<dyn SchemaSession>, Failure> {
+        Ok(Box::new(schema::Session::open(&self.endpoint).await?))
+    }
+
+    async fn wait_for_ddl(
+        &self,
+        tables: &[TableName],
+        tell: &(dyn Fn(DdlWait) + Sync),
+    ) -> Result<(), Failure> {
+        schema::wait_for_ddl(&self.endpoint, tables, tell).await
+    }
+
+    async fn blocking_session(&self) -> Option<Failure> {
+        schema::killed_session(&self.endpoint).await
+    }
+}

@@ -1,0 +1,217 @@
+//! Both servers, as following definitions asks them.
+
+mod outline;
+mod time_zone;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use async_trait::async_trait;
+use mysql_async::{Conn, prelude::Queryable as _};
+use oms_connector::{DefinitionPorts, SourceDefinitions, SourceFacts, ZoneFacts};
+use oms_core::{Failure, Source, TableName, codes};
+use oms_mysql::{
+    catalog::{Catalog, ObjectType, outline},
+    connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure},
+};
+use oms_schema::{
+    ConvertOptions, DatabaseDefinition, DestinationTraits, SchemaTracker, TableDefinition, TrackerRules,
+};
+
+use crate::traits::{destination_traits, dialect, source_traits};
+
+/// Reads definitions of both ends of a project.
+pub(crate) struct Definitions {
+    pub(crate) source: Endpoint,
+    /// `None`: a queue.
+    pub(crate) destination: Option<Endpoint>,
+    /// The log's end is asked of it.
+    pub(crate) log: Arc<dyn Source>,
+    pub(crate) options: ConvertOptions,
+}
+
+/// A version as versioned comments say it: 5.6.51 is 50651, 10.11.6 is 101106.
+fn comment_version(text: &str) -> u32 {
+    let mut parts = text
+        .split(|c: char| !c.is_ascii_digit())
+        .filter_map(|part| part.parse::<u32>().ok());
+    let mut next = || parts.next().unwrap_or(0).min(999);
+    next() * 10_000 + next() * 100 + next().min(99)
+}
+
+/// Whether this version of MariaDB marks the DDL of sessions with `explicit_defaults_for_timestamp`, so that DDL
+/// without the mark ran without it.
+fn logs_explicit_timestamps(version: u32) -> bool {
+    matches!(version, 100_517..100_600 | 100_609..100_700 | 100_705..100_800 | 100_804..100_900 | 100_902..)
+}
+
+impl Definitions {
+    async fn at_source(&self) -> Result<(Conn, ServerInfo), Failure> {
+        let mut conn = connect(&self.source, Side::Source).await?;
+        let info = ServerInfo::probe(&mut conn, Side::Source).await?;
+        Ok((conn, info))
+    }
+
+    async fn at_destination(&self) -> Result<Conn, Failure> {
+        let no_tables = || Failure::new(codes::apply::INTERNAL, "a queue was asked for its tables");
+        connect(
+            self.destination.as_ref().ok_or_else(no_tables)?,
+            Side::Destination,
+        )
+        .await
+    }
+
+    async fn rules(&self, conn: &mut Conn, info: &ServerInfo) -> Result<TrackerRules, Failure> {
+        let traits = source_traits(conn, info).await?;
+        Ok(TrackerRules::new(
+            dialect(info.flavor),
+            comment_version(&info.version),
+            traits.default_collations,
+        ))
+    }
+}
+
+#[async_trait]
+impl DefinitionPorts for Definitions {
+    async fn facts(&self) -> Result<SourceFacts, Failure> {
+        let (mut conn, info) = self.at_source().await?;
+        let traits = source_traits(&mut conn, &info).await?;
+        let of_source = |e| failure(e, Side::Source).context("settings of the source");
+        let collations = crate::traits::collations(&mut conn, &info, Side::Source).await?;
+        let collations = collations
+            .into_iter()
+            .filter_map(|c| Some((u16::try_from(c.id?).ok()?, (c.charset?, c.name))))
+            .collect();
+        let explicit: Option<i64> = conn
+            .query_first("SELECT @@global.explicit_defaults_for_timestamp + 0")
+            .await
+            .map_err(of_source)?;
+        let system_zone: Option<String> = conn
+            .query_first("SELECT @@system_time_zone")
+            .await
+            .map_err(of_source)?;
+        // The same now, half a year ago and half a year ahead, or it changes with the seasons.
+        // OceanBase does not know the zone by that name, and gives NULL.
+        let offsets: Option<(Option<i32>, Option<i32>)> = conn
+            .query_first(
+                "SELECT MIN(o), MAX(o) FROM (SELECT TIMESTAMPDIFF(SECOND, CONVERT_TZ(t, 'SYSTEM', '+00:00'), t) AS o FROM \
+                 (SELECT NOW() AS t UNION ALL SELECT NOW() - INTERVAL 182 DAY UNION ALL SELECT NOW() + INTERVAL 182 DAY) a) b",
+            )
+            .await
+            .map_err(of_source)?;
+        Ok(SourceFacts {
+            flavor: dialect(info.flavor),
+            version: comment_version(&info.version),
+            traits,
+            collations,
+            explicit_timestamps: explicit == Some(1)
+                && !(info.flavor == Flavor::MariaDb
+                    && logs_explicit_timestamps(comment_version(&info.version))),
+            system_zone: system_zone.unwrap_or_default(),
+            system_offset_s: offsets
+                .filter(|(least, most)| least == most)
+                .and_then(|(offset, _)| offset),
+            lower_case_names: info.lower_case_table_names == 1,
+        })
+    }
+
+    async fn read_source(&self, databases: &[String]) -> Result<SourceDefinitions, Failure> {
+        let (mut conn, info) = self.at_source().await?;
+        let rules = self.rules(&mut conn, &info).await?;
+        let mut tracker = SchemaTracker::new(rules);
+        let mut unreadable = Vec::new();
+        let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
+        for database in databases {
+            let shown = catalog.create_database(database).await?;
+            let definition = DatabaseDefinition::parse(&shown).map_err(|e| e.into_failure(database))?;
+            tracker.load_database(&definition);
+            for object in catalog.objects(database).await? {
+                match object.object_type {
+                    ObjectType::Table => {}
+                    ObjectType::View => {
+                        tracker.load_view(&object.name);
+                        continue;
+                    }
+                    ObjectType::Other(_) => continue,
+                }
+                let shown = match catalog.create_table(&object.name).await {
+                    Ok(shown) => shown,
+                    Err(failure) if failure.is_transient() => return Err(failure),
+                    // Dropped meanwhile: the log says so. Or it cannot be shown.
+                    Err(failure) => {
+                        unreadable.push((object.name, failure.text()));
+                        continue;
+                    }
+                };
+                let read = TableDefinition::parse(&shown)
+                    .and_then(|definition| tracker.load_table(database, &definition));
+                if let Err(error) = read {
+                    unreadable.push((object.name, error.to_string()));
+                }
+            }
+        }
+        Ok(SourceDefinitions {
+            tracker,
+            unreadable,
+            read_at: self.log.current_position().await?,
+        })
+    }
+
+    async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure> {
+        let (mut conn, info) = self.at_source().await?;
+        let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
+        let objects = catalog.objects(&table.database).await?;
+        Ok(objects.iter().any(|object| object.name == *table))
+    }
+
+    async fn time_zone(&self, zone: &str, times: &[String]) -> Result<ZoneFacts, Failure> {
+        let mut conn = connect(&self.source, Side::Source).await?;
+        let read = time_zone::read(&mut conn, zone, times).await;
+        read.map_err(|e| failure(e, Side::Source).context(format!("the time zone {zone}")))
+    }
+
+    async fn finds_row(&self, query: &str) -> Result<bool, Failure> {
+        let mut conn = self.at_destination().await?;
+        let found: Result<Option<mysql_async::Row>, _> = conn.query_first(query).await;
+        Ok(found.map_err(|e| failure(e, Side::Destination))?.is_some())
+    }
+
+    /// Of a queue of messages, that of the source: it takes every definition as it is.
+    async fn destination(&self) -> Result<DestinationTraits, Failure> {
+        if self.destination.is_none() {
+            let (mut conn, info) = self.at_source().await?;
+            return destination_traits(&mut conn, &info).await;
+        }
+        let mut conn = self.at_destination().await?;
+        let info = ServerInfo::probe(&mut conn, Side::Destination).await?;
+        destination_traits(&mut conn, &info).await
+    }
+
+    async fn look_up(
+        &self,
+        tables: &[TableName],
+    ) -> Result<BTreeMap<TableName, Option<TableDefinition>>, Failure> {
+        let mut conn = self.at_destination().await?;
+        let mut found = BTreeMap::new();
+        for name in tables {
+            let outline = outline(&mut conn, Side::Destination, name).await?;
+            found.insert(name.clone(), outline.map(|o| outline::definition(name, o)));
+        }
+        Ok(found)
+    }
+
+    fn options(&self) -> ConvertOptions {
+        self.options.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_of_comments() {
+        assert_eq!(comment_version("10.11.6-MariaDB-0+deb12u1"), 101_106);
+        assert_eq!(comment_version("5.6.51-log"), 50_651);
+        assert_eq!(comment_version("9.7.0 MySQL"), 90_700);
+    }
+}

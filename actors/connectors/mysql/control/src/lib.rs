@@ -1,0 +1,25 @@
+//! The connectors of MySQL and MariaDB, and all that servers of their family need besides moving rows: catalogue, prechecks,
+//! schema migration, DDL replication and switchover. `oms-mysql` moves the rows.
+//!
+//! Another server that speaks their protocol and SQL implements [`FamilyMember`] and calls [`open`]; it then has routes to and
+//! from all others.
+
+mod catalog;
+mod database;
+mod ddl;
+mod loop_test;
+mod member;
+mod mysql;
+mod precheck;
+mod route;
+mod routines;
+mod schema;
+mod schema_check;
+mod server;
+mod switchover;
+mod traits;
+mod write_freeze;
+
+pub use database::open;
+pub use member::{FamilyMember, is_system_database};
+pub use mysql::{MARIADB, MYSQL, MysqlConnector};

@@ -1,0 +1,159 @@
+//! The loop test: a mark of a project's family is written and must be seen again in the log.
+//! The argument is in `node/docs/reverse-and-loops.md`.
+
+use std::{sync::Arc, time::Duration};
+
+use oms_connector::{DestinationDatabase as _, SinkSettings, SourceDatabase as _, SourceOptions};
+use oms_core::{
+    ClaimToken, Failure, LoopFilter, LoopPrevention, PrecheckItem, PrecheckSide, PrecheckStatus, RecordFlags,
+    SinkOptions, TableMap, TableName, codes, listed,
+};
+use oms_plan::server_id;
+use tokio::time::timeout;
+
+use crate::database::FamilyDatabase;
+
+const KEY: &str = "LOOP_TEST";
+/// How long a mark may take to come out of the log.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Writes a mark at one end under a name of the component's family, and looks for it in the log with the code that incremental
+/// synchronization uses. Nothing of it stays but what the log keeps.
+///
+/// `tables` are those of this end. Idempotent: a later run under the same or a higher epoch begins anew.
+pub(crate) async fn item(
+    writer: ClaimToken,
+    end: &FamilyDatabase,
+    side: PrecheckSide,
+    tables: &[TableName],
+) -> PrecheckItem {
+    let item = |status, code, message: String, action: &str| PrecheckItem {
+        key: KEY,
+        side,
+        status,
+        skippable: false,
+        code,
+        message,
+        action: action.to_owned(),
+    };
+    if end.capabilities().loop_prevention == LoopPrevention::Journal {
+        let words = "this end is read by comparing rows, from a moment behind everything that the other direction wrote";
+        return item(PrecheckStatus::Passed, None, words.to_owned(), "");
+    }
+    let name = side.name();
+    let number = server_id(&format!("{}.{name}", writer.component));
+    let looked = async {
+        let plain = plain_tables(end, tables).await?;
+        if !plain.is_empty() {
+            return Ok(Seen::Unmarked(plain));
+        }
+        timeout(PATIENCE, comes_back(writer, end, number))
+            .await
+            .unwrap_or(Ok(Seen::Nothing))
+    };
+    match looked.await {
+        Ok(Seen::Mark) => {
+            let words = "what this link writes here is told from what applications write";
+            item(PrecheckStatus::Passed, None, words.to_owned(), "")
+        }
+        Ok(Seen::Nothing) => item(
+            PrecheckStatus::Failed,
+            Some(codes::src::LOG_FORMAT),
+            "the log does not show the rows of `omsnode_meta` that mark what this link writes here, so that changes would go \
+             round in a circle"
+                .to_owned(),
+            "Let the server log the database omsnode_meta: it must not be left out by binlog_ignore_db, binlog_do_db or, at a \
+             replica, by replicate-ignore-db.",
+        ),
+        Ok(Seen::Unmarked(tables)) => unmarked(side, &tables),
+        Err(failure) => item(
+            PrecheckStatus::Failed,
+            Some(failure.code()),
+            failure.text(),
+            failure.code().action(),
+        ),
+    }
+}
+
+/// The part of the test that writes nothing, so that a switchover can ask for it while the applications still write.
+pub(crate) async fn engines(
+    end: &FamilyDatabase,
+    side: PrecheckSide,
+    tables: &[TableName],
+) -> Option<PrecheckItem> {
+    // Other items say why tables cannot be read.
+    let plain = plain_tables(end, tables).await.ok()?;
+    (end.capabilities().loop_prevention == LoopPrevention::LogMarker && !plain.is_empty())
+        .then(|| unmarked(side, &plain))
+}
+
+fn unmarked(side: PrecheckSide, tables: &[String]) -> PrecheckItem {
+    PrecheckItem {
+        key: KEY,
+        side,
+        status: PrecheckStatus::Failed,
+        skippable: false,
+        code: Some(codes::schema::ENGINE_NOT_SUPPORTED),
+        message: format!(
+            "changes of tables without transactions bear no mark: {}",
+            listed(tables)
+        ),
+        action: "Convert them to InnoDB, remove them from the project, or switch over `--without-way-back`."
+            .to_owned(),
+    }
+}
+
+/// What came of it.
+enum Seen {
+    Mark,
+    /// The log went on behind the mark and did not show it, or did not go on at all.
+    Nothing,
+    /// Tables whose changes are logged outside of transactions.
+    Unmarked(Vec<String>),
+}
+
+/// The tables that are not InnoDB.
+async fn plain_tables(end: &FamilyDatabase, tables: &[TableName]) -> Result<Vec<String>, Failure> {
+    let loaded = end.source(SourceOptions::default())?.load_tables(tables).await?;
+    let plain = loaded.iter().filter(|t| !t.engine.eq_ignore_ascii_case("InnoDB"));
+    Ok(plain.map(|t| format!("{} ({})", t.name, t.engine)).collect())
+}
+
+async fn comes_back(writer: ClaimToken, end: &FamilyDatabase, number: u32) -> Result<Seen, Failure> {
+    let component = writer.component.clone();
+    let filter = LoopFilter::of(component.project());
+    let source = end.source(SourceOptions {
+        reader_id: number,
+        partial_rows: true,
+        loop_filter: Some(filter.clone()),
+        ..SourceOptions::default()
+    })?;
+    let sink = end.sink(SinkSettings::default());
+    let from = source.start_position().await?;
+    let options = SinkOptions {
+        tables: Arc::default(),
+        lanes: 1,
+        conflicts: None,
+    };
+    sink.claim(writer, options).await?;
+    let until = source.current_position().await?;
+    let mut capture = source.open_capture(&from).await?;
+    let mut decoder = source.decoder(Arc::new(TableMap::default()), &from)?;
+    let mut events = Vec::new();
+    let seen = loop {
+        let record = capture.next().await?;
+        if !record.flags.has(RecordFlags::CONTEXT) {
+            decoder.decode(&record, &mut events)?;
+            events.clear();
+        }
+        if filter.markers() > 0 {
+            break Seen::Mark;
+        }
+        if record.position.is_some_and(|p| p >= until) {
+            break Seen::Nothing;
+        }
+    };
+    drop(capture);
+    sink.forget(&component).await?;
+    Ok(seen)
+}

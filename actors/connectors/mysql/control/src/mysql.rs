@@ -1,0 +1,96 @@
+//! The connectors of MySQL and MariaDB.
+
+use std::sync::Arc;
+
+use oms_connector::{Connector, Database, Descriptor, SinkSettings, SourceOptions};
+use oms_core::{Capabilities, Failure, LoopPrevention, Secret, Sink, Source};
+use oms_mysql::{
+    MysqlSource,
+    binlog::{CaptureOptions, OwnWrites},
+    connection::{Endpoint, Flavor},
+    sink::MysqlSink,
+};
+use oms_plan::MessageOrigin;
+use oms_proto::v1::{Connection, DataSourceKind, TlsMode};
+
+use crate::{FamilyMember, is_system_database, open};
+
+/// The connector of MySQL.
+pub const MYSQL: MysqlConnector = MysqlConnector::new(DataSourceKind::Mysql, Flavor::Mysql, "MySQL");
+
+/// The connector of MariaDB.
+pub const MARIADB: MysqlConnector = MysqlConnector::new(DataSourceKind::Mariadb, Flavor::MariaDb, "MariaDB");
+
+/// The connector of a server with a binary log.
+#[derive(Clone, Copy, Debug)]
+pub struct MysqlConnector {
+    descriptor: Descriptor,
+    flavor: Flavor,
+}
+
+impl MysqlConnector {
+    const fn new(kind: DataSourceKind, flavor: Flavor, product: &'static str) -> Self {
+        let descriptor = Descriptor {
+            kind,
+            feature_level: 1,
+            capabilities: Capabilities {
+                product,
+                seek_by_time: true,
+                shared_log: true,
+                ddl_replication: true,
+                loop_prevention: LoopPrevention::LogMarker,
+                replica_lag: true,
+                write_freeze: true,
+                is_system_database,
+                ..Capabilities::NONE
+            },
+            default_port: 3306,
+            default_user: "root",
+            default_tls: TlsMode::Prefer,
+            sasl: false,
+        };
+        Self { descriptor, flavor }
+    }
+}
+
+impl Connector for MysqlConnector {
+    fn descriptor(&self) -> &Descriptor {
+        &self.descriptor
+    }
+
+    fn open(&self, connection: &Connection, password: &Secret) -> Result<Arc<dyn Database>, Failure> {
+        open(Arc::new(*self), connection, password)
+    }
+}
+
+impl FamilyMember for MysqlConnector {
+    fn flavor(&self) -> Flavor {
+        self.flavor
+    }
+
+    fn source(&self, endpoint: Endpoint, options: SourceOptions) -> Result<Arc<dyn Source>, Failure> {
+        let capture = CaptureOptions {
+            server_id: options.reader_id,
+            refuse_partial_rows: !options.partial_rows,
+            own_writes: options.loop_filter.map(OwnWrites),
+            ..CaptureOptions::default()
+        };
+        let source = MysqlSource::new(endpoint, capture);
+        Ok(Arc::new(if options.lock_tables {
+            source.locking_tables()
+        } else {
+            source
+        }))
+    }
+
+    fn sink(&self, endpoint: Endpoint, _: SinkSettings) -> Arc<dyn Sink> {
+        Arc::new(MysqlSink::new(endpoint))
+    }
+
+    fn message_origin(&self, _: &Endpoint) -> MessageOrigin {
+        MessageOrigin {
+            mariadb: self.flavor == Flavor::MariaDb,
+            ..MessageOrigin::default()
+        }
+    }
+}

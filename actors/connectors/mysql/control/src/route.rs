@@ -1,0 +1,71 @@
+//! The route between two servers of the family.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use oms_connector::{Route, SchemaCheck, SchemaPlan, ServerObjects};
+use oms_core::{Failure, PrecheckItem, PrecheckPlan};
+use oms_plan::SwitchoverScope;
+use oms_proto::{
+    meta::{ProjectRecord, SelectedObject},
+    v1::{ProjectSpec, SchemaObject},
+};
+
+use crate::{
+    database::FamilyDatabase,
+    precheck,
+    schema::{self, SchemaPlanning},
+    schema_check::ProjectSchemaCheck,
+    switchover::Ends,
+};
+
+/// Definitions go from one to the other as `SHOW CREATE` prints them, converted only where they must be.
+pub(crate) struct FamilyRoute {
+    pub(crate) source: FamilyDatabase,
+    pub(crate) destination: FamilyDatabase,
+}
+
+#[async_trait]
+impl Route for FamilyRoute {
+    async fn precheck(&self, plan: &PrecheckPlan, reverse: bool) -> Vec<PrecheckItem> {
+        precheck::items(&self.source, &self.destination, plan, reverse).await
+    }
+
+    async fn plan_schema(
+        &self,
+        spec: &ProjectSpec,
+        selection: &[SelectedObject],
+    ) -> Result<SchemaPlan, Failure> {
+        let planning = SchemaPlanning {
+            source: self.source.endpoint.clone(),
+            destination: self.destination.endpoint.clone(),
+            spec: spec.clone(),
+            selection: selection.to_vec(),
+        };
+        let (plan, existing_tables) = planning.plan().await?;
+        Ok(SchemaPlan {
+            objects: plan.objects.iter().map(schema::api_object).collect(),
+            existing_tables,
+        })
+    }
+
+    async fn triggers(&self, selection: &[SelectedObject]) -> Result<Vec<SchemaObject>, Failure> {
+        schema::triggers(&self.source.endpoint, selection).await
+    }
+
+    fn schema_check(&self, project: &ProjectRecord) -> Arc<dyn SchemaCheck> {
+        Arc::new(ProjectSchemaCheck::new(
+            &self.source.endpoint,
+            &self.destination.endpoint,
+            project,
+        ))
+    }
+
+    fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects> {
+        Box::new(Ends {
+            source: self.source.endpoint.clone(),
+            destination: self.destination.endpoint.clone(),
+            scope,
+        })
+    }
+}

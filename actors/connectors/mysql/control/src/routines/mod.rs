@@ -1,0 +1,195 @@
+//! From a trigger, routine or event of the source to the statement that creates it at the destination. Pure.
+//!
+//! A body is not parsed: names, character sets and collations are replaced in its text, and the destination judges the rest.
+
+mod body;
+mod parts;
+#[cfg(test)]
+mod tests;
+mod tokens;
+
+use std::collections::BTreeSet;
+
+use body::Rewriter;
+use oms_core::TableName;
+use oms_mysql::{
+    catalog::{ProgramDefinition, TRIGGER_GUARD},
+    connection::{Flavor, ServerInfo},
+    precheck::account_name,
+};
+use oms_schema::Renames;
+use oms_sql::quote_identifier;
+use parts::Parts;
+
+/// What the destination calls things, and what it knows.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Target {
+    renames: Renames,
+    source_folds: bool,
+    destination_folds: bool,
+    charsets: BTreeSet<String>,
+    collations: BTreeSet<String>,
+    /// MySQL 8 has removed the mode NO_AUTO_CREATE_USER, which means nothing for a program that creates no accounts.
+    lacks_auto_create_user: bool,
+    /// Columns that are renamed or left out, with their tables at the source.
+    pub(crate) changed_columns: Vec<(TableName, String)>,
+    /// Tables of the source that the destination does not have. An empty table name stands for a whole database.
+    pub(crate) absent: Vec<TableName>,
+}
+
+impl Target {
+    pub(crate) fn new(renames: &Renames, source: &ServerInfo, destination: &ServerInfo) -> Self {
+        Self {
+            renames: renames.clone(),
+            source_folds: source.lower_case_table_names != 0,
+            destination_folds: destination.lower_case_table_names != 0,
+            charsets: destination.charsets.clone(),
+            collations: destination.collations.clone(),
+            lacks_auto_create_user: destination.flavor == Flavor::Mysql
+                && !destination.version.starts_with("5."),
+            changed_columns: Vec::new(),
+            absent: Vec::new(),
+        }
+    }
+
+    /// Whether two names of databases or tables are the same at the source.
+    fn same(&self, a: &str, b: &str) -> bool {
+        a == b || (self.source_folds && a.to_lowercase() == b.to_lowercase())
+    }
+
+    /// The destination's name of a database.
+    pub(crate) fn database(&self, name: &str) -> String {
+        let known = self.renames.databases.keys().find(|d| self.same(d, name));
+        self.renames.database(known.map_or(name, String::as_str))
+    }
+
+    /// The destination's name of a table or view that moves.
+    pub(crate) fn table(&self, database: &str, table: &str) -> Option<TableName> {
+        let mut moved = self.renames.tables.iter().map(|(from, _)| from);
+        let from = moved.find(|t| self.same(&t.table, table) && self.same(&t.database, database))?;
+        Some(self.renames.table(from))
+    }
+
+    /// The database that a program is created in: a trigger is where its table is.
+    pub(crate) fn database_of(&self, program: &ProgramDefinition) -> String {
+        let table = self.table(&program.database, &program.table);
+        table.map_or_else(|| self.database(&program.database), |t| t.database)
+    }
+}
+
+/// How a program is created at the destination.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Rendered {
+    /// To be executed before it. They change the session's database, `sql_mode`, collation and time zone.
+    pub(crate) session: Vec<String>,
+    /// What was replaced because the destination does not know it.
+    pub(crate) notes: Vec<String>,
+    /// The statement from its kind on.
+    rest: String,
+}
+
+impl Rendered {
+    /// The CREATE statement, with a definer (`user@host`) or as the account that executes it. An event is created disabled.
+    pub(crate) fn statement(&self, definer: Option<&str>) -> String {
+        match definer {
+            Some(definer) => format!("CREATE DEFINER = {} {}", account_name(definer), self.rest),
+            None => format!("CREATE {}", self.rest),
+        }
+    }
+}
+
+/// A setting's value, which has no backslashes, in quotes.
+fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\\', "").replace('\'', "''"))
+}
+
+/// The program for the destination.
+///
+/// # Errors
+/// Why only a user can port it.
+pub(crate) fn render(program: &ProgramDefinition, target: &Target) -> Result<Rendered, String> {
+    let parts = Parts::of(program).ok_or("its definition is not understood")?;
+    let database = target.database_of(program);
+    let mut rewriter = Rewriter::new(program, target, &database);
+    let mut rest = format!("{} {}", parts.keywords, quote_identifier(&program.name));
+    match program.kind.as_str() {
+        "trigger" => {
+            let table = target.table(&program.database, &program.table);
+            let table = table.map_or_else(|| program.table.clone(), |t| t.table);
+            rest.push_str(&format!(
+                " {} ON {} FOR EACH ROW ",
+                parts.timing(),
+                quote_identifier(&table)
+            ));
+            rest.push_str(&rewriter.text(parts.body())?);
+        }
+        "event" => {
+            let (schedule, comment) = parts.schedule();
+            let comment = comment.map(|c| format!(" COMMENT {c}")).unwrap_or_default();
+            rest.push_str(&format!(" {schedule} DISABLE{comment} DO "));
+            rest.push_str(&rewriter.text(parts.body())?);
+        }
+        _ => rest.push_str(&rewriter.text(parts.after_name())?),
+    }
+    let modes = program.sql_mode.split(',');
+    let modes: Vec<&str> = modes
+        .filter(|m| !(target.lacks_auto_create_user && *m == "NO_AUTO_CREATE_USER"))
+        .collect();
+    let collation = match program.collation.contains('_') {
+        true => rewriter.collation(&program.collation),
+        // OceanBase names only the character set of a trigger.
+        false => "utf8mb4_general_ci".to_owned(),
+    };
+    let mut session = vec![
+        format!("USE {}", quote_identifier(&database)),
+        format!("SET SESSION sql_mode = {}", literal(&modes.join(","))),
+        format!("SET SESSION collation_connection = {}", literal(&collation)),
+    ];
+    if !program.time_zone.is_empty() {
+        session.push(format!("SET SESSION time_zone = {}", literal(&program.time_zone)));
+    }
+    Ok(Rendered {
+        session,
+        notes: rewriter.into_notes(),
+        rest,
+    })
+}
+
+/// The same trigger, but that it does nothing for rows that omsnode writes.
+pub(crate) fn guarded(trigger: &ProgramDefinition) -> Option<ProgramDefinition> {
+    let parts = Parts::of(trigger)?;
+    let last = parts.body().iter().rev().find(|t| !t.is(";"))?;
+    let (header, body) = trigger
+        .statement
+        .get(..last.end())?
+        .split_at_checked(parts.body().first()?.start)?;
+    Some(ProgramDefinition {
+        statement: match body.starts_with(TRIGGER_GUARD) {
+            true => trigger.statement.clone(),
+            false => format!("{header} {TRIGGER_GUARD}{body}; END IF"),
+        },
+        ..trigger.clone()
+    })
+}
+
+/// Whether a program of the destination does what `rendered`, made of `program`, would. Spelling and character sets do not count.
+pub(crate) fn is_same(program: &ProgramDefinition, rendered: &Rendered, there: &ProgramDefinition) -> bool {
+    let wanted = ProgramDefinition {
+        statement: rendered.statement(None),
+        ..program.clone()
+    };
+    match (Parts::of(&wanted), Parts::of(there)) {
+        (Some(wanted), Some(there)) => wanted.essence() == there.essence(),
+        _ => false,
+    }
+}
+
+/// When a trigger fires, as in `BEFORE INSERT`.
+pub(crate) fn timing(trigger: &ProgramDefinition) -> String {
+    Parts::of(trigger).map(|p| p.timing()).unwrap_or_default()
+}
+
+/// A table or database that the program names and the destination does not have.
+pub(crate) fn absent_name(program: &ProgramDefinition, target: &Target) -> Option<String> {
+    body::absent_name(program, target, Parts::of(program)?.body())
+}

@@ -1,0 +1,18 @@
+//! Schema migration: planning the statements, and executing them.
+
+mod api_object;
+mod blocking_session;
+mod existing_view;
+mod functions;
+mod planning;
+mod running_ddl;
+mod sequences;
+mod session;
+mod triggers;
+
+pub(crate) use api_object::api_object;
+pub(crate) use blocking_session::killed_session;
+pub(crate) use planning::SchemaPlanning;
+pub(crate) use running_ddl::wait_for_ddl;
+pub(crate) use session::Session;
+pub(crate) use triggers::triggers;

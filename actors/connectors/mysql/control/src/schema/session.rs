@@ -1,0 +1,101 @@
+//! The connection that creates objects.
+
+use async_trait::async_trait;
+use mysql_async::{Conn, Error, prelude::Queryable as _};
+use oms_connector::{CreateError, SchemaSession};
+use oms_core::{Failure, codes};
+use oms_mysql::connection::{Endpoint, Side, failure};
+use oms_plan::label;
+use oms_proto::v1::SchemaObject;
+
+use super::existing_view;
+use crate::{server::Server, traits::destination_traits};
+
+/// What servers say of an object that is there: `ER_DB_CREATE_EXISTS`, `ER_TABLE_EXISTS_ERROR`, `ER_DUP_KEYNAME`, `ER_FK_DUP_NAME`.
+const EXISTS: [u16; 4] = [1007, 1050, 1061, 1826];
+
+/// `ER_SP_ALREADY_EXISTS`.
+const ROUTINE_EXISTS: u16 = 1304;
+
+/// `ER_CANT_DROP_FIELD_OR_KEY`.
+const NOTHING_TO_DROP: u16 = 1091;
+
+/// A connection with the settings that converted definitions expect.
+pub(crate) struct Session(Conn);
+
+impl Session {
+    pub(crate) async fn open(destination: &Endpoint) -> Result<Self, Failure> {
+        let Server { mut conn, info, .. } = Server::open(destination, Side::Destination).await?;
+        for statement in destination_traits(&mut conn, &info).await?.session_statements() {
+            set(&mut conn, statement).await?;
+        }
+        Ok(Self(conn))
+    }
+}
+
+#[async_trait]
+impl SchemaSession for Session {
+    async fn create(&mut self, object: &SchemaObject) -> Result<(), CreateError> {
+        execute(&mut self.0, object).await
+    }
+
+    async fn has_view(&mut self, view: &SchemaObject) -> Result<bool, Failure> {
+        existing_view::is_wanted(&mut self.0, view).await
+    }
+}
+
+/// Carries out a session setting.
+///
+/// Some settings do not exist on every version, and some may not be changed by every account. Going on without them is
+/// right where the server then refuses an object that it could not have created as wanted; it is wrong where the server
+/// would silently create something else, and that is only the key it may add to tables without one.
+async fn set(conn: &mut Conn, statement: &str) -> Result<(), Failure> {
+    match conn.query_drop(statement).await {
+        Ok(()) => Ok(()),
+        // Unknown here.
+        Err(Error::Server(e)) if e.code == 1193 => Ok(()),
+        Err(Error::Server(e)) if e.code == 1227 => {
+            const ADDED_KEY: &str = "sql_generate_invisible_primary_key";
+            let asked = format!("SELECT @@SESSION.{ADDED_KEY}");
+            if statement.contains(ADDED_KEY)
+                && conn
+                    .query_first::<bool, _>(asked)
+                    .await
+                    .map_err(|e| failure(e, Side::Destination))?
+                    .unwrap_or_default()
+            {
+                return Err(Failure::new(
+                    codes::dst::PRIVILEGE_MISSING,
+                    format!(
+                        "{ADDED_KEY} is ON and adds a column to tables without a key; switch it off at the server, or \
+                         GRANT SESSION_VARIABLES_ADMIN ON *.* to the account"
+                    ),
+                ));
+            }
+            Ok(())
+        }
+        Err(e) => Err(failure(e, Side::Destination).context(statement)),
+    }
+}
+
+async fn execute(conn: &mut Conn, object: &SchemaObject) -> Result<(), CreateError> {
+    for statement in &object.statements {
+        match conn.query_drop(statement.as_str()).await {
+            Ok(()) => {}
+            // Another view that calls the function came first.
+            Err(Error::Server(e)) if e.code == ROUTINE_EXISTS && !object.edited => {}
+            // A run that was cut off has dropped the column that the next statement adds again.
+            Err(Error::Server(e)) if e.code == NOTHING_TO_DROP && !object.edited => {}
+            Err(e) => {
+                let exists = matches!(&e, Error::Server(e) if EXISTS.contains(&e.code));
+                let failure = failure(e, Side::Destination).context(label(object));
+                return Err(if exists && !object.edited {
+                    CreateError::Exists(failure)
+                } else {
+                    CreateError::Other(failure)
+                });
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,226 @@
+//! Compares the set of tables and their definitions, for verification.
+
+mod definition;
+mod members;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use async_trait::async_trait;
+use oms_connector::{SchemaCheck, SchemaFindings};
+use oms_core::{Failure, Mapping, ObjectKind, TableName, TableSchema};
+use oms_mysql::{
+    catalog::ObjectType,
+    connection::{Endpoint, Side},
+};
+use oms_plan::{NewTables, mappings, options::schema::convert_options, spec_of, steps_include, table_name};
+use oms_proto::{
+    meta::ProjectRecord,
+    v1::{self, ObjectState, StepKind},
+};
+use oms_schema::{OnlineTable, TableDefinition};
+
+use crate::{schema::SchemaPlanning, server::Server};
+
+/// The check of one project.
+pub(crate) struct ProjectSchemaCheck {
+    /// Converts the source's definitions of now, as schema migration would.
+    planning: SchemaPlanning,
+    /// The tables whose rows are compared.
+    tables: Vec<Mapping>,
+    /// Tables that the project lists, also those that the user removed.
+    listed: BTreeSet<TableName>,
+    /// Tables that the user defined at the destination; `None`: all.
+    by_user: Option<BTreeSet<TableName>>,
+    /// The user skipped or replaced DDL, after which the sides differ by the user's decision.
+    ddl_decided: bool,
+}
+
+impl ProjectSchemaCheck {
+    pub(crate) fn new(source: &Endpoint, destination: &Endpoint, project: &ProjectRecord) -> Self {
+        let present = || project.selection.iter().filter(|o| !o.gone);
+        let decided = project
+            .objects
+            .iter()
+            .filter(|o| o.kind() == v1::ObjectKind::Table && (o.edited || o.state() == ObjectState::Skipped));
+        let decided = decided.map(|o| TableName::new(&o.database, &o.table));
+        Self {
+            planning: SchemaPlanning {
+                source: source.clone(),
+                destination: destination.clone(),
+                spec: spec_of(project),
+                selection: present().filter(|o| !o.view).cloned().collect(),
+            },
+            tables: mappings(project),
+            listed: present()
+                .filter_map(|o| o.source.as_ref().map(table_name))
+                .collect(),
+            by_user: steps_include(project, StepKind::StructTransfer).then(|| decided.collect()),
+            ddl_decided: !project.ddl_decisions.is_empty(),
+        }
+    }
+
+    /// Finds the tables that the selection covers by now and the project does not list.
+    async fn new_tables(
+        &self,
+        source: &mut Server,
+        destination: &mut Server,
+        found: &mut SchemaFindings,
+    ) -> Result<(), Failure> {
+        let spec = &self.planning.spec;
+        if !spec.reverse_of.is_empty() {
+            // Its tables are those of the other direction.
+            return Ok(());
+        }
+        let selection = NewTables::of(spec)?;
+        let listed: BTreeSet<TableName> = self.listed.iter().map(|name| source.folded(name)).collect();
+        let taken: BTreeSet<TableName> = self
+            .tables
+            .iter()
+            .map(|m| destination.folded(&m.destination))
+            .collect();
+        let mut there: BTreeMap<String, BTreeSet<TableName>> = BTreeMap::new();
+        for database in selection.databases().into_keys() {
+            let tables = tables_of(source, &database).await?;
+            for table in tables.iter().filter(|t| !listed.contains(&source.folded(t))) {
+                let name = TableName::new(&database, &table.table);
+                let Some(to) = selection
+                    .destination(&name)
+                    .filter(|_| !is_of_a_tool(table, &tables))
+                else {
+                    continue;
+                };
+                if !there.contains_key(&to.database) {
+                    let names = tables_of(destination, &to.database).await?;
+                    there.insert(
+                        to.database.clone(),
+                        names.iter().map(|n| destination.folded(n)).collect(),
+                    );
+                }
+                let folded = destination.folded(&to);
+                // A table of the project that has this name holds other rows.
+                let arrived =
+                    !taken.contains(&folded) && there.get(&to.database).is_some_and(|t| t.contains(&folded));
+                let mapping = Mapping {
+                    source: name,
+                    destination: to,
+                };
+                match (arrived, self.ddl_decided) {
+                    (true, false) => found.unlisted.push(mapping),
+                    (false, false) => found.missing.push(mapping),
+                    (_, true) => found
+                        .remarks
+                        .push(format!("{} is not part of the project", mapping.source)),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares the destination's tables with what the source's convert to.
+    async fn definitions(
+        &self,
+        source: &mut Server,
+        destination: &mut Server,
+        found: &mut SchemaFindings,
+    ) -> Result<(), Failure> {
+        let (plan, present) = self.planning.plan().await?;
+        // Not needed: a converted definition names its collations.
+        let collation = |charset: &str| format!("{charset}_general_ci");
+        // A table that is missing is reported when its rows are to be compared.
+        let compared = self
+            .tables
+            .iter()
+            .filter(|m| present.contains(&destination.folded(&m.destination)));
+        let compared: Vec<&Mapping> = compared.collect();
+        let names: Vec<TableName> = compared
+            .iter()
+            .map(|m| destination.folded(&m.destination))
+            .collect();
+        let existing: Vec<TableSchema> = destination.catalog().load_tables(&names).await?;
+        let defaults = definition::defaults(destination, &names).await?;
+        let planned = plan
+            .objects
+            .iter()
+            .filter(|o| o.record.source.kind == ObjectKind::Table);
+        let planned: BTreeMap<TableName, _> = planned
+            .map(|o| {
+                (
+                    TableName::new(&o.record.source.database, &o.record.source.table),
+                    o,
+                )
+            })
+            .collect();
+        let choices = convert_options(&self.planning.spec, &self.planning.selection).columns;
+        for (mapping, existing) in compared.into_iter().zip(&existing) {
+            let name = &mapping.source;
+            let wanted = planned.get(name).and_then(|object| {
+                let wanted: &TableDefinition = object.definition.as_ref()?;
+                Some((wanted, wanted.to_schema(existing.name.clone(), &collation).ok()?))
+            });
+            let Some((wanted, schema)) = wanted else {
+                found.remarks.push(format!(
+                    "the definition of {name} could not be converted, and was not compared"
+                ));
+                continue;
+            };
+            let mut differences =
+                definition::compare((wanted, &schema), existing, defaults.get(&existing.name));
+            if self.ddl_decided || self.by_user.as_ref().is_none_or(|tables| tables.contains(name)) {
+                differences.harmless.append(&mut differences.harmful);
+            }
+            let renamed = choices
+                .iter()
+                .find(|(table, _)| table == name)
+                .map(|(_, choice)| choice);
+            let labels = members::compare((source, name, &schema), (destination, existing), renamed);
+            differences.harmful.extend(labels.await?);
+            if !differences.harmful.is_empty() {
+                found
+                    .differing
+                    .insert(name.clone(), differences.harmful.join("; "));
+            }
+            if !differences.harmless.is_empty() {
+                found
+                    .remarks
+                    .push(format!("{}: {}", existing.name, differences.harmless.join("; ")));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether gh-ost or pt-online-schema-change made the table for another one.
+fn is_of_a_tool(table: &TableName, all: &BTreeSet<TableName>) -> bool {
+    let exists = |base: &String| all.contains(&TableName::new(&table.database, base));
+    OnlineTable::of(&table.table).is_some_and(|tool| tool.bases().iter().any(exists))
+}
+
+#[async_trait]
+impl SchemaCheck for ProjectSchemaCheck {
+    async fn compare(&self) -> Result<SchemaFindings, Failure> {
+        let mut source = Server::open(&self.planning.source, Side::Source).await?;
+        let mut destination = Server::open(&self.planning.destination, Side::Destination).await?;
+        let mut found = SchemaFindings::default();
+        self.new_tables(&mut source, &mut destination, &mut found).await?;
+        match Box::pin(self.definitions(&mut source, &mut destination, &mut found)).await {
+            Err(failure) if failure.is_transient() => return Err(failure),
+            Err(failure) => found
+                .remarks
+                .push(format!("definitions were not compared: {failure}")),
+            Ok(()) => {}
+        }
+        Ok(found)
+    }
+}
+
+/// Everything in a database that holds rows.
+async fn tables_of(server: &mut Server, database: &str) -> Result<BTreeSet<TableName>, Failure> {
+    let database = server.folded(&TableName::new(database, "")).database;
+    let objects = server.catalog().objects(&database).await?.into_iter();
+    let tables = objects.filter(|object| match &object.object_type {
+        ObjectType::Table => true,
+        ObjectType::View => false,
+        ObjectType::Other(kind) => kind == "SYSTEM VERSIONED",
+    });
+    Ok(tables.map(|object| object.name).collect())
+}

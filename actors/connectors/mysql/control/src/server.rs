@@ -1,0 +1,130 @@
+//! A connection to a server, for statements that it may refuse.
+
+use mysql_async::{Conn, Error, Row, Value, prelude::Queryable as _};
+use oms_core::{Failure, TableName};
+use oms_mysql::{
+    catalog::Catalog,
+    connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure},
+};
+
+use crate::routines::Rendered;
+
+/// `ER_OPTION_PREVENTS_STATEMENT`: it passes where a primary changes, and does not where a switchover has set `read_only`.
+const READ_ONLY: u16 = 1290;
+
+/// A server's answer that trying again does not change.
+#[derive(Clone, Debug)]
+pub(crate) struct Refusal {
+    pub(crate) code: u16,
+    pub(crate) message: String,
+}
+
+impl std::fmt::Display for Refusal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "error {}: {}", self.code, self.message)
+    }
+}
+
+/// What a server has answered. Around it, a [`Failure`] is a lost connection or something else that may pass.
+pub(crate) type Answer<T> = Result<Result<T, Refusal>, Failure>;
+
+/// A session at a server.
+pub(crate) struct Server {
+    pub(crate) conn: Conn,
+    pub(crate) info: ServerInfo,
+    pub(crate) side: Side,
+}
+
+impl Server {
+    pub(crate) async fn open(endpoint: &Endpoint, side: Side) -> Result<Self, Failure> {
+        let mut conn = Box::pin(connect(endpoint, side)).await?;
+        let info = ServerInfo::probe(&mut conn, side).await?;
+        Ok(Self { conn, info, side })
+    }
+
+    pub(crate) fn catalog(&mut self) -> Catalog<'_> {
+        Catalog::new(&mut self.conn, self.info.flavor, self.side)
+    }
+
+    pub(crate) fn is_mariadb(&self) -> bool {
+        self.info.flavor == Flavor::MariaDb
+    }
+
+    /// A name as the server compares it.
+    pub(crate) fn folded(&self, name: &TableName) -> TableName {
+        match self.info.lower_case_table_names {
+            0 => name.clone(),
+            _ => TableName::new(name.database.to_lowercase(), name.table.to_lowercase()),
+        }
+    }
+
+    /// The rows of a statement, with NULL as an empty text.
+    pub(crate) async fn rows(&mut self, statement: &str) -> Answer<Vec<Vec<String>>> {
+        let text = |value: Option<&Value>| match value {
+            Some(Value::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
+            _ => String::new(),
+        };
+        let texts = |row: &Row| (0..row.len()).map(|i| text(row.as_ref(i))).collect();
+        match self.conn.query::<Row, _>(statement).await {
+            Ok(rows) => Ok(Ok(rows.iter().map(texts).collect())),
+            Err(Error::Server(e)) => {
+                let refusal = Refusal {
+                    code: e.code,
+                    message: e.message.clone(),
+                };
+                let failure = failure(Error::Server(e), self.side);
+                match failure.is_transient() && refusal.code != READ_ONLY {
+                    true => Err(failure),
+                    false => Ok(Err(refusal)),
+                }
+            }
+            Err(e) => Err(failure(e, self.side)),
+        }
+    }
+
+    /// One column of the first row; empty where there is none.
+    pub(crate) async fn value(&mut self, statement: &str, column: usize) -> Answer<String> {
+        let first = |rows: Vec<Vec<String>>| rows.into_iter().next()?.into_iter().nth(column);
+        Ok(self
+            .rows(statement)
+            .await?
+            .map(|rows| first(rows).unwrap_or_default()))
+    }
+
+    pub(crate) async fn execute(&mut self, statement: &str) -> Answer<()> {
+        Ok(self.rows(statement).await?.map(drop))
+    }
+
+    /// Executes statements up to the first that is refused.
+    pub(crate) async fn execute_all(&mut self, statements: &[String]) -> Answer<()> {
+        for statement in statements {
+            if let Err(refusal) = self.execute(statement).await? {
+                return Ok(Err(refusal));
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    /// Creates a program, which changes the session: with this definer if the account may name it. Whether it has that definer.
+    pub(crate) async fn create(&mut self, program: &Rendered, definer: Option<&str>) -> Answer<bool> {
+        if let Err(refusal) = self.execute_all(&program.session).await? {
+            return Ok(Err(refusal));
+        }
+        if definer.is_some() && self.execute(&program.statement(definer)).await?.is_ok() {
+            return Ok(Ok(true));
+        }
+        Ok(self.execute(&program.statement(None)).await?.map(|()| false))
+    }
+
+    /// The accounts as (user, host).
+    pub(crate) async fn accounts(&mut self) -> Answer<Vec<(String, String)>> {
+        let pair = |row: Vec<String>| {
+            let mut row = row.into_iter();
+            (row.next().unwrap_or_default(), row.next().unwrap_or_default())
+        };
+        let rows = self
+            .rows("SELECT user, host FROM mysql.user ORDER BY user, host")
+            .await?;
+        Ok(rows.map(|rows| rows.into_iter().map(pair).collect()))
+    }
+}

@@ -1,0 +1,193 @@
+//! Triggers and events change sides. Only what the metadata has saved is replaced or disabled, and all of it may be done again.
+
+use oms_connector::ObjectsReport;
+use oms_core::{Failure, TableName};
+use oms_mysql::{
+    connection::{Flavor, Side},
+    precheck::account_name,
+};
+use oms_plan::items;
+use oms_proto::v1::{SavedProgram, SwitchoverItem};
+use oms_schema::Renames;
+
+use super::Ends;
+use crate::{
+    routines::{Target, guarded, render},
+    server::{Answer, Server},
+};
+
+/// `ER_TRG_DOES_NOT_EXIST`.
+const NO_TRIGGER: u16 = 1360;
+/// `ER_EVENT_DOES_NOT_EXIST`.
+const NO_EVENT: u16 = 1539;
+
+/// The saved programs of a kind, with their items.
+fn saved<'e>(ends: &'e Ends, kind: &str) -> Vec<(&'e SwitchoverItem, &'e SavedProgram)> {
+    let all = ends.items().iter().filter_map(|i| Some((i, i.program.as_ref()?)));
+    all.filter(|(_, p)| p.kind == kind).collect()
+}
+
+/// The events that ran at the source.
+fn running_events(ends: &Ends) -> Vec<&SavedProgram> {
+    let events = saved(ends, "event").into_iter().map(|(_, p)| p);
+    events.filter(|p| p.enabled && !p.database.is_empty()).collect()
+}
+
+fn alter_event(database: &str, name: &str, enabled: bool) -> String {
+    let status = if enabled { "ENABLE" } else { "DISABLE" };
+    format!("EVENT {} {status}", TableName::new(database, name))
+}
+
+/// Enables or disables an event, unless it is so already.
+async fn set_event(server: &mut Server, database: &str, name: &str, enabled: bool) -> Answer<()> {
+    let alter = alter_event(database, name, enabled);
+    match server.catalog().create_program(database, "event", name).await {
+        Ok(now) if now.enabled == enabled => return Ok(Ok(())),
+        // Without the clause, the event would run as omsnode's account from now on.
+        Ok(now) => {
+            let keeping = format!("ALTER DEFINER = {} {alter}", account_name(&now.definer));
+            if server.execute(&keeping).await?.is_ok() {
+                return Ok(Ok(()));
+            }
+        }
+        Err(failure) if failure.is_transient() => return Err(failure),
+        Err(_) => {}
+    }
+    Ok(match server.execute(&format!("ALTER {alter}")).await? {
+        Err(refusal) if refusal.code == NO_EVENT && !enabled => Ok(()),
+        answer => answer,
+    })
+}
+
+/// Disables the source's events for the stop of writes. One that cannot be disabled becomes an item later.
+pub(super) async fn pause_events(ends: &Ends) -> Result<(), Failure> {
+    let events = running_events(ends);
+    if events.is_empty() {
+        return Ok(());
+    }
+    let mut source = Server::open(&ends.source, Side::Source).await?;
+    for event in events {
+        if let Err(refusal) = set_event(&mut source, &event.database, &event.name, false).await? {
+            tracing::warn!(event = event.name, %refusal, "an event of the source stays enabled");
+        }
+    }
+    Ok(())
+}
+
+/// Undoes [`pause_events`]; what was done, in words that continue a sentence.
+pub(super) async fn resume_events(ends: &Ends) -> Result<String, Failure> {
+    let events = running_events(ends);
+    if events.is_empty() {
+        return Ok(String::new());
+    }
+    let mut source = Server::open(&ends.source, Side::Source).await?;
+    let mut words = "; events that were enabled are enabled".to_owned();
+    for event in events {
+        if let Err(refusal) = set_event(&mut source, &event.database, &event.name, true).await? {
+            words.push_str(&format!(
+                ", but not `{}`.`{}` ({refusal})",
+                event.database, event.name
+            ));
+        }
+    }
+    Ok(words)
+}
+
+/// Replaces the source's triggers by guarded ones, in their order. How many are guarded, and how many were only dropped.
+async fn guard_triggers(ends: &Ends, left: &mut Vec<SwitchoverItem>) -> Result<(usize, usize), Failure> {
+    let mut triggers = saved(ends, "trigger");
+    triggers.retain(|(_, p)| !p.database.is_empty());
+    triggers.sort_by_key(|(_, p)| p.order);
+    let mut source = Server::open(&ends.source, Side::Source).await?;
+    let unchanged = Target::new(&Renames::default(), &source.info, &source.info);
+    let (mut kept, mut dropped) = (0, 0);
+    for (item, trigger) in triggers {
+        let statement = format!(
+            "DROP TRIGGER {}",
+            TableName::new(&trigger.database, &trigger.name)
+        );
+        if let Err(refusal) = source.execute(&statement).await?
+            && refusal.code != NO_TRIGGER
+        {
+            let what = "drop the trigger at the source: it would fire again for every row that comes back";
+            let name = format!("source-{}", item.name);
+            left.push(items::left(
+                name,
+                what.to_owned(),
+                &[statement],
+                refusal.to_string(),
+            ));
+            continue;
+        }
+        // OceanBase writes several times slower to a table with a trigger, whatever that does.
+        let again = guarded(&super::saved::definition(trigger.clone()))
+            .filter(|_| source.info.flavor != Flavor::OceanBase);
+        let is_kept = match again.and_then(|t| render(&t, &unchanged).ok()) {
+            Some(rendered) => source.create(&rendered, Some(&trigger.definer)).await?.is_ok(),
+            None => false,
+        };
+        *(if is_kept { &mut kept } else { &mut dropped }) += 1;
+    }
+    Ok((kept, dropped))
+}
+
+/// Keeps the source's triggers from firing for rows that come back, disables its events, and enables those of the destination.
+pub(super) async fn activate(ends: &Ends) -> Result<ObjectsReport, Failure> {
+    let mut source = Server::open(&ends.source, Side::Source).await?;
+    let mut destination = Server::open(&ends.destination, Side::Destination).await?;
+    let mut left = Vec::new();
+    let (guarded, dropped) = match ends.has_way_back() {
+        true => guard_triggers(ends, &mut left).await?,
+        false => (0, 0),
+    };
+    let mut enabled = 0usize;
+    for (item, event) in saved(ends, "event").into_iter().filter(|(_, p)| p.enabled) {
+        let (database, name) = (&event.destination_database, &event.name);
+        let enable = format!("ALTER {}", alter_event(database, name, true));
+        if !event.database.is_empty()
+            && let Err(refusal) = set_event(&mut source, &event.database, name, false).await?
+        {
+            left.push(items::left(
+                format!("source-{}", item.name),
+                "disable the event at the source, then enable it at the destination".to_owned(),
+                &[
+                    format!("ALTER {}", alter_event(&event.database, name, false)),
+                    enable,
+                ],
+                refusal.to_string(),
+            ));
+        } else if item.automatic {
+            match set_event(&mut destination, database, name, true).await? {
+                Ok(()) => enabled += 1,
+                Err(refusal) => left.push(items::left(
+                    format!("destination-{}", item.name),
+                    "enable the event at the destination".to_owned(),
+                    &[enable],
+                    refusal.to_string(),
+                )),
+            }
+        }
+    }
+    if enabled > 0 && runs_events(&mut source).await? && !runs_events(&mut destination).await? {
+        left.push(items::left(
+            "event-scheduler".to_owned(),
+            "turn the event scheduler on at the destination, also in its configuration".to_owned(),
+            &["SET GLOBAL event_scheduler = ON".to_owned()],
+            "the source runs events, and the destination does not".to_owned(),
+        ));
+    }
+    let said = format!(
+        "at the source {guarded} triggers ignore rows that come back and {dropped} were dropped; at the destination {enabled} events \
+         were enabled"
+    );
+    Ok(ObjectsReport {
+        items: left,
+        summary: said,
+        accounts: Vec::new(),
+    })
+}
+
+async fn runs_events(server: &mut Server) -> Result<bool, Failure> {
+    let value = server.value("SELECT @@GLOBAL.event_scheduler", 0).await?;
+    Ok(matches!(value.as_deref(), Ok("ON" | "1")))
+}

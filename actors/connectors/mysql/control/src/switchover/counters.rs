@@ -1,0 +1,264 @@
+//! AUTO_INCREMENT counters and sequences. Rows do not carry them: a number may have been given to a row that is gone.
+
+use std::collections::BTreeMap;
+
+use oms_core::{Failure, TableName};
+use oms_mysql::{
+    catalog::ObjectType,
+    connection::{Flavor, Side},
+};
+use oms_plan::items;
+use oms_proto::v1::SwitchoverItem;
+
+use super::{Ends, inventory};
+use crate::server::{Answer, Server};
+
+/// What `SHOW CREATE TABLE` says of a table's counter. MySQL caches the one in `information_schema`; OceanBase has none there.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Counter {
+    /// The AUTO_INCREMENT column, in quotes.
+    column: Option<String>,
+    /// The number that comes next.
+    next: u128,
+    /// Whether a rollback takes a row away again.
+    transactional: bool,
+    /// Each node of OceanBase gives numbers from a range of its own, below `next`.
+    cached: bool,
+}
+
+impl Counter {
+    fn of(definition: &str) -> Self {
+        let mut counter = Self::default();
+        for line in definition.lines() {
+            let bare = without_quoted(line);
+            if let Some(options) = bare.strip_prefix(')') {
+                let options = options.replace(" = ", "=");
+                let value = |name: &str| options.split(' ').find_map(|o| o.strip_prefix(name));
+                counter.next = value("AUTO_INCREMENT=").and_then(|n| n.parse().ok()).unwrap_or(1);
+                counter.transactional = value("ENGINE=").is_none_or(|engine| engine == "InnoDB");
+                counter.cached = line.contains("AUTO_INCREMENT_MODE = 'NOORDER'");
+                break;
+            }
+            if bare.split([' ', ',']).any(|word| word == "AUTO_INCREMENT") {
+                let name = line.trim_start();
+                let mut quotes = 0;
+                let end = name.find(|c| {
+                    quotes += usize::from(c == '`');
+                    c == ' ' && quotes % 2 == 0
+                });
+                counter.column = end.and_then(|end| name.get(..end)).map(str::to_owned);
+            }
+        }
+        counter
+    }
+
+    async fn read(server: &mut Server, table: &TableName) -> Answer<Self> {
+        let definition = server.value(&format!("SHOW CREATE TABLE {table}"), 1).await?;
+        Ok(definition.map(|text| Self::of(&text)))
+    }
+}
+
+/// A line of a definition without its names and strings.
+fn without_quoted(line: &str) -> String {
+    let (mut bare, mut quote) = (String::new(), None);
+    let mut characters = line.chars();
+    while let Some(c) = characters.next() {
+        match quote {
+            Some('\'') if c == '\\' => drop(characters.next()),
+            Some(q) if c == q => quote = None,
+            Some(_) => {}
+            None if c == '`' || c == '\'' => quote = Some(c),
+            None => bare.push(c),
+        }
+    }
+    bare
+}
+
+/// Raises the destination's counters to those of the source, never lowers one, and says how many were raised.
+pub(super) async fn raise(
+    ends: &Ends,
+    source: &mut Server,
+    left: &mut Vec<SwitchoverItem>,
+) -> Result<usize, Failure> {
+    let item = |table: &TableName| format!("counter/{}.{}", table.database, table.table);
+    let what = |table: &TableName| {
+        format!("raise the AUTO_INCREMENT counter of {table} at the destination to the source's")
+    };
+    // Of tables that are merged, the highest.
+    let mut wanted: BTreeMap<TableName, u128> = BTreeMap::new();
+    for (from, to) in ends.all_tables() {
+        match Counter::read(source, &from).await? {
+            Ok(counter) if counter.next > 1 => {
+                let next = wanted.entry(to).or_default();
+                *next = counter.next.max(*next);
+            }
+            Ok(_) => {}
+            Err(refusal) => left.push(items::left(
+                item(&to),
+                what(&to),
+                &[],
+                format!("reading {from}: {refusal}"),
+            )),
+        }
+    }
+    let mut destination = Server::open(&ends.destination, Side::Destination).await?;
+    let mut raised = 0;
+    for (table, next) in wanted {
+        match raise_one(ends, &mut destination, &table, next).await? {
+            Ok(was_raised) => raised += usize::from(was_raised),
+            Err(error) => left.push(items::left(
+                item(&table),
+                what(&table),
+                &[alter(&table, next)],
+                error,
+            )),
+        }
+    }
+    Ok(raised)
+}
+
+fn alter(table: &TableName, next: u128) -> String {
+    format!("ALTER TABLE {table} AUTO_INCREMENT = {next}")
+}
+
+/// Whether it had to be raised, or why it could not be.
+async fn raise_one(
+    ends: &Ends,
+    server: &mut Server,
+    table: &TableName,
+    next: u128,
+) -> Result<Result<bool, String>, Failure> {
+    let now = match Counter::read(server, table).await? {
+        Ok(now) => now,
+        Err(refusal) => return Ok(Err(refusal.to_string())),
+    };
+    let Some(column) = now.column.filter(|_| now.next < next || now.cached) else {
+        return Ok(Ok(false));
+    };
+    let error = match ends.is_read_back {
+        true => "ALTER TABLE would stop the project that reads the destination".to_owned(),
+        false => match server.execute(&alter(table, next.max(now.next))).await? {
+            Ok(()) => return Ok(Ok(true)),
+            Err(refusal) => refusal.to_string(),
+        },
+    };
+    if !now.transactional {
+        return Ok(Err(error));
+    }
+    // A row that is rolled back leaves the counter raised. That needs no privilege but INSERT, and is not logged.
+    let statements = [
+        "SET SESSION sql_mode = ''".to_owned(),
+        "START TRANSACTION".to_owned(),
+        format!("INSERT IGNORE INTO {table} ({column}) VALUES ({})", next - 1),
+    ];
+    let inserted = server.execute_all(&statements).await?;
+    let rolled_back = server.execute("ROLLBACK").await?;
+    let now = Counter::read(server, table).await?;
+    let is_raised = inserted
+        .and(rolled_back)
+        .and(now)
+        .is_ok_and(|now| now.next >= next);
+    Ok(if is_raised { Ok(true) } else { Err(error) })
+}
+
+/// Creates the sequences of the project's databases at the destination, after every number that the source may have given.
+pub(super) async fn advance_sequences(
+    ends: &Ends,
+    source: &mut Server,
+    destination: &mut Server,
+    all: &mut Vec<SwitchoverItem>,
+) -> Result<(), Failure> {
+    if source.info.flavor != Flavor::MariaDb {
+        return Ok(());
+    }
+    let renames = inventory::renames(ends, destination);
+    for database in renames.databases.keys() {
+        for object in source.catalog().objects(database).await? {
+            let name = format!("sequence/{database}.{}", object.name.table);
+            let is_sequence = matches!(&object.object_type, ObjectType::Other(kind) if kind == "SEQUENCE");
+            if !is_sequence || items::is_done_by_user(ends.items(), &name) {
+                continue;
+            }
+            let to = renames.table(&object.name);
+            let what = format!(
+                "create the sequence {to} at the destination, after the numbers that the source has given"
+            );
+            all.push(
+                match sequence(source, &object.name, &to, destination.info.flavor).await? {
+                    Err(refusal) => items::left(name, what, &[], refusal.to_string()),
+                    Ok(statements) => match advance(destination, &statements).await? {
+                        Ok(()) => items::done(name, "advanced to the source's".to_owned()),
+                        Err(refusal) => items::left(name, what, &statements, refusal.to_string()),
+                    },
+                },
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Where the sequence is there already, SETVAL alone is enough, and the account need not be allowed to create it.
+async fn advance(destination: &mut Server, statements: &[String]) -> Answer<()> {
+    if let [_, set] = statements
+        && destination.execute(set).await?.is_ok()
+    {
+        return Ok(Ok(()));
+    }
+    destination.execute_all(statements).await
+}
+
+/// The statements that create a sequence and advance it. SETVAL never goes back.
+async fn sequence(
+    source: &mut Server,
+    from: &TableName,
+    to: &TableName,
+    flavor: Flavor,
+) -> Answer<Vec<String>> {
+    let columns = "next_not_cached_value, minimum_value, maximum_value, start_value, increment, cache_size, cycle_option, cycle_count";
+    let rows = source.rows(&format!("SELECT {columns} FROM {from}")).await?;
+    Ok(rows.map(|rows| {
+        let part = |i: usize| rows.first().and_then(|row| row.get(i)).map_or("", String::as_str);
+        let cache = match part(5) {
+            "0" | "1" => "NOCACHE".to_owned(),
+            size => format!("CACHE {size}"),
+        };
+        let cycle = if part(6) == "0" { "NOCYCLE" } else { "CYCLE" };
+
+        let create = |start: &str| {
+            let (least, most, step) = (part(1), part(2), part(4));
+            format!("CREATE SEQUENCE {to} START WITH {start} INCREMENT BY {step} MINVALUE {least} MAXVALUE {most} {cache} {cycle}")
+        };
+        match flavor {
+            Flavor::MariaDb => vec![create(part(3)), format!("SELECT SETVAL({to}, {}, 0, {})", part(0), part(7))],
+            _ => vec![create(part(0))],
+        }
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Counter;
+
+    #[test]
+    fn counters_are_read_outside_names_and_comments() {
+        let mysql = "CREATE TABLE `t` (\n  `a b``` bigint NOT NULL AUTO_INCREMENT,\n  `c` int COMMENT 'it\\'s AUTO_INCREMENT ',\n  \
+                     PRIMARY KEY (`a`)\n) ENGINE=MyISAM AUTO_INCREMENT=18446744073709551615 COMMENT=' AUTO_INCREMENT=2'";
+        let expected = Counter {
+            column: Some("`a b```".into()),
+            next: u64::MAX.into(),
+            transactional: false,
+            cached: false,
+        };
+        assert_eq!(Counter::of(mysql), expected);
+        let oceanbase = Counter::of(
+            "CREATE TABLE `t` (\n  `id` int AUTO_INCREMENT\n) AUTO_INCREMENT = 51 AUTO_INCREMENT_MODE = 'NOORDER'",
+        );
+        assert_eq!(
+            (oceanbase.next, oceanbase.transactional, oceanbase.cached),
+            (51, true, true)
+        );
+        let without =
+            Counter::of("CREATE TABLE `t` (\n  `id` int\n) ENGINE=InnoDB COMMENT=' AUTO_INCREMENT=9 '");
+        assert_eq!((without.column, without.next), (None, 1));
+    }
+}

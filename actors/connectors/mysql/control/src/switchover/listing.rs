@@ -1,0 +1,134 @@
+//! What there is to move besides rows, and what may be hidden from the accounts.
+
+use std::collections::BTreeSet;
+
+use oms_connector::ObjectsReport;
+use oms_core::{Failure, codes};
+use oms_mysql::{
+    connection::Side,
+    precheck::{HiddenPrograms, PROGRAMS_KEY},
+};
+use oms_plan::items;
+use oms_proto::v1::SwitchoverItem;
+
+use super::{
+    Ends, accounts,
+    inventory::{self, Planned},
+};
+use crate::server::Server;
+
+/// Lists programs and accounts, so that the user can take any of them over before writes are stopped.
+pub(super) async fn list(ends: &Ends) -> Result<ObjectsReport, Failure> {
+    let mut source = Server::open(&ends.source, Side::Source).await?;
+    let mut destination = Server::open(&ends.destination, Side::Destination).await?;
+    let programs = inventory::programs(ends, &mut source, &mut destination).await?;
+    let accounts = accounts::list(ends, &mut source, &destination).await?;
+    let item = |planned: &Planned| match &planned.rendered {
+        Ok(_) => SwitchoverItem {
+            name: planned.name.clone(),
+            what: "omsnode creates it at the destination, unless you complete this item before".to_owned(),
+            program: planned.saved.clone(),
+            ..Default::default()
+        },
+        Err(why) => planned.left(why.clone()),
+    };
+    let said = format!(
+        "{} triggers, routines and events are to move, {} of them by hand; {}",
+        programs.len(),
+        programs.iter().filter(|p| p.rendered.is_err()).count(),
+        accounts.words()
+    );
+    Ok(ObjectsReport {
+        items: items::bounded(programs.iter().map(item).collect())?,
+        accounts: accounts.shown(),
+        summary: said,
+    })
+}
+
+/// For each end where programs may be hidden from the account: what is missing, and the GRANT. Nothing where the project's
+/// spec skips that item.
+pub(super) async fn hidden_programs(ends: &Ends) -> Result<Vec<String>, Failure> {
+    let spec = ends.record.public.as_ref().and_then(|p| p.spec.as_ref());
+    let mut skipped = spec
+        .and_then(|s| s.precheck.as_ref())
+        .into_iter()
+        .flat_map(|p| &p.skip);
+    if skipped.any(|key| key.eq_ignore_ascii_case(PROGRAMS_KEY)) {
+        return Ok(Vec::new());
+    }
+    let (from, to): (Vec<_>, Vec<_>) = ends.all_tables().into_iter().unzip();
+    let mut all = Vec::new();
+    for (place, connector, side, tables) in [
+        ("source", &ends.source, Side::Source, from),
+        ("destination", &ends.destination, Side::Destination, to),
+    ] {
+        let mut server = Server::open(connector, side).await?;
+        let hidden =
+            oms_mysql::precheck::hidden_programs(&mut server.conn, &server.info, &tables, side).await?;
+        if !hidden.is_empty() {
+            let (message, grants) = HiddenPrograms::words(&hidden);
+            all.push(format!("at the {place}: {message}. Run there: {grants}"));
+        }
+    }
+    Ok(all)
+}
+
+/// Where the precheck was skipped for another reason, the user has not been told yet that programs may be hidden.
+pub(super) async fn hidden_item(ends: &Ends) -> Result<Option<SwitchoverItem>, Failure> {
+    let mut skips = ends.switchover().into_iter().flat_map(|s| &s.skips);
+    if skips.any(|skip| {
+        skip.error
+            .starts_with(codes::switchover::PROGRAMS_HIDDEN.as_str())
+    }) {
+        return Ok(None);
+    }
+    let hidden = hidden_programs(ends).await?;
+    let what = "grant what is missing and `retry`, or see to it yourself that no trigger, routine or event is overlooked";
+    Ok((!hidden.is_empty()).then(|| {
+        items::left(
+            "hidden-programs".to_owned(),
+            what.to_owned(),
+            &[],
+            hidden.join(" "),
+        )
+    }))
+}
+
+/// The programs that belong to what moves, for a switchover that began below feature level 7 and moves none itself.
+pub(super) async fn items_for_user(ends: &Ends) -> Result<Vec<SwitchoverItem>, Failure> {
+    let tables = ends.tables();
+    let databases: BTreeSet<&str> = tables.iter().map(|t| t.database.as_str()).collect();
+    let mut source = Server::open(&ends.source, Side::Source).await?;
+    let mut catalog = source.catalog();
+    let mut items = Vec::new();
+    let comes_back = ends.has_way_back();
+    let mut add = |kind: &str, database: &str, name: &str| {
+        let mut what =
+            format!("create the {kind} `{name}` at the destination, if applications need it there");
+        match kind {
+            "trigger" if comes_back => what.push_str(
+                ", and drop it at the source when writes have stopped: it would run again for every row that comes back",
+            ),
+            "event" if comes_back => what.push_str(", and disable it at the source when writes have stopped"),
+            _ => {}
+        }
+        items.push(SwitchoverItem {
+            name: format!("{kind}/{database}.{name}"),
+            what,
+            ..Default::default()
+        });
+    };
+    for database in databases {
+        for trigger in catalog.triggers(database).await? {
+            if tables.contains(&trigger.table) {
+                add("trigger", database, &trigger.name);
+            }
+        }
+        for program in catalog.programs(database).await? {
+            if program.kind != "trigger" {
+                add(&program.kind, database, &program.name);
+            }
+        }
+    }
+    Ok(items)
+}

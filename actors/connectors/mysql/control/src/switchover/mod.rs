@@ -1,0 +1,64 @@
+//! What a switchover moves besides rows.
+
+mod accounts;
+mod activation;
+mod counters;
+mod creation;
+mod inventory;
+mod listing;
+mod saved;
+
+use std::ops::Deref;
+
+use async_trait::async_trait;
+use oms_connector::{ObjectsReport, ServerObjects};
+use oms_core::Failure;
+use oms_mysql::connection::Endpoint;
+use oms_plan::SwitchoverScope;
+use oms_proto::v1::SwitchoverItem;
+
+/// Both servers of a switchover, and what it covers.
+pub(crate) struct Ends {
+    pub(crate) source: Endpoint,
+    pub(crate) destination: Endpoint,
+    pub(crate) scope: SwitchoverScope,
+}
+
+impl Deref for Ends {
+    type Target = SwitchoverScope;
+
+    fn deref(&self) -> &SwitchoverScope {
+        &self.scope
+    }
+}
+
+#[async_trait]
+impl ServerObjects for Ends {
+    async fn hidden(&self) -> Result<Vec<String>, Failure> {
+        listing::hidden_programs(self).await
+    }
+
+    async fn list(&self) -> Result<ObjectsReport, Failure> {
+        listing::list(self).await
+    }
+
+    async fn items_for_user(&self) -> Result<Vec<SwitchoverItem>, Failure> {
+        listing::items_for_user(self).await
+    }
+
+    async fn pause_events(&self) -> Result<(), Failure> {
+        activation::pause_events(self).await
+    }
+
+    async fn resume_events(&self) -> Result<String, Failure> {
+        activation::resume_events(self).await
+    }
+
+    async fn create(&self) -> Result<ObjectsReport, Failure> {
+        creation::create(self).await
+    }
+
+    async fn activate(&self) -> Result<ObjectsReport, Failure> {
+        activation::activate(self).await
+    }
+}

@@ -1,0 +1,39 @@
+//! Triggers and events as the metadata keeps them.
+
+use oms_mysql::catalog::ProgramDefinition;
+use oms_proto::v1::SavedProgram;
+
+/// A program as the metadata keeps it.
+pub(super) fn record(program: ProgramDefinition, destination_database: String) -> SavedProgram {
+    SavedProgram {
+        kind: program.kind,
+        database: program.database,
+        name: program.name,
+        table: program.table,
+        statement: program.statement,
+        sql_mode: program.sql_mode,
+        collation: program.collation,
+        time_zone: program.time_zone,
+        definer: program.definer,
+        order: program.order,
+        enabled: program.enabled,
+        destination_database,
+    }
+}
+
+/// A saved program as it was read.
+pub(super) fn definition(program: SavedProgram) -> ProgramDefinition {
+    ProgramDefinition {
+        kind: program.kind,
+        database: program.database,
+        name: program.name,
+        table: program.table,
+        statement: program.statement,
+        sql_mode: program.sql_mode,
+        collation: program.collation,
+        time_zone: program.time_zone,
+        definer: program.definer,
+        order: program.order,
+        enabled: program.enabled,
+    }
+}

@@ -1,0 +1,95 @@
+//! What both servers can do, asked of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mysql_async::{Conn, prelude::Queryable as _};
+use oms_core::Failure;
+use oms_mysql::connection::{Flavor, ServerInfo, Side, failure};
+use oms_schema::{DestinationTraits, Flavor as Dialect, SourceTraits};
+
+const UNKNOWN_COLUMN: u16 = 1054;
+const SYNTAX_ERROR: u16 = 1064;
+const UNKNOWN_TYPE: u16 = 4161;
+
+pub(crate) fn dialect(flavor: Flavor) -> Dialect {
+    match flavor {
+        Flavor::OceanBase => Dialect::OceanBase,
+        Flavor::MariaDb => Dialect::MariaDb,
+        Flavor::Mysql | Flavor::TiDb => Dialect::MySql,
+    }
+}
+
+pub(crate) async fn source_traits(conn: &mut Conn, info: &ServerInfo) -> Result<SourceTraits, Failure> {
+    let default_collations = default_collations(conn, Side::Source).await?;
+    Ok(SourceTraits {
+        flavor: dialect(info.flavor),
+        default_collations,
+    })
+}
+
+pub(crate) async fn destination_traits(
+    conn: &mut Conn,
+    info: &ServerInfo,
+) -> Result<DestinationTraits, Failure> {
+    let side = Side::Destination;
+    let collations = collations(conn, info, side).await?;
+    let collations: BTreeSet<String> = collations.into_iter().map(|c| c.name).collect();
+    let defaults = default_collations(conn, side).await?;
+    let mut traits = DestinationTraits::new(dialect(info.flavor), defaults, collations);
+    traits.lower_case_names = info.lower_case_table_names == 1;
+    traits.supports.sequences = info.flavor == Flavor::MariaDb;
+    if traits.supports.uuid_and_inet {
+        // INET4 is the youngest of these types: MariaDB has it from 10.10 on.
+        traits.supports.uuid_and_inet = match conn.query_drop("SELECT CAST('0.0.0.0' AS INET4)").await {
+            Ok(()) => true,
+            Err(mysql_async::Error::Server(error)) if [SYNTAX_ERROR, UNKNOWN_TYPE].contains(&error.code) => {
+                false
+            }
+            Err(error) => return Err(failure(error, side)),
+        };
+    }
+    Ok(traits)
+}
+
+/// A collation of a server, names in lower case.
+pub(crate) struct Collation {
+    pub(crate) id: Option<u64>,
+    pub(crate) name: String,
+    pub(crate) charset: Option<String>,
+}
+
+pub(crate) async fn collations(
+    conn: &mut Conn,
+    info: &ServerInfo,
+    side: Side,
+) -> Result<Vec<Collation>, Failure> {
+    // From 10.10 on one collation of MariaDB may serve several character sets, and only this table has a row for each.
+    const FULL_NAMES: &str = "SELECT id, full_collation_name, character_set_name FROM \
+                              information_schema.collation_character_set_applicability";
+    const NAMES: &str = "SELECT id, collation_name, character_set_name FROM information_schema.collations";
+    let first = if info.flavor == Flavor::MariaDb {
+        FULL_NAMES
+    } else {
+        NAMES
+    };
+    let rows: Vec<(Option<u64>, String, Option<String>)> = match conn.query(first).await {
+        Err(mysql_async::Error::Server(error)) if error.code == UNKNOWN_COLUMN => conn.query(NAMES).await,
+        other => other,
+    }
+    .map_err(|e| failure(e, side).context("listing collations"))?;
+    let collation = |(id, name, charset): (Option<u64>, String, Option<String>)| Collation {
+        id,
+        name: name.to_lowercase(),
+        charset: charset.map(|c| c.to_lowercase()),
+    };
+    Ok(rows.into_iter().map(collation).collect())
+}
+
+async fn default_collations(conn: &mut Conn, side: Side) -> Result<BTreeMap<String, String>, Failure> {
+    let query = "SELECT character_set_name, default_collate_name FROM information_schema.character_sets";
+    let rows: Vec<(String, Option<String>)> = conn.query(query).await.map_err(|e| failure(e, side))?;
+    Ok(rows
+        .into_iter()
+        .filter_map(|(c, d)| Some((c.to_lowercase(), d?.to_lowercase())))
+        .collect())
+}

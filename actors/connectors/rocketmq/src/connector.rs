@@ -1,0 +1,112 @@
+//! The connector of RocketMQ.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use oms_connector::{Connector, Database, Descriptor, Queue, server_list};
+use oms_core::{Capabilities, Failure, Mapping, MessageSection, MessageSink, PrecheckItem, Secret, codes};
+use oms_plan::{creates_topics, in_common, resolved_rocketmq};
+use oms_proto::v1::{Connection, DataSourceKind, ProjectSpec, RocketmqOptions, ServerFacts, TlsMode};
+
+use crate::{Account, RocketmqSettings, RocketmqSink, precheck};
+
+/// OMS appends this to a tag.
+const TAG_SUFFIX: &str = "_tag";
+
+const DESCRIPTOR: Descriptor = Descriptor {
+    kind: DataSourceKind::Rocketmq,
+    feature_level: 6,
+    capabilities: Capabilities {
+        product: "RocketMQ",
+        messages: Some(MessageSection::Rocketmq),
+        ..Capabilities::NONE
+    },
+    default_port: 9876,
+    default_user: "",
+    default_tls: TlsMode::Disable,
+    sasl: false,
+};
+
+/// The connector of RocketMQ.
+#[derive(Clone, Copy, Debug)]
+pub struct RocketmqConnector;
+
+impl Connector for RocketmqConnector {
+    fn descriptor(&self) -> &Descriptor {
+        &DESCRIPTOR
+    }
+
+    fn open(&self, connection: &Connection, password: &Secret) -> Result<Arc<dyn Database>, Failure> {
+        check(connection)?;
+        Ok(Arc::new(Cluster(settings(connection, password)?)))
+    }
+}
+
+struct Cluster(RocketmqSettings);
+
+impl Cluster {
+    fn client(&self, options: &RocketmqOptions) -> RocketmqSink {
+        let options = resolved_rocketmq(options);
+        let mut settings = self.0.clone();
+        if !options.tag.is_empty() {
+            settings.tag = format!("{}{TAG_SUFFIX}", options.tag);
+        }
+        settings.producer_group = options.producer_group;
+        settings.send_timeout = Duration::from_millis(options.send_timeout_ms.into());
+        RocketmqSink::new(&settings)
+    }
+}
+
+#[async_trait]
+impl Database for Cluster {
+    async fn probe(&self) -> Result<ServerFacts, Failure> {
+        let facts = RocketmqSink::new(&self.0).look().await?;
+        Ok(ServerFacts {
+            version: match facts.version {
+                Some(version) => format!("{version}, {} brokers", facts.brokers),
+                None => format!("{} brokers", facts.brokers),
+            },
+            flavor: DESCRIPTOR.capabilities.product.to_owned(),
+            ..ServerFacts::default()
+        })
+    }
+
+    fn as_queue(&self) -> Option<&dyn Queue> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl Queue for Cluster {
+    fn sink(&self, spec: &ProjectSpec) -> Arc<dyn MessageSink> {
+        Arc::new(self.client(&spec.rocketmq.clone().unwrap_or_default()))
+    }
+
+    async fn precheck(&self, spec: &ProjectSpec, tables: Vec<Mapping>) -> Vec<PrecheckItem> {
+        let options = spec.rocketmq.clone().unwrap_or_default();
+        let creates = creates_topics(spec, &in_common(&options));
+        precheck::items(&self.client(&options), &options, tables, creates).await
+    }
+}
+
+/// What only the connection of a RocketMQ cluster can have wrong.
+fn check(connection: &Connection) -> Result<(), Failure> {
+    let invalid = |words: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+    if !matches!(connection.tls(), TlsMode::Unspecified | TlsMode::Disable) {
+        return invalid("tls: connections to rocketmq are not encrypted; say disable");
+    }
+    if !connection.database.is_empty() {
+        return invalid("database: rocketmq has none");
+    }
+    Ok(())
+}
+
+/// The settings of a RocketMQ cluster's connection.
+fn settings(connection: &Connection, password: &Secret) -> Result<RocketmqSettings, Failure> {
+    let mut settings = RocketmqSettings::new(server_list(connection, "a name server")?);
+    settings.account = (!connection.user.is_empty()).then(|| Account {
+        access_key: connection.user.clone(),
+        secret_key: password.expose().to_owned(),
+    });
+    Ok(settings)
+}

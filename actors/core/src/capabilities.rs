@@ -1,0 +1,68 @@
+//! What a kind of data source can do.
+
+/// What a kind of data source can do. Code outside connectors asks for these, never for the kind.
+///
+/// A connector begins with [`Capabilities::NONE`] and turns on what it has built: whatever else a spec asks for is refused.
+#[derive(Clone, Copy, Debug)]
+pub struct Capabilities {
+    /// The product's name in messages.
+    pub product: &'static str,
+    /// It holds messages, not rows; this section of a spec describes them.
+    pub messages: Option<MessageSection>,
+    /// It has no log: its changes are the net differences between snapshots, table by table. They are applied in strict order,
+    /// and the captured tables are fixed when the project is created.
+    pub net_changes: bool,
+    /// Its log can be searched by time (`incremental.start_at`).
+    pub seek_by_time: bool,
+    /// One capture delivers the changes of all tables, so projects can share it (`share_log`) and objects can be added.
+    pub shared_log: bool,
+    /// Rows can be read as of an earlier position (`incremental.lost_changes: reconcile`).
+    pub as_of_reads: bool,
+    /// Its DDL can be replicated (`incremental.ddl: follow`).
+    pub ddl_replication: bool,
+    /// How omsnode's own writes are told from those of applications.
+    pub loop_prevention: LoopPrevention,
+    /// It lists its replicas with their lag (`full.max_replica_lag_seconds`).
+    pub replica_lag: bool,
+    /// A switchover can set it read-only.
+    pub write_freeze: bool,
+    /// Whether a database of this name belongs to the server, and is never migrated.
+    pub is_system_database: fn(&str) -> bool,
+}
+
+impl Capabilities {
+    /// Nothing.
+    pub const NONE: Self = Self {
+        product: "the data source",
+        messages: None,
+        net_changes: false,
+        seek_by_time: false,
+        shared_log: false,
+        as_of_reads: false,
+        ddl_replication: false,
+        loop_prevention: LoopPrevention::None,
+        replica_lag: false,
+        write_freeze: false,
+        is_system_database: |_| false,
+    };
+}
+
+/// The section of a spec that describes messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MessageSection {
+    /// `kafka`.
+    Kafka,
+    /// `rocketmq`.
+    Rocketmq,
+}
+
+/// How omsnode's own writes to a database are told from those of applications.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoopPrevention {
+    /// They are not: changes come back only after a switchover.
+    None,
+    /// Each of its transactions carries a marker in the log.
+    LogMarker,
+    /// Its writes are recorded in a journal table, if the project has `incremental.both_ways`.
+    Journal,
+}

@@ -1,0 +1,80 @@
+//! Which tables a capture must deliver.
+
+use std::{fmt, sync::Arc};
+
+use crate::TableName;
+
+/// Says of a table's name whether the table is followed.
+pub type Selects = Arc<dyn Fn(&TableName) -> bool + Send + Sync>;
+
+/// The tables whose changes a capture must deliver; one that reads a log may deliver others, too. Names are as the server writes them.
+#[derive(Clone)]
+pub enum CapturedTables {
+    /// These. DDL on one of them may end the capture.
+    These(Arc<[TableName]>),
+    /// Of some databases those that are there at the time and selected; the log has the statements that define, too.
+    Selected {
+        /// The databases.
+        databases: Arc<[String]>,
+        /// Which of their tables.
+        selects: Selects,
+    },
+}
+
+impl CapturedTables {
+    /// A fixed list.
+    pub fn these(tables: impl IntoIterator<Item = TableName>) -> Self {
+        let mut tables: Vec<TableName> = tables.into_iter().collect();
+        tables.sort();
+        tables.dedup();
+        Self::These(tables.into())
+    }
+
+    /// Whatever these databases have that is selected.
+    pub fn selected(databases: impl IntoIterator<Item = String>, selects: Selects) -> Self {
+        let mut databases: Vec<String> = databases.into_iter().collect();
+        databases.sort();
+        databases.dedup();
+        Self::Selected {
+            databases: databases.into(),
+            selects,
+        }
+    }
+
+    /// Whether statements that define are followed.
+    pub fn has_ddl(&self) -> bool {
+        matches!(self, Self::Selected { .. })
+    }
+
+    /// The databases that hold them.
+    pub fn databases(&self) -> Vec<&str> {
+        match self {
+            Self::These(tables) => {
+                let mut all: Vec<&str> = tables.iter().map(|t| t.database.as_str()).collect();
+                all.dedup();
+                all
+            }
+            Self::Selected { databases, .. } => databases.iter().map(String::as_str).collect(),
+        }
+    }
+
+    /// Whether a table that is there is followed.
+    pub fn has(&self, table: &TableName) -> bool {
+        match self {
+            Self::These(tables) => tables.binary_search(table).is_ok(),
+            Self::Selected { selects, .. } => selects(table),
+        }
+    }
+}
+
+impl fmt::Debug for CapturedTables {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::These(tables) => f.debug_tuple("These").field(tables).finish(),
+            Self::Selected { databases, .. } => f
+                .debug_struct("Selected")
+                .field("databases", databases)
+                .finish_non_exhaustive(),
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! What the catalogue of a database lists.
+
+use crate::TableName;
+
+/// What an entry of a database is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ObjectType {
+    /// A base table.
+    Table,
+    /// A view.
+    View,
+    /// Anything else, in the server's words (`SEQUENCE`, `SYSTEM VERSIONED`, ...).
+    Other(String),
+}
+
+/// A table, view or similar.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CatalogObject {
+    /// Its name.
+    pub name: TableName,
+    /// What it is.
+    pub object_type: ObjectType,
+    /// Storage engine; empty for views.
+    pub engine: String,
+    /// The server's estimate of the number of rows.
+    pub estimated_rows: u64,
+    /// The server's estimate of the bytes of data.
+    pub estimated_bytes: u64,
+    /// Default collation; empty for views.
+    pub collation: String,
+    /// Options as the server lists them, for example `partitioned`.
+    pub options: String,
+    /// Comment.
+    pub comment: String,
+}

@@ -1,0 +1,148 @@
+//! What a check before the start of a project found.
+
+use oms_types::ErrorCode;
+
+use crate::Failure;
+
+/// Which end an item is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum PrecheckSide {
+    /// The source.
+    Source,
+    /// The destination.
+    Destination,
+    /// Both, compared with each other.
+    Both,
+}
+
+impl PrecheckSide {
+    /// Its name for people and messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Source => "Source",
+            Self::Destination => "Destination",
+            Self::Both => "Both",
+        }
+    }
+}
+
+/// What came out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum PrecheckStatus {
+    /// As it should be.
+    Passed,
+    /// Worth knowing; does not hold anything up.
+    Warning,
+    /// Must be mended, or skipped where the item allows it.
+    Failed,
+    /// Not checked, because it does not apply or something it needs failed.
+    NotChecked,
+}
+
+/// One item of a precheck.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PrecheckItem {
+    /// Stable key, for example `DB_INCR_LOG`; with the side it names the item.
+    pub key: &'static str,
+    /// Which end it is about.
+    pub side: PrecheckSide,
+    /// What came out.
+    pub status: PrecheckStatus,
+    /// Whether a project may start although it failed, if its user says so by name.
+    pub skippable: bool,
+    /// The code that a component would stop with, where one would.
+    pub code: Option<ErrorCode>,
+    /// What was found. Names objects; no row values, no secrets.
+    pub message: String,
+    /// What to do; empty when passed.
+    pub action: String,
+}
+
+impl PrecheckItem {
+    /// An item that has passed.
+    pub fn passed(key: &'static str, side: PrecheckSide, message: impl Into<String>) -> Self {
+        Self {
+            key,
+            side,
+            status: PrecheckStatus::Passed,
+            skippable: false,
+            code: None,
+            message: message.into(),
+            action: String::new(),
+        }
+    }
+
+    /// An item that has failed and cannot be skipped.
+    pub fn failed(key: &'static str, side: PrecheckSide, failure: &Failure, action: &str) -> Self {
+        Self {
+            key,
+            side,
+            status: PrecheckStatus::Failed,
+            skippable: false,
+            code: Some(failure.code()),
+            message: failure.text(),
+            action: action.to_owned(),
+        }
+    }
+
+    /// The same, but the user may skip it.
+    #[must_use]
+    pub fn skippable(self) -> Self {
+        Self {
+            skippable: true,
+            ..self
+        }
+    }
+
+    /// Whether it holds up the start when the items named in `skipped` are skipped.
+    pub fn blocks(&self, skipped: &[String]) -> bool {
+        self.status == PrecheckStatus::Failed
+            && !(self.skippable && skipped.iter().any(|s| s.eq_ignore_ascii_case(self.key)))
+    }
+}
+
+/// The first names, and how many more there are.
+pub fn listed(names: &[String]) -> String {
+    const LISTED: usize = 10;
+    let shown: Vec<&str> = names.iter().take(LISTED).map(String::as_str).collect();
+    match names.len().saturating_sub(LISTED) {
+        0 => shown.join("; "),
+        rest => format!("{} and {rest} more", shown.join("; ")),
+    }
+}
+
+/// Whether these items leave no doubt that the databases answer, so that further checks make sense.
+pub fn are_connected(items: &[PrecheckItem]) -> bool {
+    !items
+        .iter()
+        .any(|i| i.key == "RDB_CONNECT" && i.status == PrecheckStatus::Failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_failed_items_block_and_only_skippable_ones_can_be_skipped() {
+        let item = |status, skippable| PrecheckItem {
+            key: "DB_X",
+            side: PrecheckSide::Source,
+            status,
+            skippable,
+            code: None,
+            message: String::new(),
+            action: String::new(),
+        };
+        let skip = ["db_x".to_owned()];
+        assert!(item(PrecheckStatus::Failed, true).blocks(&[]));
+        assert!(!item(PrecheckStatus::Failed, true).blocks(&skip));
+        assert!(item(PrecheckStatus::Failed, false).blocks(&skip));
+        for status in [
+            PrecheckStatus::Passed,
+            PrecheckStatus::Warning,
+            PrecheckStatus::NotChecked,
+        ] {
+            assert!(!item(status, false).blocks(&[]));
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! From a spec to what a project does. Nothing here connects to anything.
+//!
+//! * [`check_spec`], [`check_ends`] and [`check_against`] are all checks of a spec: alone, against the capabilities of its data
+//!   sources, and against its tables;
+//! * [`options`] has the defaults of each section and the engine settings that it becomes; [`effective_spec`] shows them;
+//! * [`resolve`] finds the objects that a spec selects, and [`publication`] their topics;
+//! * [`reverse_record`] makes the project of the opposite direction.
+
+mod check;
+mod effective;
+mod ends;
+mod ids;
+mod messages;
+mod objects;
+pub mod options;
+mod record;
+mod reverse;
+mod selection;
+mod switchover;
+mod tables;
+#[cfg(test)]
+mod testing;
+
+pub use check::check_spec;
+pub use effective::effective_spec;
+pub use ends::{add_message_section, check_ends};
+pub use ids::{log_family, server_id};
+pub use messages::{
+    MessageOrigin, creates_topics, in_common, message_options, message_settings, oversized, publication,
+    published, published_tables, published_to_rocketmq, resolved_rocketmq, topic_plan, topics,
+};
+pub use objects::{deferred, label, losses, summary};
+pub use record::{facts, position, spec_of, steps_include};
+pub use reverse::{ReverseStart, WantedReverse, named_besides, reverse_record};
+pub use selection::{NewTables, Resolved, check_against, choices, databases, resolve};
+pub use switchover::{SwitchoverScope, items};
+pub use tables::{all_mappings, chosen, followed, mappings, merged, server_charsets, table_name};

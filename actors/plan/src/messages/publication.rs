@@ -1,0 +1,103 @@
+//! What goes to which topic.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use oms_core::{Failure, Mapping, TableName, TopicPlan, codes};
+use oms_meta::has_step;
+use oms_proto::v1::{KafkaOptions, ProjectSpec, StepKind};
+use oms_publish::{NewTopics, PlanOf, Publication, PublishedTable};
+
+use super::{
+    kafka::{MessageOrigin, message_settings, oversized, partition_rule, partitions, published},
+    rocketmq::in_common,
+};
+use crate::options::full::MOST_PUBLISHING_WORKERS;
+
+/// How the project's messages are written, in the words for Kafka; `None` if it has none.
+pub fn message_options(spec: &ProjectSpec) -> Option<KafkaOptions> {
+    spec.kafka
+        .clone()
+        .or_else(|| spec.rocketmq.as_ref().map(in_common))
+}
+
+/// The topic and key of each table.
+///
+/// # Errors
+/// As [`published`].
+pub fn published_tables(
+    options: &KafkaOptions,
+    mappings: Vec<Mapping>,
+) -> Result<Vec<PublishedTable>, Failure> {
+    published(options, mappings.into_iter().map(|m| (m.source, m.destination)))
+}
+
+/// What becomes of tables that come while the project runs; `creates` says whether their topics are created.
+fn new_topics(options: &KafkaOptions, creates: bool) -> NewTopics {
+    let (for_topics, for_plans) = (options.clone(), options.clone());
+    let plan_of: PlanOf = Arc::new(move |topic: &str| topic_plan(topic, &for_plans));
+    NewTopics {
+        topic_of: Arc::new(move |source: &TableName, table: &TableName| {
+            let found = published(&for_topics, [(source.clone(), table.clone())])?;
+            found
+                .into_iter()
+                .next()
+                .ok_or_else(|| Failure::new(codes::apply::INTERNAL, format!("{table} was given no topic")))
+        }),
+        plan: creates.then_some(plan_of),
+    }
+}
+
+/// Whether the project creates topics that are missing.
+pub fn creates_topics(spec: &ProjectSpec, options: &KafkaOptions) -> bool {
+    has_step(spec, StepKind::StructTransfer) && !options.existing_topics_only
+}
+
+/// What goes to which topic, and how.
+pub fn publication(
+    spec: &ProjectSpec,
+    options: &KafkaOptions,
+    origin: &MessageOrigin,
+    mappings: Vec<Mapping>,
+) -> Result<Publication, Failure> {
+    let follows = spec.replicates_ddl();
+    let heartbeat = u64::from(options.heartbeat_seconds);
+    Ok(Publication {
+        settings: message_settings(options, origin),
+        rule: partition_rule(options),
+        split_key_change: options.split_key_change,
+        tables: published_tables(options, mappings)?,
+        oversized: oversized(options),
+        follows: follows.then(|| new_topics(options, creates_topics(spec, options))),
+        heartbeat: (heartbeat != 0).then(|| Duration::from_secs(heartbeat)),
+        registry: None,
+        import_lanes: MOST_PUBLISHING_WORKERS,
+    })
+}
+
+/// The topics, each once, with what it is for: the first of its tables, or large contents.
+pub fn topics<'a>(options: &'a KafkaOptions, tables: &'a [PublishedTable]) -> BTreeMap<&'a str, String> {
+    let mut all = BTreeMap::new();
+    for table in tables {
+        all.entry(table.topic.as_str())
+            .or_insert_with(|| format!("table {}", table.source));
+    }
+    if !options.oversized_topic.is_empty() {
+        all.entry(&options.oversized_topic)
+            .or_insert_with(|| "large contents".to_owned());
+    }
+    all
+}
+
+/// How a topic is created.
+pub fn topic_plan(name: &str, options: &KafkaOptions) -> TopicPlan {
+    TopicPlan {
+        name: name.to_owned(),
+        partitions: partitions(options),
+        replication: (options.replication != 0).then_some(options.replication),
+        config: options
+            .topic_config
+            .iter()
+            .map(|s| (s.name.clone(), s.value.clone()))
+            .collect(),
+    }
+}

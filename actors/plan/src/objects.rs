@@ -1,0 +1,63 @@
+//! The objects of a schema migration, as the API shows them.
+
+use oms_proto::v1::{self, ObjectKind, ObjectState, SchemaObject};
+
+/// What of an object is lost.
+pub fn losses(object: &SchemaObject) -> impl Iterator<Item = &v1::Conversion> {
+    use v1::ConversionSeverity::{Lossy, NotMoved};
+    object
+        .conversions
+        .iter()
+        .filter(|c| matches!(c.severity(), Lossy | NotMoved))
+}
+
+/// Counts objects by the worst of their conversions.
+pub fn summary<'o>(objects: impl IntoIterator<Item = &'o SchemaObject>) -> v1::ConversionSummary {
+    use v1::ConversionSeverity::{Equivalent, Exact, Lossy, NotMoved, Unspecified};
+    let mut sum = v1::ConversionSummary::default();
+    for object in objects {
+        let refused = matches!(
+            object.state(),
+            ObjectState::Failed | ObjectState::NotObtained | ObjectState::NotSupported
+        );
+        let worst = object.conversions.iter().map(|c| c.severity()).max();
+        let count = match worst.unwrap_or(Unspecified) {
+            _ if object.at_switchover => &mut sum.at_switchover,
+            _ if refused => &mut sum.refused,
+            Unspecified | Exact => &mut sum.exact,
+            Equivalent => &mut sum.equivalent,
+            Lossy => &mut sum.lossy,
+            NotMoved => &mut sum.not_moved,
+        };
+        *count += 1;
+    }
+    sum
+}
+
+/// An object's kind and name, for messages.
+pub fn label(o: &SchemaObject) -> String {
+    let part = if o.part.is_empty() {
+        String::new()
+    } else {
+        format!(" `{}`", o.part)
+    };
+    let table = if o.table.is_empty() {
+        String::new()
+    } else {
+        format!(".`{}`", o.table)
+    };
+    format!("{} `{}`{table}{part}", o.kind().name(), o.database)
+}
+
+/// Foreign keys and checks that are still to be created.
+pub fn deferred(objects: &[SchemaObject]) -> usize {
+    let waits = |o: &&SchemaObject| {
+        o.at_switchover
+            && (matches!(o.kind(), ObjectKind::ForeignKey | ObjectKind::Check) || !o.statements.is_empty())
+            && !matches!(
+                o.state(),
+                ObjectState::Completed | ObjectState::Converted | ObjectState::Skipped | ObjectState::Removed
+            )
+    };
+    objects.iter().filter(waits).count()
+}

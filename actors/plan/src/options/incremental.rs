@@ -1,0 +1,193 @@
+//! The section `incremental`.
+
+use std::time::Duration;
+
+use oms_apply::{ClimbConfig, SyncConfig};
+use oms_core::Capabilities;
+use oms_meta::{MOST_WORKERS, check_incremental, has_step};
+use oms_proto::v1::{
+    CommitOrder, Concurrency, DdlSynchronization, IncrementalOptions, LostChanges, OnExistingRows,
+    PartialRows, ProjectSpec, StepKind,
+};
+
+use super::{or, preset_workers};
+
+/// Most lanes that `auto` opens.
+const AUTO_LANES: u32 = 16;
+
+/// The section with its defaults. `lanes` is 0 only with `auto`.
+pub fn resolved(spec: &ProjectSpec, source: &Capabilities) -> IncrementalOptions {
+    let options = spec.incremental.unwrap_or_default();
+    // Specs of earlier releases were not checked.
+    let lanes = or(options.lanes, preset_workers(options.concurrency()).unwrap_or(0)).min(MOST_WORKERS);
+    let (lanes, concurrency) = match lanes {
+        // One lane keeps the source's order in every topic, whatever messages are keyed by.
+        _ if spec.publishes() => (1, Concurrency::Unspecified),
+        0 => (0, Concurrency::Auto),
+        n => (n, Concurrency::Custom),
+    };
+    IncrementalOptions {
+        lanes,
+        concurrency: concurrency as i32,
+        caught_up_seconds: or(options.caught_up_seconds, 10),
+        retention_hours: retention_hours(spec),
+        partial_rows: if applies_partial_rows(spec) {
+            PartialRows::Apply
+        } else {
+            PartialRows::Refuse
+        } as i32,
+        // Differences that are computed again end elsewhere: only a prefix of them can be resumed from.
+        commit_order: match source.net_changes {
+            true => CommitOrder::Strict as i32,
+            false => or(options.commit_order, CommitOrder::Relaxed as i32),
+        },
+        ddl: or(options.ddl, DdlSynchronization::Stop as i32),
+        lost_changes: or(options.lost_changes, LostChanges::Stop as i32),
+        ..options
+    }
+}
+
+/// The settings of the synchronizer.
+pub fn config(spec: &ProjectSpec, source: &Capabilities) -> SyncConfig {
+    let options = resolved(spec, source);
+    SyncConfig {
+        lanes: or(options.lanes, AUTO_LANES),
+        climb: (options.lanes == 0).then(ClimbConfig::default),
+        commit_order: match options.commit_order() {
+            CommitOrder::Strict => oms_apply::CommitOrder::Strict,
+            CommitOrder::Relaxed | CommitOrder::Unspecified => oms_apply::CommitOrder::Relaxed,
+        },
+        ..SyncConfig::default()
+    }
+}
+
+fn retention_hours(spec: &ProjectSpec) -> u32 {
+    or(spec.incremental.unwrap_or_default().retention_hours, 24)
+}
+
+/// How long the change log keeps what was applied.
+pub fn retention(spec: &ProjectSpec) -> Duration {
+    Duration::from_secs(u64::from(retention_hours(spec)) * 3_600)
+}
+
+/// Whether rows may lack columns. Never for messages, which would have NULL for them, whatever an older spec says.
+pub fn applies_partial_rows(spec: &ProjectSpec) -> bool {
+    !spec.publishes()
+        && spec
+            .incremental
+            .is_some_and(|i| i.partial_rows() == PartialRows::Apply)
+}
+
+/// From when on changes are wanted, in microseconds since 1970; `None`: from the start of the project.
+pub fn start_at_us(spec: &ProjectSpec) -> Option<i64> {
+    let ms = spec.incremental.map_or(0, |i| i.start_at);
+    (ms != 0).then(|| ms.saturating_mul(1_000))
+}
+
+pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {
+    problems.extend(
+        spec.incremental
+            .as_ref()
+            .and_then(|options| check_incremental(options).err()),
+    );
+    let follows = spec.replicates_ddl();
+    if follows && !has_step(spec, StepKind::IncrTransfer) {
+        problems.push("incremental.ddl: has no effect without the step `incremental`".to_owned());
+    }
+    let tables = || spec.databases.iter().flat_map(|d| &d.tables);
+    if follows && (spec.incremental.is_some_and(|i| i.dml.is_some()) || tables().any(|t| t.dml.is_some())) {
+        problems.push(
+            "incremental.ddl: `follow` and a choice of changes (`dml`) do not go together: statements like TRUNCATE change \
+             rows, too"
+                .to_owned(),
+        );
+    } else if follows && spec.kafka.is_some() && oms_meta::chooses_rows_or_columns(spec) {
+        problems.push(
+            "incremental.ddl: to Kafka `follow` and a choice of rows or columns do not go together: statements are sent as \
+             the source has them"
+                .to_owned(),
+        );
+    }
+    check_start(spec, problems);
+    if spec.share_log && !spec.publishes() {
+        problems.push(
+            "share_log: only for projects to Kafka and RocketMQ; a migration has a change log of its own"
+                .to_owned(),
+        );
+    }
+    if spec.share_log && !has_step(spec, StepKind::IncrTransfer) {
+        problems.push("share_log: has no effect without the step `incremental`".to_owned());
+    }
+    check_lost_changes(spec, problems);
+}
+
+/// Checks from when on changes are taken.
+fn check_start(spec: &ProjectSpec, problems: &mut Vec<String>) {
+    let start_at = spec.incremental.map_or(0, |i| i.start_at);
+    if start_at == 0 {
+        return;
+    }
+    let has = |kind: StepKind| has_step(spec, kind);
+    if start_at < 0 {
+        problems.push("incremental.start_at: before 1970".to_owned());
+    }
+    if !has(StepKind::IncrTransfer) {
+        problems.push("incremental.start_at: has no effect without the step `incremental`".to_owned());
+    }
+    if has(StepKind::FullTransfer) {
+        problems.push(
+            "incremental.start_at: not with the step `full`, whose rows hold all earlier changes: changes are taken from the \
+             start of the project"
+                .to_owned(),
+        );
+    }
+    if !spec.publishes() {
+        problems.push(
+            "incremental.start_at: only for projects to Kafka and RocketMQ: which of the changes since then a database's tables hold already \
+             is not known"
+                .to_owned(),
+        );
+    }
+}
+
+/// Checks whether rows could be compared where changes are lost: those of the destination must be the source's, and no others.
+fn check_lost_changes(spec: &ProjectSpec, problems: &mut Vec<String>) {
+    let incremental = spec.incremental.unwrap_or_default();
+    if incremental.lost_changes() != LostChanges::Reconcile {
+        return;
+    }
+    let mut problem = |words: &str| problems.push(format!("incremental.lost_changes: {words}"));
+    if spec.publishes() {
+        problem("messages that were sent cannot be compared with rows");
+    }
+    if spec.full.unwrap_or_default().on_existing_rows() == OnExistingRows::Ignore {
+        problem(
+            "not with `full.on_existing_rows: ignore`: rows that were there before could not be told from deleted ones",
+        );
+    }
+    let tables = spec.databases.iter().flat_map(|d| &d.tables);
+    if incremental.dml.is_some() || tables.into_iter().any(|t| t.dml.is_some()) {
+        problem("not with a choice of changes (`dml`): all differences would be taken back");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_proto::v1::KafkaOptions;
+
+    use super::*;
+
+    #[test]
+    fn rows_that_lack_columns_never_become_messages() {
+        let mut spec = ProjectSpec {
+            incremental: Some(IncrementalOptions {
+                partial_rows: PartialRows::Apply as i32,
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        assert!(applies_partial_rows(&spec));
+        spec.kafka = Some(KafkaOptions::default());
+        assert!(!applies_partial_rows(&spec));
+    }
+}

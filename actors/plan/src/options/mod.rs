@@ -1,0 +1,24 @@
+//! The sections of a spec. The file of each has its defaults, its checks, and the settings of the engine that it becomes.
+
+pub mod conflicts;
+pub mod full;
+pub mod incremental;
+pub mod schema;
+pub mod verify;
+
+use oms_proto::v1::Concurrency;
+
+/// The workers of a preset; `None` for what is none.
+fn preset_workers(concurrency: Concurrency) -> Option<u32> {
+    match concurrency {
+        Concurrency::Stable => Some(2),
+        Concurrency::Normal => Some(4),
+        Concurrency::Fast => Some(8),
+        Concurrency::Auto | Concurrency::Custom | Concurrency::Unspecified => None,
+    }
+}
+
+/// The value, or the default where it is zero.
+pub(crate) fn or<T: Default + PartialEq>(value: T, default: T) -> T {
+    if value == T::default() { default } else { value }
+}

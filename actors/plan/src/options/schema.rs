@@ -1,0 +1,168 @@
+//! The section `schema`.
+
+use std::collections::BTreeSet;
+
+use oms_core::{ColumnType, TableName};
+use oms_proto::{
+    meta::SelectedObject,
+    v1::{self, ConstraintMoment, LossyConversions, ProjectSpec, SchemaOptions},
+};
+use oms_schema::{
+    CharsetRules, CheckPolicy, ColumnChoice, ColumnDefinition, ConvertOptions, DataType, ForeignKeyPolicy,
+    IndexPolicy, IntegerKind, Renames,
+};
+use oms_transform::{TableShape, added_column_type};
+
+use super::or;
+use crate::choices;
+
+/// The section with its defaults.
+pub fn resolved(spec: &ProjectSpec) -> SchemaOptions {
+    let schema = spec.schema.clone().unwrap_or_default();
+    let with_schema = ConstraintMoment::Schema as i32;
+    SchemaOptions {
+        lossy: or(schema.lossy, LossyConversions::Allow as i32),
+        foreign_keys: if schema.omit_foreign_keys {
+            0
+        } else {
+            or(schema.foreign_keys, with_schema)
+        },
+        checks: or(schema.checks, with_schema),
+        ..schema
+    }
+}
+
+/// Whether an object waits for the user when its conversion loses something.
+pub fn stops_at_losses(spec: &ProjectSpec) -> bool {
+    resolved(spec).lossy() == LossyConversions::Stop
+}
+
+/// How definitions are converted.
+pub fn convert_options(spec: &ProjectSpec, selection: &[SelectedObject]) -> ConvertOptions {
+    let schema = resolved(spec);
+    let rules = |list: &[v1::NameRule]| list.iter().map(|r| (r.from.clone(), r.to.clone())).collect();
+    let mut renames = Renames::default();
+    for object in selection {
+        if let (Some(s), Some(d)) = (&object.source, &object.destination) {
+            renames.databases.insert(s.database.clone(), d.database.clone());
+            renames.tables.push((
+                TableName::new(&s.database, &s.table),
+                TableName::new(&d.database, &d.table),
+            ));
+        }
+    }
+    ConvertOptions {
+        renames,
+        charsets: CharsetRules {
+            charsets: rules(&schema.charsets),
+            collations: rules(&schema.collations),
+        },
+        indexes: if schema.postpone_indexes {
+            IndexPolicy::AfterData
+        } else {
+            IndexPolicy::WithTable
+        },
+        foreign_keys: match schema.foreign_keys() {
+            _ if schema.omit_foreign_keys => ForeignKeyPolicy::Omit,
+            ConstraintMoment::Switchover => ForeignKeyPolicy::AtSwitchover,
+            ConstraintMoment::Schema | ConstraintMoment::Unspecified => ForeignKeyPolicy::AfterTables,
+        },
+        checks: match schema.checks() {
+            ConstraintMoment::Switchover => CheckPolicy::AtSwitchover,
+            ConstraintMoment::Schema | ConstraintMoment::Unspecified => CheckPolicy::WithTable,
+        },
+        columns: choices(spec, selection)
+            .into_iter()
+            .map(|(name, shape)| (name, column_choice(shape)))
+            .collect(),
+    }
+}
+
+/// The columns that move, as schema migration needs them. Types were checked with the spec.
+fn column_choice(shape: TableShape) -> ColumnChoice {
+    let read = shape.columns_read();
+    let added = shape.added.into_iter().filter_map(|added| {
+        let ty = added_column_type(&added.ty).ok()?;
+        let charset = ty.charset().map(str::to_owned);
+        Some(ColumnDefinition {
+            charset,
+            ..ColumnDefinition::new(added.name, data_type(&ty)?)
+        })
+    });
+    ColumnChoice {
+        only: shape.columns,
+        omitted: shape.omitted,
+        added: added.collect(),
+        renamed: shape.renamed,
+        read,
+    }
+}
+
+/// The type of an added column as it is written.
+fn data_type(ty: &ColumnType) -> Option<DataType> {
+    Some(match ty {
+        ColumnType::Integer { bytes, unsigned } => DataType::Integer {
+            kind: match bytes {
+                1 => IntegerKind::TinyInt,
+                2 => IntegerKind::SmallInt,
+                3 => IntegerKind::MediumInt,
+                4 => IntegerKind::Int,
+                _ => IntegerKind::BigInt,
+            },
+            width: None,
+            unsigned: *unsigned,
+            zerofill: false,
+        },
+        ColumnType::Decimal {
+            precision,
+            scale,
+            unsigned,
+        } => DataType::Decimal {
+            precision: *precision,
+            scale: *scale,
+            unsigned: *unsigned,
+            zerofill: false,
+        },
+        ColumnType::Char { length, .. } => DataType::Char(*length),
+        ColumnType::VarChar { length, .. } => DataType::VarChar(*length),
+        ColumnType::Text { tier, .. } => DataType::Text(*tier),
+        ColumnType::Date => DataType::Date,
+        ColumnType::Time { fraction } => DataType::Time(*fraction),
+        ColumnType::DateTime { fraction } => DataType::DateTime(*fraction),
+        ColumnType::Timestamp { fraction } => DataType::Timestamp(*fraction),
+        _ => return None,
+    })
+}
+
+pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {
+    let Some(schema) = &spec.schema else { return };
+    if LossyConversions::try_from(schema.lossy).is_err() {
+        problems.push("schema.lossy: allow or stop".to_owned());
+    }
+    for (field, moment) in [("foreign_keys", schema.foreign_keys), ("checks", schema.checks)] {
+        if ConstraintMoment::try_from(moment).is_err() {
+            problems.push(format!("schema.{field}: schema or switchover"));
+        }
+    }
+    if schema.omit_foreign_keys && schema.foreign_keys() != ConstraintMoment::Unspecified {
+        problems
+            .push("schema.foreign_keys: has no effect with `omit_foreign_keys`; say one of them".to_owned());
+    }
+    for (field, rules) in [("charsets", &schema.charsets), ("collations", &schema.collations)] {
+        let mut seen = BTreeSet::new();
+        for (i, rule) in rules.iter().enumerate() {
+            if rule.from.is_empty() || rule.to.is_empty() {
+                problems.push(format!("schema.{field}[{i}]: from and to must be named"));
+            } else if rule.to == "*" {
+                problems.push(format!(
+                    "schema.{field}[{i}].to: `*` stands for what is missing, it is no name"
+                ));
+            } else if !seen.insert(rule.from.as_str()) {
+                problems.push(format!(
+                    "schema.{field}[{i}].from: {:?} is named twice",
+                    rule.from
+                ));
+            }
+        }
+    }
+}

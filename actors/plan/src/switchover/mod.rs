@@ -1,0 +1,67 @@
+//! What a switchover covers.
+
+pub mod items;
+
+use oms_core::TableName;
+use oms_meta::{MetaState, switched_over};
+use oms_proto::{
+    meta::ProjectRecord,
+    v1::{SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverItem},
+};
+
+use crate::{all_mappings, mappings};
+
+/// What the metadata says of a project that switches over.
+#[derive(Clone, Debug)]
+pub struct SwitchoverScope {
+    /// The project.
+    pub record: ProjectRecord,
+    /// Of a reverse project: the items of the switchover that ended the other direction, with the routines that it saved.
+    pub earlier: Vec<SwitchoverItem>,
+    /// Whether a project reads the destination's log already.
+    pub is_read_back: bool,
+}
+
+impl SwitchoverScope {
+    /// That of a project.
+    pub fn of(state: &MetaState, record: &ProjectRecord) -> Self {
+        let public = record.public.as_ref();
+        let forward = public.and_then(|p| state.project(&p.reverse_of)?.public.as_ref());
+        Self {
+            record: record.clone(),
+            earlier: forward
+                .and_then(switched_over)
+                .map(|s| s.items.clone())
+                .unwrap_or_default(),
+            is_read_back: public.is_some_and(|p| state.way_back(p).is_some()),
+        }
+    }
+
+    /// The switchover that is under way.
+    pub fn switchover(&self) -> Option<&Switchover> {
+        self.record.public.as_ref()?.switchovers.last()
+    }
+
+    /// Whether changes of the destination are to be replicated back afterwards.
+    pub fn has_way_back(&self) -> bool {
+        let made =
+            |s: &SwitchStep| s.kind() == SwitchStepKind::WayBack && s.state() != SwitchStepState::Skipped;
+        self.switchover().is_some_and(|s| s.steps.iter().any(made))
+    }
+
+    /// The tables at the source; of those that are merged, the first.
+    pub fn tables(&self) -> Vec<TableName> {
+        mappings(&self.record).into_iter().map(|m| m.source).collect()
+    }
+
+    /// All tables with their destinations.
+    pub fn all_tables(&self) -> Vec<(TableName, TableName)> {
+        let all = all_mappings(&self.record).into_iter();
+        all.map(|m| (m.source, m.destination)).collect()
+    }
+
+    /// The items of the switchover that is under way.
+    pub fn items(&self) -> &[SwitchoverItem] {
+        self.switchover().map_or(&[], |s| &s.items)
+    }
+}

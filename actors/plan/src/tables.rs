@@ -1,0 +1,99 @@
+//! The tables of a project, as its record has them.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use oms_charset::{Charsets, ServerCharsets};
+use oms_core::{CapturedTables, Mapping, Source, TableName};
+use oms_proto::{
+    meta::{ProjectRecord, QualifiedName},
+    v1::{ObjectKind, ObjectState},
+};
+use oms_transform::{LeftOut, MergedSource, MergedTables, ShapedSource};
+
+use crate::{NewTables, choices};
+
+/// Decodes text for row filters and verification, as the sinks do.
+pub fn server_charsets() -> Arc<dyn Charsets> {
+    Arc::new(ServerCharsets::default())
+}
+
+/// The source as far as the project has chosen rows, columns and changes of it, with the tables that it merges as one; and
+/// what the choice leaves out, counted.
+pub fn chosen(source: Arc<dyn Source>, project: &ProjectRecord) -> (Arc<dyn Source>, Option<Arc<LeftOut>>) {
+    let spec = project.public.as_ref().and_then(|p| p.spec.as_ref());
+    let choice = spec
+        .map(|spec| choices(spec, &project.selection))
+        .unwrap_or_default();
+    let (source, left_out): (Arc<dyn Source>, _) = if choice.is_empty() {
+        (source, None)
+    } else {
+        let source = ShapedSource::new(source, choice, server_charsets());
+        let left_out = source.left_out();
+        (Arc::new(source), Some(left_out))
+    };
+    let merged = merged(project);
+    if merged.is_empty() {
+        (source, left_out)
+    } else {
+        (Arc::new(MergedSource::new(source, merged)), left_out)
+    }
+}
+
+/// The tables of the project that become one at the destination.
+pub fn merged(project: &ProjectRecord) -> MergedTables {
+    let tables = all_mappings(project);
+    MergedTables::of(tables.iter().map(|m| (&m.source, &m.destination)))
+}
+
+/// A recorded name.
+pub fn table_name(name: &QualifiedName) -> TableName {
+    TableName::new(&name.database, &name.table)
+}
+
+/// All tables that the project has ever moved: what is captured must not change while it runs. Where it follows statements that define,
+/// also those that its rules select later.
+pub fn followed(project: &ProjectRecord) -> CapturedTables {
+    let tables = project.selection.iter().filter(|o| !o.view);
+    let named: BTreeSet<TableName> = tables.filter_map(|o| o.source.as_ref().map(table_name)).collect();
+    let spec = project.public.as_ref().and_then(|p| p.spec.as_ref());
+    let follows = spec.filter(|s| s.replicates_ddl());
+    // Rules that cannot be read were refused with the spec.
+    let Some(new) = follows.and_then(|spec| NewTables::of(spec).ok()) else {
+        return CapturedTables::these(named);
+    };
+    let mut databases: BTreeSet<String> = new.databases().into_keys().collect();
+    databases.extend(named.iter().map(|table| table.database.clone()));
+    let selects = move |table: &TableName| named.contains(table) || new.destination(table).is_some();
+    CapturedTables::selected(databases, Arc::new(selects))
+}
+
+/// The tables whose rows move, as [`chosen`] shows them: of tables that become one the first, which stands for all.
+pub fn mappings(project: &ProjectRecord) -> Vec<Mapping> {
+    let merged = merged(project);
+    let mut tables = all_mappings(project);
+    tables.retain(|m| !merged.is_hidden(&m.source));
+    tables
+}
+
+/// The selection without views and without what the user removed.
+pub fn all_mappings(project: &ProjectRecord) -> Vec<Mapping> {
+    let removed = |t: &QualifiedName| {
+        project.objects.iter().any(|o| {
+            o.state() == ObjectState::Removed
+                && o.kind() == ObjectKind::Table
+                && o.database == t.database
+                && o.table == t.table
+        })
+    };
+    project
+        .selection
+        .iter()
+        .filter(|o| !o.view && !o.gone)
+        .filter_map(|o| Some((o.source.as_ref()?, o.destination.as_ref()?)))
+        .filter(|(s, _)| !removed(s))
+        .map(|(s, d)| Mapping {
+            source: table_name(s),
+            destination: table_name(d),
+        })
+        .collect()
+}

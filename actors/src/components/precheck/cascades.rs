@@ -1,0 +1,141 @@
+//! What a project does about foreign keys with CASCADE and SET NULL.
+
+use oms_apply::CascadeScope;
+use oms_core::{Failure, PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, codes, listed};
+use oms_plan::{choices, table_name};
+use oms_proto::{
+    meta::SelectedObject,
+    v1::{self, ProjectSpec},
+};
+use oms_transform::MergedTables;
+
+const KEY: &str = "DB_NO_FOREIGN_KEY";
+const REPRODUCED: &str =
+    "foreign keys with CASCADE or SET NULL, whose actions are reproduced at the destination";
+/// The feature level from which nodes reproduce actions.
+const LEVEL: u32 = 7;
+
+/// Which keys the project can reproduce.
+pub(crate) fn scope(spec: &ProjectSpec, selection: &[SelectedObject]) -> CascadeScope {
+    let names: Vec<(TableName, TableName)> = selection
+        .iter()
+        .filter(|o| !o.view && !o.gone)
+        .filter_map(|o| {
+            Some((
+                table_name(o.source.as_ref()?),
+                table_name(o.destination.as_ref()?),
+            ))
+        })
+        .collect();
+    let merged = MergedTables::of(names.iter().map(|(source, destination)| (source, destination)));
+    let obstacle = if spec.publishes() {
+        Some("a queue holds no rows from which the children could be told")
+    } else if spec.conflicts.is_some() || spec.is_bidirectional() {
+        Some("the destination is written, too, so its children need not be the source's")
+    } else {
+        None
+    };
+    CascadeScope {
+        choices: choices(spec, selection),
+        merged: merged.iter().flat_map(|(_, all)| all.iter().cloned()).collect(),
+        obstacle,
+        accepted: spec.precheck.iter().flat_map(|p| &p.skip).any(|key| key == KEY),
+    }
+}
+
+/// The precheck's item about keys whose actions the source does not log.
+pub(super) async fn item(scope: &CascadeScope, source: &dyn Source, tables: &[TableName]) -> PrecheckItem {
+    let judged = async {
+        if source.logs_cascades().await? {
+            return Ok(None);
+        }
+        let tables = source.load_tables(tables).await?;
+        let keys: usize = tables.iter().map(|table| table.cascades.len()).sum();
+        Ok::<_, Failure>(Some((keys, scope.refused(tables.iter()))))
+    };
+    let mut item = PrecheckItem {
+        key: KEY,
+        side: PrecheckSide::Source,
+        status: PrecheckStatus::Passed,
+        skippable: false,
+        code: None,
+        message: String::new(),
+        action: String::new(),
+    };
+    item.message = match judged.await {
+        Ok(None) => "changes made by foreign keys are logged by this source".to_owned(),
+        Ok(Some((0, _))) => "no foreign key changes rows by itself".to_owned(),
+        Ok(Some((keys, refused))) if refused.is_empty() => {
+            format!("{REPRODUCED}: {keys}")
+        }
+        Ok(Some((_, refused))) => {
+            let code = codes::dst::CASCADE_NOT_REPRODUCIBLE;
+            (item.status, item.skippable, item.code) = (PrecheckStatus::Failed, true, Some(code));
+            code.action().clone_into(&mut item.action);
+            format!(
+                "foreign keys with CASCADE or SET NULL, whose effects this source does not log: {}",
+                listed(&refused)
+            )
+        }
+        // Other items say what is wrong with the tables; incremental synchronization judges the keys again.
+        Err(failure) => {
+            item.status = PrecheckStatus::NotChecked;
+            format!("the tables could not be read: {}", failure.detail())
+        }
+    };
+    item
+}
+
+/// Fails the item while the project's components may run on a node that would leave the actions out.
+pub(super) fn require_level(items: &mut [v1::PrecheckItem], level: u32, scope: &CascadeScope) {
+    let relies = |item: &&mut v1::PrecheckItem| item.key == KEY && item.message.starts_with(REPRODUCED);
+    if let Some(item) = items
+        .iter_mut()
+        .find(relies)
+        .filter(|_| level < LEVEL && !scope.accepted)
+    {
+        let code = codes::cluster::FEATURE_LEVEL;
+        let failed = PrecheckItem {
+            key: KEY,
+            side: PrecheckSide::Source,
+            status: PrecheckStatus::Failed,
+            skippable: true,
+            code: Some(code),
+            message: format!(
+                "the actions of foreign keys are reproduced from feature level {LEVEL} on, and the cluster has {level}"
+            ),
+            action: code.action().to_owned(),
+        };
+        *item = super::shown(&failed, &[]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn actions_are_not_promised_while_an_older_node_may_apply_them() {
+        let passes = |message: &str, level, accepted| {
+            let mut items = [v1::PrecheckItem {
+                key: KEY.to_owned(),
+                status: v1::PrecheckStatus::Passed as i32,
+                message: message.to_owned(),
+                ..Default::default()
+            }];
+            require_level(
+                &mut items,
+                level,
+                &CascadeScope {
+                    accepted,
+                    ..Default::default()
+                },
+            );
+            items[0].status() == v1::PrecheckStatus::Passed
+        };
+        assert!(!passes(REPRODUCED, 6, false));
+        assert!(passes(REPRODUCED, 7, false));
+        assert!(passes(REPRODUCED, 6, true));
+        assert!(passes("no foreign key changes rows by itself", 6, false));
+    }
+}

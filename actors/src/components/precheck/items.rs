@@ -1,0 +1,237 @@
+//! All prechecks of a spec: those of the connectors, and those that hold for every database.
+
+use std::sync::Arc;
+
+use oms_connector::{DataSource, Route, SourceDatabase, SourceOptions};
+use oms_core::{
+    Failure, META_DATABASE, Mapping, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, PrecheckSteps,
+    Projection, TableName, TableSchema, are_connected, codes, listed,
+};
+use oms_meta::has_step;
+use oms_plan::{
+    choices, label, losses, message_options,
+    options::{
+        incremental::{applies_partial_rows, start_at_us},
+        schema::stops_at_losses,
+    },
+    server_charsets, server_id, table_name,
+};
+use oms_proto::{
+    meta::SelectedObject,
+    v1::{self, ProjectSpec, StepKind},
+};
+use oms_transform::Shape;
+
+use super::{cascades, formats, merged_tables};
+
+/// Runs all prechecks that change nothing, and gives their items as the API shows them.
+///
+/// # Errors
+/// `OMS-API-0001` when a data source cannot play its part. What is wrong at a server is an item.
+pub async fn precheck_items(
+    spec: &ProjectSpec,
+    source: &DataSource,
+    destination: &DataSource,
+    selection: &[SelectedObject],
+    now_us: i64,
+) -> Result<Vec<v1::PrecheckItem>, Failure> {
+    let plan = plan(spec, selection, now_us);
+    let (database, reader) = (source.as_source()?, source.reader()?);
+    let mut route = None;
+    let mut items = match message_options(spec) {
+        Some(options) => {
+            let mapping = |(source, destination): (TableName, TableName)| Mapping { source, destination };
+            let tables: Vec<Mapping> = plan.tables.iter().cloned().map(mapping).collect();
+            let mut items = database.precheck(&plan).await;
+            items.push(formats::item(&options, &*reader, &plan.seen, &tables).await);
+            items.extend(destination.as_queue()?.precheck(spec, tables).await);
+            items
+        }
+        None => {
+            let route = route.insert(source.route_to(destination)?);
+            route.precheck(&plan, !spec.reverse_of.is_empty()).await
+        }
+    };
+    if are_connected(&items) {
+        if plan.steps.incr {
+            let tables: Vec<TableName> = plan.tables.iter().map(|(table, _)| table.clone()).collect();
+            items.push(cascades::item(&cascades::scope(spec, selection), &*reader, &tables).await);
+        }
+        if spec.merge_tables {
+            items.extend(
+                merged_tables::items(spec, reader, database.catalog(), selection, &plan.tables).await,
+            );
+        }
+        if let Some(route) = route.filter(|_| plan.steps.schema) {
+            items.push(conversions(&*route, spec, selection).await);
+        }
+        if let Some(time_us) = start_at_us(spec) {
+            items.push(start_time(spec, database, time_us).await);
+        }
+    }
+    for item in items.iter_mut().filter(|_| applies_partial_rows(spec)) {
+        if item.code == Some(codes::src::ROW_IMAGE) && item.status == PrecheckStatus::Failed {
+            item.status = PrecheckStatus::Warning;
+        }
+    }
+    let skipped = spec
+        .precheck
+        .as_ref()
+        .map(|p| p.skip.as_slice())
+        .unwrap_or_default();
+    Ok(items.iter().map(|item| shown(item, skipped)).collect())
+}
+
+fn plan(spec: &ProjectSpec, selection: &[SelectedObject], now_us: i64) -> PrecheckPlan {
+    let pairs = |views: bool| {
+        let objects = selection.iter().filter(|o| o.view == views);
+        let pair = |o: &SelectedObject| {
+            Some((
+                table_name(o.source.as_ref()?),
+                table_name(o.destination.as_ref()?),
+            ))
+        };
+        objects.filter_map(pair).collect()
+    };
+    let incr = has_step(spec, StepKind::IncrTransfer);
+    PrecheckPlan {
+        tables: pairs(false),
+        views: pairs(true),
+        steps: PrecheckSteps {
+            schema: has_step(spec, StepKind::StructTransfer),
+            full: has_step(spec, StepKind::FullTransfer),
+            incr,
+            follows_ddl: incr && spec.replicates_ddl(),
+        },
+        meta_database: META_DATABASE.to_owned(),
+        now_us,
+        merges: spec.merge_tables,
+        locks_keyless_tables: spec.full.is_some_and(|full| full.lock_keyless_tables),
+        seen: projection(spec, selection),
+    }
+}
+
+/// Tables with the columns that the spec chooses of them.
+fn projection(spec: &ProjectSpec, selection: &[SelectedObject]) -> Projection {
+    let (choices, texts) = (choices(spec, selection), server_charsets());
+    Arc::new(move |table: TableSchema| {
+        let Some(choice) = choices.get(&table.name) else {
+            return Ok(table);
+        };
+        let name = table.name.clone();
+        match Shape::new(choice, Arc::new(table), &texts) {
+            Ok(shape) => Ok(TableSchema::clone(shape.seen())),
+            Err(problems) => Err(Failure::new(codes::filter::NOT_USABLE, problems.join("; ")).context(name)),
+        }
+    })
+}
+
+/// Whether the source's log reaches back to the time from which on changes are wanted.
+async fn start_time(spec: &ProjectSpec, source: &dyn SourceDatabase, time_us: i64) -> PrecheckItem {
+    let number = server_id(&format!("{}/precheck", spec.name));
+    let found = match source.source(SourceOptions {
+        reader_id: number,
+        ..SourceOptions::default()
+    }) {
+        Ok(source) => source.position_at(time_us).await,
+        Err(failure) => Err(failure),
+    };
+    let (status, code, message, action) = match found {
+        Ok(position) => (
+            PrecheckStatus::Passed,
+            None,
+            format!("changes are taken from {position} on"),
+            "",
+        ),
+        Err(failure) => (
+            PrecheckStatus::Failed,
+            Some(failure.code()),
+            failure.detail().to_owned(),
+            "Make the project with a later `incremental.start_at`, or with the step `full` instead.",
+        ),
+    };
+    PrecheckItem {
+        key: "DB_INCR_START",
+        side: PrecheckSide::Source,
+        status,
+        skippable: false,
+        code,
+        message,
+        action: action.to_owned(),
+    }
+}
+
+/// Names what cannot be created and what is lost, before anything is executed. Schema migration itself stops at the former,
+/// where each object can be decided.
+async fn conversions(route: &dyn Route, spec: &ProjectSpec, selection: &[SelectedObject]) -> PrecheckItem {
+    let item = |status, message: String, action: &str| PrecheckItem {
+        key: "DB_SCHEMA_CONVERSION",
+        side: PrecheckSide::Both,
+        status,
+        skippable: true,
+        code: None,
+        message,
+        action: action.to_owned(),
+    };
+    let plan = match route.plan_schema(spec, selection).await {
+        Ok(plan) => plan,
+        Err(f) => return item(PrecheckStatus::NotChecked, f.text(), ""),
+    };
+    let (mut refused, mut lossy) = (Vec::new(), Vec::new());
+    for object in plan.objects {
+        let name = label(&object);
+        if let Some(error) = &object.error {
+            refused.push(format!("{name}: {}", error.message));
+        } else if losses(&object).next().is_some() {
+            lossy.push(name);
+        }
+    }
+    if refused.is_empty() && lossy.is_empty() {
+        let message = "every object can be created without a loss".to_owned();
+        return item(PrecheckStatus::Passed, message, "");
+    }
+    let mut message = Vec::new();
+    if !refused.is_empty() {
+        message.push(format!("objects that cannot be created: {}", listed(&refused)));
+    }
+    if !lossy.is_empty() {
+        message.push(format!(
+            "objects whose conversion loses something: {}",
+            listed(&lossy)
+        ));
+    }
+    let action = if refused.is_empty() && !stops_at_losses(spec) {
+        "See what is lost with `omsnode project preview --changes`; `schema.lossy: stop` makes the project wait there."
+    } else {
+        "See them with `omsnode project preview --changes`. Schema migration will stop at them, before any row moves."
+    };
+    item(PrecheckStatus::Warning, message.join("; "), action)
+}
+
+/// An item as the API shows it.
+pub(super) fn shown(item: &PrecheckItem, skipped: &[String]) -> v1::PrecheckItem {
+    let status = match item.status {
+        PrecheckStatus::Passed => v1::PrecheckStatus::Passed,
+        PrecheckStatus::Warning | PrecheckStatus::NotChecked => v1::PrecheckStatus::Warning,
+        PrecheckStatus::Failed if item.blocks(skipped) => v1::PrecheckStatus::Failed,
+        PrecheckStatus::Failed => v1::PrecheckStatus::Skipped,
+    };
+    let unchecked = if item.status == PrecheckStatus::NotChecked {
+        "not checked: "
+    } else {
+        ""
+    };
+    let code = item.code.map(|c| format!("{c} ")).unwrap_or_default();
+    v1::PrecheckItem {
+        key: item.key.to_owned(),
+        side: match item.side {
+            PrecheckSide::Source => v1::Side::Source,
+            PrecheckSide::Destination => v1::Side::Destination,
+            PrecheckSide::Both => v1::Side::Both,
+        } as i32,
+        status: status as i32,
+        skippable: item.skippable,
+        message: format!("{unchecked}{code}{}", item.message),
+        action: item.action.clone(),
+    }
+}

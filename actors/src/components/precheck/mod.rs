@@ -1,0 +1,149 @@
+//! Prechecks: both ends are looked at before anything is changed.
+
+mod cascades;
+mod formats;
+mod items;
+mod merged_tables;
+mod shared_topics;
+
+use async_trait::async_trait;
+use oms_connector::DataSource;
+use oms_core::{ClaimToken, Failure, PrecheckSide, TableName, codes};
+use oms_meta::MetaCommand;
+use oms_plan::table_name;
+use oms_proto::{
+    meta::{SelectedObject, SetPrecheckItems},
+    v1::{self, ProjectSpec},
+};
+
+use crate::{Behavior, Completion, Context, Metadata};
+pub(crate) use cascades::scope as cascade_scope;
+pub use items::precheck_items;
+use items::shown;
+pub use shared_topics::item as shared_topics;
+
+/// Runs the prechecks of a project and records their items.
+pub(crate) struct Precheck {
+    pub(crate) metadata: Metadata,
+    pub(crate) source: DataSource,
+    pub(crate) destination: DataSource,
+    pub(crate) spec: ProjectSpec,
+    pub(crate) selection: Vec<SelectedObject>,
+}
+
+/// The old source of a switchover may have been left read-only, so that nobody writes there but us. The loop test has written.
+fn read_only_for_others(items: &mut [v1::PrecheckItem], loops: &[v1::PrecheckItem]) {
+    let at_destination = |i: &v1::PrecheckItem| i.side() == v1::Side::Destination;
+    let writes = loops
+        .iter()
+        .any(|i| at_destination(i) && i.status() == v1::PrecheckStatus::Passed);
+    let refused = |i: &&mut v1::PrecheckItem| {
+        i.key == "DB_SERVICE_STATUS"
+            && at_destination(i)
+            && i.message.contains("the destination is read-only")
+    };
+    for item in items.iter_mut().filter(refused).filter(|_| writes) {
+        item.set_status(v1::PrecheckStatus::Passed);
+        item.action.clear();
+        "the destination is read-only for others; this account writes to it all the same"
+            .clone_into(&mut item.message);
+    }
+}
+
+impl Precheck {
+    /// Whether what either direction writes can be told at both ends.
+    async fn loops(&self, context: &Context) -> Result<Vec<v1::PrecheckItem>, Failure> {
+        let ends = [
+            (
+                &self.source,
+                PrecheckSide::Source,
+                self.selection.iter().map(|o| &o.source).collect::<Vec<_>>(),
+            ),
+            (
+                &self.destination,
+                PrecheckSide::Destination,
+                self.selection.iter().map(|o| &o.destination).collect(),
+            ),
+        ];
+        let mut items = Vec::new();
+        for (end, side, names) in ends {
+            let tables: Vec<TableName> = names.into_iter().flatten().map(table_name).collect();
+            let writer = ClaimToken {
+                component: context.id.clone(),
+                epoch: context.epoch,
+            };
+            let item = end.as_source()?.loop_test(writer, side, &tables).await;
+            items.push(shown(&item, &[]));
+        }
+        Ok(items)
+    }
+}
+
+#[async_trait]
+impl Behavior for Precheck {
+    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+        context.progress.advance();
+        let now_us = context.clock.now_ms().saturating_mul(1_000);
+        let mut items = precheck_items(
+            &self.spec,
+            &self.source,
+            &self.destination,
+            &self.selection,
+            now_us,
+        )
+        .await?;
+        let level = self.metadata.state()?.feature_level();
+        cascades::require_level(&mut items, level, &cascades::scope(&self.spec, &self.selection));
+        if !self.spec.reverse_of.is_empty() {
+            let loops = self.loops(context).await?;
+            read_only_for_others(&mut items, &loops);
+            items.retain(|item| loops.iter().all(|tested| tested.key != item.key));
+            items.extend(loops);
+        }
+        let state = self.metadata.latest().await?;
+        items.extend(shared_topics(
+            &state,
+            &self.spec,
+            &self.destination.record.id,
+            &self.selection,
+            context.id.project().as_str(),
+        ));
+        let failed: Vec<_> = items
+            .iter()
+            .filter(|i| i.status() == v1::PrecheckStatus::Failed)
+            .cloned()
+            .collect();
+        let passed = items.len() - failed.len();
+        context.progress.update(|p| {
+            p.objects = passed as u64;
+            p.total_objects = items.len() as u64;
+        });
+        let command = SetPrecheckItems {
+            project: context.id.project().to_string(),
+            epoch: context.epoch.0,
+            items,
+        };
+        self.metadata
+            .propose(MetaCommand::SetPrecheckItems(command))
+            .await?;
+        if failed.is_empty() {
+            return Ok(Completion::Done(format!("{passed} items")));
+        }
+        let named: Vec<_> = failed
+            .iter()
+            .map(|i| {
+                let skip = if i.skippable {
+                    " (can be skipped by name)"
+                } else {
+                    ""
+                };
+                format!("{} at {}: {}{skip}", i.key, i.side().name(), i.message)
+            })
+            .collect();
+        Err(Failure::new(codes::precheck::FAILED, named.join("; ")))
+    }
+
+    async fn remove(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+}

@@ -1,0 +1,212 @@
+//! What earlier runs and the user have decided about objects, put over a fresh plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use oms_core::{TableName, codes};
+use oms_plan::losses;
+use oms_proto::v1::{self, ErrorInfo, ObjectState, SchemaObject};
+
+use super::Phase;
+
+/// A key by which planned and recorded objects find each other: names at the source.
+pub(super) type Key = (i32, String, String, String);
+
+pub(super) fn key_of(o: &SchemaObject) -> Key {
+    (o.kind, o.database.clone(), o.table.clone(), o.part.clone())
+}
+
+pub(super) fn is(object: &SchemaObject, code: &str) -> bool {
+    object.error.as_ref().is_some_and(|e| e.code == code)
+}
+
+/// Whether it is a table that the destination has.
+pub(super) fn is_there(object: &SchemaObject, tables: &BTreeSet<TableName>) -> bool {
+    let name = TableName::new(&object.destination_database, &object.destination_table);
+    object.kind() == v1::ObjectKind::Table && tables.contains(&name)
+}
+
+/// Whether it belongs to this run.
+pub(super) fn is_due(object: &SchemaObject, phase: Phase) -> bool {
+    match phase {
+        Phase::First => !object.at_switchover && !object.postponed,
+        Phase::AfterRows => !object.at_switchover && object.postponed,
+        // The source's triggers are only listed, without statements.
+        Phase::Switchover => {
+            object.at_switchover
+                && (object.kind() != v1::ObjectKind::Trigger || !object.statements.is_empty())
+        }
+    }
+}
+
+/// Fails what would be created with a loss, unless the user has seen exactly these losses and tried again.
+pub(super) fn stop_at_losses(
+    objects: &mut [SchemaObject],
+    recorded: &BTreeMap<Key, &SchemaObject>,
+    now_ms: i64,
+) {
+    for object in objects.iter_mut() {
+        if object.state() != ObjectState::Ready || object.edited || object.at_switchover {
+            continue;
+        }
+        let named: Vec<String> = losses(object)
+            .map(|c| format!("{}: {}", c.part, c.what))
+            .collect();
+        if named.is_empty() {
+            continue;
+        }
+        // A retried object keeps its error until it has been created, also when a run is cut off in front of it.
+        let accepted = recorded
+            .get(&key_of(object))
+            .filter(|old| old.state() == ObjectState::Ready && old.conversions == object.conversions)
+            .and_then(|old| old.error.clone());
+        if accepted.is_none() {
+            object.set_state(ObjectState::Failed);
+        }
+        object.error = accepted.or_else(|| {
+            Some(ErrorInfo {
+                code: codes::schema::CONVERSION_LOSES.as_str().to_owned(),
+                message: named.join("; "),
+                failed_at_ms: now_ms,
+            })
+        });
+    }
+}
+
+/// What nodes of an older version would forget is not recorded as long as there are some.
+pub(super) fn plain(objects: Vec<SchemaObject>) -> Vec<SchemaObject> {
+    let known = |o: &SchemaObject| !matches!(o.kind(), v1::ObjectKind::Check | v1::ObjectKind::Trigger);
+    let forget = |o: SchemaObject| SchemaObject {
+        conversions: Vec::new(),
+        started_at_ms: 0,
+        ended_at_ms: 0,
+        ..o
+    };
+    objects.into_iter().filter(known).map(forget).collect()
+}
+
+/// What is recorded before an edited table is created that was not there. Found with the table there, it says who
+/// created it.
+pub(super) fn begun(object: &SchemaObject, now_ms: i64) -> SchemaObject {
+    SchemaObject {
+        error: Some(ErrorInfo {
+            code: codes::schema::OBJECT_FAILED.as_str().to_owned(),
+            message: "its statement was begun, and how it ended was not recorded".to_owned(),
+            failed_at_ms: now_ms,
+        }),
+        ..object.clone()
+    }
+}
+
+/// Puts the user's decisions from the records over a fresh plan.
+pub(super) fn overlay(
+    fresh: &mut SchemaObject,
+    recorded: &BTreeMap<Key, &SchemaObject>,
+    tables: &BTreeSet<TableName>,
+) {
+    let Some(old) = recorded.get(&key_of(fresh)) else {
+        return;
+    };
+    (fresh.started_at_ms, fresh.ended_at_ms) = (old.started_at_ms, old.ended_at_ms);
+    let differs = codes::schema::DESTINATION_DIFFERS.as_str();
+    match old.state() {
+        ObjectState::Skipped | ObjectState::Removed => {
+            fresh.set_state(old.state());
+            fresh.error = None;
+        }
+        ObjectState::Completed | ObjectState::Converted if fresh.state() == ObjectState::Completed => {
+            // Found at the destination because an earlier run created it: how is what that run said.
+            fresh.set_state(old.state());
+        }
+        ObjectState::Ready | ObjectState::Completed | ObjectState::Converted
+            if fresh.kind() == v1::ObjectKind::View && is(fresh, differs) && !is(old, differs) =>
+        {
+            // An earlier run of this project saw that there was none and created it, even if
+            // it ended before it could say so.
+            fresh.set_state(match old.state() {
+                ObjectState::Ready if fresh.notes.is_empty() => ObjectState::Completed,
+                ObjectState::Ready => ObjectState::Converted,
+                done => done,
+            });
+            fresh.error = None;
+        }
+        _ if old.edited => {
+            fresh.edited = true;
+            fresh.statements.clone_from(&old.statements);
+            let there = is(fresh, differs) || is_there(fresh, tables);
+            let created = matches!(old.state(), ObjectState::Completed | ObjectState::Converted);
+            if created && there {
+                // The user's statements made it so: they ran in an earlier run and must not run again.
+                fresh.set_state(old.state());
+                fresh.error = None;
+            } else if there && is(old, codes::schema::OBJECT_FAILED.as_str()) {
+                // The same, but that run ended before it could say so.
+                fresh.set_state(ObjectState::Converted);
+                fresh.error = None;
+            } else if !matches!(fresh.state(), ObjectState::Completed | ObjectState::Converted) {
+                fresh.set_state(ObjectState::Ready);
+                fresh.error = None;
+            }
+        }
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_meta::MetaCommand;
+    use oms_proto::meta::UpsertObjects;
+
+    use super::*;
+    use crate::components::schema_migration::RECORDS_CONVERSIONS;
+
+    fn object(kind: v1::ObjectKind) -> SchemaObject {
+        SchemaObject {
+            kind: kind as i32,
+            database: "d".into(),
+            table: "t".into(),
+            statements: vec!["CREATE TABLE t (id INT)".into()],
+            notes: vec!["something else".into()],
+            conversions: vec![v1::Conversion::default()],
+            started_at_ms: 1,
+            ended_at_ms: 2,
+            ..Default::default()
+        }
+    }
+
+    fn level(objects: Vec<SchemaObject>) -> u32 {
+        oms_meta::level_of(&MetaCommand::UpsertObjects(UpsertObjects {
+            objects,
+            ..Default::default()
+        }))
+    }
+
+    /// Beside an older node a project goes through its schema: what that node keeps is recorded, and nothing else.
+    #[test]
+    fn what_is_recorded_beside_an_older_node_is_kept_by_it() {
+        let kinds: Vec<v1::ObjectKind> = (1..).map_while(|n| v1::ObjectKind::try_from(n).ok()).collect();
+        let all: Vec<SchemaObject> = kinds.iter().map(|kind| object(*kind)).collect();
+        assert_eq!(level(all.clone()), RECORDS_CONVERSIONS);
+        let recorded = plain(all);
+        let left_out = [v1::ObjectKind::Check, v1::ObjectKind::Trigger];
+        let expected: Vec<_> = kinds.iter().filter(|k| !left_out.contains(k)).collect();
+        assert_eq!(recorded.len(), expected.len());
+        for (recorded, kind) in recorded.iter().zip(expected) {
+            let all = object(*kind);
+            assert_eq!(
+                (recorded.kind(), &recorded.statements, &recorded.notes),
+                (*kind, &all.statements, &all.notes)
+            );
+        }
+        assert_eq!(level(recorded), 1);
+    }
+
+    /// What would be passed over and does something is not made plain: it is refused.
+    #[test]
+    fn what_waits_for_the_switchover_is_never_taken_for_what_is_due() {
+        let waits = SchemaObject {
+            at_switchover: true,
+            ..object(v1::ObjectKind::ForeignKey)
+        };
+        assert_eq!(level(plain(vec![waits])), RECORDS_CONVERSIONS);
+    }
+}

@@ -1,0 +1,329 @@
+//! Schema migration: databases, tables, foreign keys, views, and indexes after the rows.
+
+mod decisions;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use oms_connector::{CreateError, DataSource, DdlWait, Route, SchemaPlan};
+use oms_core::{Failure, TableName, codes};
+use oms_meta::MetaCommand;
+use oms_plan::{label, options::schema::stops_at_losses, table_name};
+use oms_proto::{
+    meta::{SelectedObject, UpsertObjects},
+    v1::{self, ErrorInfo, ObjectState, ProjectSpec, SchemaObject},
+};
+
+use crate::{Behavior, Completion, Context, Metadata};
+use decisions::{Key, begun, is, is_due, is_there, key_of, overlay, plain, stop_at_losses};
+
+/// A session that was killed is looked for when a statement takes this long, and again whenever as much time has passed.
+const LOOK_EVERY: Duration = Duration::from_secs(15);
+
+/// Objects of one metadata command: keeps a command far below its limit.
+const BATCH_BYTES: usize = 512 << 10;
+
+/// From this feature level on, objects are recorded with their conversions.
+const RECORDS_CONVERSIONS: u32 = 4;
+
+/// Creates what the plan says.
+///
+/// Each run plans anew from the definitions of both sides, so that a run that was cut off needs no
+/// memory of it: what was created is found to be there. What the user decided about an object is
+/// taken from the recorded objects.
+pub(crate) struct SchemaMigration {
+    pub(crate) metadata: Metadata,
+    pub(crate) route: Arc<dyn Route>,
+    pub(crate) destination: DataSource,
+    pub(crate) spec: ProjectSpec,
+    pub(crate) selection: Vec<SelectedObject>,
+    /// What was recorded when the component was assigned.
+    pub(crate) recorded: Vec<SchemaObject>,
+    /// What it creates: each object has its phase.
+    pub(crate) phase: Phase,
+}
+
+/// When objects are created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// Before the rows.
+    First,
+    /// When the rows have been copied.
+    AfterRows,
+    /// When nothing is applied any more and both sides were found equal.
+    Switchover,
+}
+
+impl SchemaMigration {
+    /// Returns when no DDL of an earlier run is still under way at the destination, or when the component is cancelled.
+    async fn wait_for_ddl(&self, context: &Context) -> Result<(), Failure> {
+        let names = self.selection.iter().filter_map(|o| o.destination.as_ref());
+        let tables: Vec<TableName> = names.map(table_name).collect();
+        let tell = |wait: DdlWait| match wait {
+            DdlWait::Hidden(why) => context.log.warn(why),
+            DdlWait::Running(table) => {
+                let detail = format!("waiting for the destination to end its work on {table}");
+                context.log.info(detail.clone());
+                context.progress.update(|p| p.detail = detail);
+            }
+        };
+        let waiting = self.destination.as_destination()?.wait_for_ddl(&tables, &tell);
+        let ended = context
+            .cancel
+            .run_until_cancelled(self.watched(context, waiting))
+            .await;
+        ended.unwrap_or(Ok(()))
+    }
+
+    async fn blocking_session(&self) -> Option<Failure> {
+        self.destination.as_destination().ok()?.blocking_session().await
+    }
+
+    /// Waits for a statement, and says what it waits for where that can be seen.
+    async fn watched<T>(&self, context: &Context, statement: impl Future<Output = T>) -> T {
+        let mut statement = std::pin::pin!(statement);
+        let mut blocked = false;
+        loop {
+            tokio::select! {
+                ended = &mut statement => return ended,
+                () = tokio::time::sleep(LOOK_EVERY) => {}
+            }
+            if blocked {
+                continue;
+            }
+            if let Some(why) = self.blocking_session().await {
+                blocked = true;
+                context.log.warn(format!("{why}; waiting for it"));
+                context
+                    .progress
+                    .update(|p| p.detail = format!("{} waits: {why}", p.detail));
+            }
+        }
+    }
+
+    /// Whether the destination has by now what was to be created, and it is what this object would have become. A server
+    /// carries out a statement to its end although the client is gone: the run before this one was cut off in the middle of
+    /// it, and the plan of this run was made before it ended.
+    async fn came_meanwhile(&self, object: &SchemaObject) -> Result<bool, Failure> {
+        let SchemaPlan {
+            objects: planned,
+            existing_tables: tables,
+        } = self.route.plan_schema(&self.spec, &self.selection).await?;
+        let key = key_of(object);
+        let Some(mut fresh) = planned.into_iter().find(|o| key_of(o) == key) else {
+            return Ok(false);
+        };
+        overlay(&mut fresh, &BTreeMap::from([(key, object)]), &tables);
+        Ok(matches!(
+            fresh.state(),
+            ObjectState::Completed | ObjectState::Converted
+        ))
+    }
+
+    async fn record(
+        &self,
+        context: &Context,
+        objects: Vec<SchemaObject>,
+        replace: bool,
+    ) -> Result<(), Failure> {
+        if objects.is_empty() && !replace {
+            return Ok(());
+        }
+        let objects = if self.metadata.state()?.feature_level() < RECORDS_CONVERSIONS {
+            plain(objects)
+        } else {
+            objects
+        };
+        let mut replace = replace;
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        let mut batches = Vec::new();
+        for object in objects {
+            bytes += object.source_definition.len()
+                + object.statements.iter().map(String::len).sum::<usize>()
+                + 256;
+            batch.push(object);
+            if bytes > BATCH_BYTES {
+                batches.push(std::mem::take(&mut batch));
+                bytes = 0;
+            }
+        }
+        batches.push(batch);
+        // Replacing forgets what is not named: only possible when one command names everything.
+        replace &= batches.len() == 1;
+        for objects in batches {
+            let command = UpsertObjects {
+                project: context.id.project().to_string(),
+                epoch: context.epoch.0,
+                objects,
+                replace,
+            };
+            self.metadata.propose(MetaCommand::UpsertObjects(command)).await?;
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Behavior for SchemaMigration {
+    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+        self.wait_for_ddl(context).await?;
+        if context.cancel.is_cancelled() {
+            return Ok(Completion::Stopped);
+        }
+        let SchemaPlan {
+            objects: planned,
+            existing_tables: tables,
+        } = self.route.plan_schema(&self.spec, &self.selection).await?;
+        // A run that follows a transient failure must know what the one before it created.
+        let project = context.id.project();
+        let latest = self
+            .metadata
+            .state()?
+            .project(project.as_str())
+            .map(|p| p.objects.clone());
+        let earlier = latest.as_ref().unwrap_or(&self.recorded);
+        let recorded: BTreeMap<Key, &SchemaObject> = earlier.iter().map(|o| (key_of(o), o)).collect();
+        let mut objects = planned;
+        objects.extend(self.route.triggers(&self.selection).await?);
+        for object in &mut objects {
+            overlay(object, &recorded, &tables);
+        }
+        if stops_at_losses(&self.spec) {
+            stop_at_losses(&mut objects, &recorded, context.clock.now_ms());
+        }
+        self.record(context, objects.clone(), true).await?;
+        let total = objects.iter().filter(|o| is_due(o, self.phase)).count() as u64;
+        context.progress.update(|p| p.total_objects = total);
+        context.log.info(format!("{total} objects"));
+
+        let mut session = self.destination.as_destination()?.schema_session().await?;
+        let mut changed = Vec::new();
+        for object in objects.iter_mut().filter(|o| is_due(o, self.phase)) {
+            if context.cancel.is_cancelled() {
+                self.record(context, changed, false).await?;
+                return Ok(Completion::Stopped);
+            }
+            context.progress.update(|p| p.detail = label(object));
+            if object.kind() == v1::ObjectKind::View
+                && is(object, codes::schema::DESTINATION_DIFFERS.as_str())
+                && session.has_view(object).await?
+            {
+                object.set_state(ObjectState::Completed);
+                object.error = None;
+                changed.push(object.clone());
+            }
+            if object.state() == ObjectState::Ready {
+                // Of several statements it would not be known how many ran: those are all tried again.
+                if object.edited && object.statements.len() == 1 && !is_there(object, &tables) {
+                    let begun = begun(object, context.clock.now_ms());
+                    self.record(context, vec![begun], false).await?;
+                }
+                object.started_at_ms = context.clock.now_ms();
+                object.ended_at_ms = 0;
+                if self.phase != Phase::First {
+                    // It may take hours, and somebody may want to know which one it is.
+                    self.record(context, std::mem::take(&mut changed), false).await?;
+                    self.record(context, vec![object.clone()], false).await?;
+                }
+                let mut executed = self.watched(context, session.create(object)).await;
+                if matches!(executed, Err(CreateError::Exists(_))) {
+                    self.wait_for_ddl(context).await?;
+                    if context.cancel.is_cancelled() {
+                        self.record(context, changed, false).await?;
+                        return Ok(Completion::Stopped);
+                    }
+                    executed = if self.came_meanwhile(object).await? {
+                        Ok(())
+                    } else {
+                        // What was in the way may have been taken back.
+                        self.watched(context, session.create(object)).await
+                    };
+                }
+                object.ended_at_ms = context.clock.now_ms();
+                if executed.is_err() && object.statements.len() > 1 && !object.edited {
+                    // The statements that restore the session's settings did not run.
+                    session = self.destination.as_destination()?.schema_session().await?;
+                }
+                match executed {
+                    Ok(()) => {
+                        let converted = object.edited || !object.notes.is_empty();
+                        object.set_state(if converted {
+                            ObjectState::Converted
+                        } else {
+                            ObjectState::Completed
+                        });
+                        object.error = None;
+                    }
+                    Err(CreateError::Other(f)) if f.is_transient() => {
+                        self.record(context, changed, false).await?;
+                        return Err(f);
+                    }
+                    Err(CreateError::Exists(f) | CreateError::Other(f)) => {
+                        context.log.error(format!("{}: {f}", label(object)));
+                        object.set_state(ObjectState::Failed);
+                        object.error = Some(ErrorInfo {
+                            code: f.code().as_str().to_owned(),
+                            message: f.text(),
+                            failed_at_ms: context.clock.now_ms(),
+                        });
+                    }
+                }
+                changed.push(object.clone());
+                if changed.len() >= 64 || self.phase != Phase::First {
+                    self.record(context, std::mem::take(&mut changed), false).await?;
+                }
+            }
+            context.progress.update(|p| p.objects += 1);
+        }
+        self.record(context, changed, false).await?;
+        finish(&objects, self.phase)
+    }
+
+    async fn remove(&self, _: &Context) -> Result<(), Failure> {
+        // What was created stays: it is the user's.
+        Ok(())
+    }
+}
+
+fn finish(objects: &[SchemaObject], phase: Phase) -> Result<Completion, Failure> {
+    let mine = || objects.iter().filter(|o| is_due(o, phase));
+    let open: Vec<_> = mine()
+        .filter(|o| {
+            matches!(
+                o.state(),
+                ObjectState::Failed | ObjectState::NotObtained | ObjectState::NotSupported
+            )
+        })
+        .collect();
+    if open.is_empty() {
+        let count = |s: ObjectState| mine().filter(|o| o.state() == s).count();
+        return Ok(Completion::Done(format!(
+            "{} objects as they were, {} with conversion, {} skipped, {} removed",
+            count(ObjectState::Completed),
+            count(ObjectState::Converted),
+            count(ObjectState::Skipped),
+            count(ObjectState::Removed)
+        )));
+    }
+    let named: Vec<_> = open
+        .iter()
+        .take(3)
+        .map(|o| {
+            format!(
+                "{}: {}",
+                label(o),
+                o.error.as_ref().map(|e| e.message.as_str()).unwrap_or_default()
+            )
+        })
+        .collect();
+    Err(Failure::new(
+        codes::schema::OBJECT_FAILED,
+        format!(
+            "{} of {} objects failed: {}",
+            open.len(),
+            mine().count(),
+            named.join("; ")
+        ),
+    ))
+}

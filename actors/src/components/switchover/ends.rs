@@ -1,0 +1,90 @@
+//! Both databases of a switchover.
+
+use std::sync::Arc;
+
+use oms_connector::{DataSource, ServerObjects, SourceOptions};
+use oms_core::{
+    CapturedTables, ComponentId, ComponentKind, Failure, LoopFilter, LoopPrevention, Position, Source,
+    TableName, codes,
+};
+use oms_meta::MetaState;
+use oms_plan::{
+    SwitchoverScope, chosen, followed, mappings, options::incremental::applies_partial_rows, server_id,
+    spec_of,
+};
+use oms_proto::meta::ProjectRecord;
+
+use crate::MetadataStore;
+
+/// Both databases of a project, and what its switchover covers.
+pub struct Ends {
+    id: ComponentId,
+    pub(super) source: DataSource,
+    pub(super) destination: DataSource,
+    pub(super) scope: SwitchoverScope,
+}
+
+impl Ends {
+    /// Those that a project's record names.
+    pub fn of(
+        metadata: &dyn MetadataStore,
+        state: &MetaState,
+        record: &ProjectRecord,
+    ) -> Result<Self, Failure> {
+        let project = record.public.as_ref().map_or("", |p| p.id.as_str());
+        let project = project.parse().map_err(|e| {
+            Failure::new(codes::api::INTERNAL, format!("the project's id {project:?}")).with_source(e)
+        })?;
+        Ok(Self {
+            id: ComponentId::new(project, ComponentKind::Switchover),
+            source: metadata.data_source(state, &record.source_id)?,
+            destination: metadata.data_source(state, &record.destination_id)?,
+            scope: SwitchoverScope::of(state, record),
+        })
+    }
+
+    /// What the switchover moves besides rows.
+    pub fn server_objects(&self) -> Result<Box<dyn ServerObjects>, Failure> {
+        Ok(self
+            .source
+            .route_to(&self.destination)?
+            .server_objects(self.scope.clone()))
+    }
+
+    /// The source with the project's filters. What a reverse project writes there is no write of an application.
+    pub(super) fn reads(&self) -> Result<Arc<dyn Source>, Failure> {
+        let record = &self.scope.record;
+        let has_markers = self.source.capabilities().loop_prevention == LoopPrevention::LogMarker;
+        let source = self.source.as_source()?.source(SourceOptions {
+            reader_id: server_id(&self.id.to_string()),
+            tables: followed(record),
+            partial_rows: applies_partial_rows(&spec_of(record)),
+            loop_filter: has_markers.then(|| LoopFilter::of(self.id.project())),
+            ..SourceOptions::default()
+        })?;
+        Ok(chosen(source, record).0)
+    }
+
+    /// Where the destination's log ends, as its readers would begin there.
+    pub(super) async fn destination_end(&self) -> Result<Position, Failure> {
+        let destination = self.destination.as_source()?;
+        let folds = destination.catalog().folds_names().await?;
+        let stored = |name: TableName| match folds {
+            true => TableName::new(name.database.to_lowercase(), name.table.to_lowercase()),
+            false => name,
+        };
+        let tables = mappings(&self.scope.record)
+            .into_iter()
+            .map(|m| stored(m.destination));
+        let log = destination.source(SourceOptions {
+            reader_id: server_id(&self.id.to_string()),
+            tables: CapturedTables::these(tables),
+            ..SourceOptions::default()
+        })?;
+        log.current_position().await
+    }
+
+    pub(super) fn incr_sync(&self) -> ComponentId {
+        ComponentId::new(self.id.project().clone(), ComponentKind::IncrSync)
+    }
+}

@@ -1,0 +1,296 @@
+//! What a switchover does at the databases: checks before it, stops writes at the source, reads the source's log, and undoes.
+//!
+//! The records decide what is to be done ([`switchover_order`]); nothing is remembered here, so that the next owner goes on
+//! where this one ended.
+
+mod ends;
+mod precheck;
+mod quiet;
+mod reverse;
+
+use std::{sync::atomic::AtomicU32, time::Duration};
+
+use async_trait::async_trait;
+use oms_connector::{DataSource, ObjectsReport, PreparedTransactions};
+use oms_core::{ComponentId, Failure, Position, codes};
+use oms_meta::{MetaCommand, SwitchoverOrder, SwitchoverWork, switchover_order};
+use oms_plan::position;
+use oms_proto::{
+    meta::{ReportSwitchover, report_switchover::Outcome as Said},
+    v1::{ErrorInfo, SwitchStepKind, SwitchoverAccount, SwitchoverItem},
+};
+
+use crate::{Behavior, Completion, Context, Metadata};
+pub use ends::Ends;
+use reverse::WayBack;
+pub use reverse::missing as way_back_missing;
+
+/// Between two looks at what is to be done, where nothing changes.
+const LOOK: Duration = Duration::from_secs(2);
+/// Before trying again what the metadata refused because it had moved on.
+const MOVED_ON: Duration = Duration::from_millis(200);
+
+/// Works for the switchover of a project until it is stopped.
+pub(crate) struct Switchover {
+    metadata: Metadata,
+    /// The attempt in which the way back was last resumed.
+    resumed: AtomicU32,
+}
+
+/// What is to be reported.
+struct Report {
+    said: Said,
+    items: Vec<SwitchoverItem>,
+    accounts: Vec<SwitchoverAccount>,
+    /// Where the destination's log ends; empty: nobody asked, or it cannot be read.
+    destination_end: String,
+}
+
+impl Report {
+    fn of(outcome: fn(String) -> Said, objects: ObjectsReport) -> Self {
+        Self {
+            items: objects.items,
+            accounts: objects.accounts,
+            ..outcome(objects.summary).into()
+        }
+    }
+}
+
+impl From<Said> for Report {
+    fn from(said: Said) -> Self {
+        Self {
+            said,
+            items: Vec::new(),
+            accounts: Vec::new(),
+            destination_end: String::new(),
+        }
+    }
+}
+
+impl Switchover {
+    pub(crate) fn new(metadata: Metadata) -> Self {
+        Self {
+            metadata,
+            resumed: AtomicU32::new(0),
+        }
+    }
+
+    async fn ends(&self, id: &ComponentId) -> Result<Option<Ends>, Failure> {
+        let state = self.metadata.latest().await?;
+        let record = state.project(id.project().as_str());
+        record.map(|r| Ends::of(&*self.metadata, &state, r)).transpose()
+    }
+
+    /// Does a piece of work; `None`: there is nothing to say of it yet.
+    async fn carry_out(
+        &self,
+        context: &Context,
+        ends: &Ends,
+        order: &SwitchoverOrder,
+    ) -> Result<Option<Report>, Failure> {
+        let started = order.step.name().replace('_', "-");
+        context.progress.update(|p| p.detail = started);
+        let report = match &order.work {
+            SwitchoverWork::Precheck => {
+                self.can_come_back(ends).await?;
+                Box::pin(precheck::look(ends)).await?
+            }
+            SwitchoverWork::StopWrites {
+                set_read_only: true,
+                before: None,
+            } => {
+                let before = ends.source.write_freeze()?.current().await?;
+                context.log.info("the source's settings are noted");
+                Said::Before(before).into()
+            }
+            SwitchoverWork::StopWrites { set_read_only, .. } => {
+                if *set_read_only {
+                    // An event whose definer may write in spite of `read_only` would go on writing.
+                    ends.server_objects()?.pause_events().await?;
+                    ends.source
+                        .write_freeze()?
+                        .freeze(ends.scope.has_way_back())
+                        .await?;
+                    context.log.info("the source is read-only");
+                }
+                let stopped = ends.reads()?.current_position().await?;
+                context.log.info(format!("writes have stopped at {stopped}"));
+                Said::StoppedAt(stopped.encode()).into()
+            }
+            SwitchoverWork::LookAtLog { stop_position } => {
+                let stop = position(Some(stop_position))?
+                    .ok_or_else(|| Failure::new(codes::api::INTERNAL, "the stop position is empty"))?;
+                // Before the look, which finds those that have committed since.
+                if order.step == SwitchStepKind::ForwardStopped {
+                    Box::pin(refuse_prepared(context, &ends.source)).await?;
+                }
+                let report = self.look(context, ends, &stop).await?;
+                if order.step != SwitchStepKind::Objects {
+                    return Ok(Some(report));
+                }
+                // Nothing writes there on our behalf any more, and applications not yet: what comes behind it is theirs.
+                let destination_end = match ends.destination_end().await {
+                    Ok(end) => end.encode(),
+                    Err(failure) => {
+                        let words = "the destination's log cannot be read; its changes cannot come back";
+                        context.log.warn(format!("{words}: {failure}"));
+                        String::new()
+                    }
+                };
+                Report {
+                    destination_end,
+                    ..report
+                }
+            }
+            SwitchoverWork::CreatePrograms => {
+                Report::of(Said::ProgramsCreated, ends.server_objects()?.create().await?)
+            }
+            SwitchoverWork::ActivatePrograms => {
+                Report::of(Said::ProgramsActivated, ends.server_objects()?.activate().await?)
+            }
+            SwitchoverWork::WayBack => {
+                let way_back = WayBack {
+                    metadata: &self.metadata,
+                    ends,
+                    attempt: order.attempt,
+                    resumed: &self.resumed,
+                };
+                return Box::pin(way_back.go_on()).await;
+            }
+            SwitchoverWork::Undo { before } => {
+                let set = ends.source.write_freeze()?.restore(before).await?;
+                let events = ends.server_objects()?.resume_events().await?;
+                let words = format!("at the source {set}{events}");
+                context.log.info(words.clone());
+                Said::Undone(words).into()
+            }
+        };
+        Ok(Some(report))
+    }
+
+    /// Refuses a switchover whose way back would not start, while nothing has been stopped.
+    async fn can_come_back(&self, ends: &Ends) -> Result<(), Failure> {
+        if !ends.scope.has_way_back() {
+            return Ok(());
+        }
+        let state = self.metadata.latest().await?;
+        let now_us = self.metadata.now_ms().saturating_mul(1_000);
+        let missing = way_back_missing(&state, ends, now_us).await;
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::new(codes::switchover::NO_WAY_BACK, missing.join("; ")))
+    }
+
+    async fn look(&self, context: &Context, ends: &Ends, stop: &Position) -> Result<Report, Failure> {
+        let source = ends.reads()?;
+        Ok(match quiet::look(&*source, &ends.scope.tables(), stop).await? {
+            quiet::Seen::Quiet(until) => {
+                context.log.info(format!("the source was quiet until {until}"));
+                Said::QuietUntil(until.encode()).into()
+            }
+            quiet::Seen::Written(words) => {
+                context.log.warn(words.clone());
+                Said::Written(self.error(codes::switchover::SOURCE_WRITTEN, words)).into()
+            }
+        })
+    }
+
+    fn error(&self, code: oms_core::ErrorCode, message: String) -> ErrorInfo {
+        ErrorInfo {
+            code: code.as_str().to_owned(),
+            message,
+            failed_at_ms: self.metadata.now_ms(),
+        }
+    }
+
+    /// Reports; false when the switchover has moved on meanwhile.
+    async fn report(
+        &self,
+        context: &Context,
+        order: &SwitchoverOrder,
+        report: Report,
+    ) -> Result<bool, Failure> {
+        let body = MetaCommand::ReportSwitchover(ReportSwitchover {
+            project: context.id.project().to_string(),
+            epoch: context.epoch.0,
+            number: order.number,
+            step: order.step as i32,
+            attempt: order.attempt,
+            outcome: Some(report.said),
+            items: report.items,
+            accounts: report.accounts,
+            destination_end: report.destination_end,
+        });
+        match self.metadata.propose(body).await {
+            Ok(()) => Ok(true),
+            Err(failure) if failure.code() == codes::api::CONFLICT => Ok(false),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Does what is to be done now, if anything; how long to wait for the next change at most.
+    async fn once(&self, context: &Context) -> Result<Option<Duration>, Failure> {
+        let Some(ends) = self.ends(&context.id).await? else {
+            return Ok(Some(LOOK));
+        };
+        let Some(order) = switchover_order(&ends.scope.record) else {
+            context.progress.update(|p| p.detail.clear());
+            return Ok(Some(LOOK));
+        };
+        let undoes = matches!(order.work, SwitchoverWork::Undo { .. });
+        let report = match self.carry_out(context, &ends, &order).await {
+            Ok(Some(report)) => report,
+            Ok(None) => return Ok(Some(LOOK)),
+            // Undoing has no sub-step that could fail: the project fails with it, and goes on when it is resumed.
+            Err(failure) if failure.is_transient() || undoes => return Err(failure),
+            Err(failure) => {
+                context.log.error(failure.to_string());
+                Said::Failed(self.error(failure.code(), failure.text())).into()
+            }
+        };
+        let taken = self.report(context, &order, report).await?;
+        Ok((!taken).then_some(MOVED_ON))
+    }
+}
+
+#[async_trait]
+impl Behavior for Switchover {
+    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+        loop {
+            let changed = self.metadata.next_change();
+            let done = tokio::select! {
+                done = self.once(context) => done?,
+                () = context.cancel.cancelled() => return Ok(Completion::Stopped),
+            };
+            let Some(pause) = done else { continue };
+            tokio::select! {
+                () = context.cancel.cancelled() => return Ok(Completion::Stopped),
+                goes_on = changed => if !goes_on { return Ok(Completion::Stopped) },
+                () = tokio::time::sleep(pause) => {}
+            }
+        }
+    }
+
+    async fn remove(&self, _: &Context) -> Result<(), Failure> {
+        // It keeps nothing anywhere.
+        Ok(())
+    }
+}
+
+/// A sub-step's name as the command line has it.
+pub fn sub_step(kind: SwitchStepKind) -> String {
+    kind.name().replace('_', "-")
+}
+
+/// Refuses to end synchronization while prepared transactions of the source may still commit.
+async fn refuse_prepared(context: &Context, source: &DataSource) -> Result<(), Failure> {
+    match source.as_source()?.prepared_transactions().await? {
+        PreparedTransactions::None => {}
+        PreparedTransactions::Some(listed) => {
+            return Err(Failure::new(codes::switchover::XA_PREPARED, listed));
+        }
+        PreparedTransactions::Hidden(why) => context.log.warn(why),
+    }
+    Ok(())
+}

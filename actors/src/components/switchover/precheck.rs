@@ -1,0 +1,67 @@
+//! Before a switchover: whether the destination's lag is small, and what there is to move besides rows.
+
+use std::time::Duration;
+
+use oms_connector::ObjectsReport;
+use oms_core::{Failure, codes};
+use oms_plan::deferred;
+use oms_proto::meta::report_switchover::Outcome as Said;
+use tokio::time::Instant;
+
+use super::{Ends, Report};
+
+/// Between two looks at what has arrived.
+const ASK: Duration = Duration::from_millis(200);
+
+/// Waits for what the source's log holds now, for as long as the allowed lag.
+///
+/// # Errors
+/// `OMS-SWITCH-0001` when it has not arrived by then; `OMS-SWITCH-0006` when programs may be hidden from an account.
+pub(super) async fn look(ends: &Ends) -> Result<Report, Failure> {
+    let allowed = ends
+        .scope
+        .switchover()
+        .map_or(oms_meta::DEFAULT_MAX_LAG_SECONDS, |s| s.max_lag_seconds);
+    let allowed = Duration::from_secs(u64::from(allowed));
+    let (source, sink) = (ends.reads()?, ends.destination.sink()?);
+    let target = source.current_position().await?;
+    let began = Instant::now();
+    loop {
+        let applied = sink.applied(&ends.incr_sync()).await?;
+        if applied.is_some_and(|a| a.watermark.position >= target) {
+            break;
+        }
+        if began.elapsed() > allowed {
+            return Err(Failure::new(
+                codes::switchover::BEHIND,
+                format!(
+                    "what the source's log held up to {target} was not at the destination after {} s",
+                    allowed.as_secs()
+                ),
+            ));
+        }
+        tokio::time::sleep(ASK).await;
+    }
+    let lag = began.elapsed();
+    let deferred = deferred(&ends.scope.record.objects);
+    let said = format!(
+        "the destination had what the source's log held after {} ms; {deferred} foreign keys and checks wait",
+        lag.as_millis()
+    );
+    let objects = ends.server_objects()?;
+    let hidden = objects.hidden().await?;
+    if !hidden.is_empty() {
+        return Err(Failure::new(codes::switchover::PROGRAMS_HIDDEN, hidden.join(" ")));
+    }
+    if ends.scope.switchover().is_some_and(|s| s.moves_programs) {
+        let listed = objects.list().await?;
+        let summary = format!("{said}; {}", listed.summary);
+        return Ok(Report::of(Said::Done, ObjectsReport { summary, ..listed }));
+    }
+    let items = objects.items_for_user().await?;
+    let said = format!("{said}; {} items are left to the user", items.len());
+    Ok(Report {
+        items,
+        ..Said::Done(said).into()
+    })
+}

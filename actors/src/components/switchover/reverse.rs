@@ -1,0 +1,216 @@
+//! The way back of a switchover: the project that brings changes of the destination back to the source from then on.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use oms_core::{Failure, codes};
+use oms_meta::{MetaCommand, MetaState, switched_over};
+use oms_plan::{ReverseStart, WantedReverse, check_spec, reverse_record, server_id};
+use oms_proto::{
+    meta::{ChangeProject, CreateProject, ProjectChange, ProjectRecord, report_switchover::Outcome as Said},
+    v1::{PrecheckStatus, Project, ProjectState, Side, SourceWrites, Step, StepKind, StepState},
+};
+
+use super::{Ends, Report};
+use crate::{Metadata, precheck_items};
+
+/// The item about triggers on tables that are written. Those at the source are guarded at the end of `objects`, not before.
+const TRIGGERS: &str = "DB_TRIGGER";
+/// Said of a server that is read-only and does not log what it replicates. One that a switchover has set read-only is no replica.
+const REPLICA: &str = "looks like a replica";
+/// Characters by which the id of a way back differs from those of its family.
+const OWN: usize = 7;
+/// Characters of a project's name that its way back takes over.
+const NAME: usize = 100;
+
+/// What keeps a way back from being made or from running, as far as that can be seen while writes go on; empty: nothing.
+pub async fn missing(state: &MetaState, ends: &Ends, now_us: i64) -> Vec<String> {
+    let project = ends.scope.record.public.clone().unwrap_or_default();
+    if state.way_back(&project).is_some() {
+        return Vec::new();
+    }
+    let from = match ends.destination_end().await {
+        Ok(position) => ReverseStart::At(position),
+        Err(failure) => return vec![format!("the destination's log cannot be read: {failure}")],
+    };
+    let record = match made(state, ends, 0, from).await {
+        Ok(record) => record,
+        Err(failure) => return vec![failure.text()],
+    };
+    let spec = record.public.and_then(|p| p.spec).unwrap_or_default();
+    // What it reads is this project's destination.
+    let items = match precheck_items(&spec, &ends.destination, &ends.source, &record.selection, now_us).await
+    {
+        Ok(items) => items,
+        Err(failure) => return vec![failure.text()],
+    };
+    let opened = writes_before(state, &project).is_some_and(|before| !before.read_only);
+    let failed = items
+        .into_iter()
+        .filter(|i| i.status() == PrecheckStatus::Failed && i.key != TRIGGERS)
+        .filter(|i| !(opened && i.side() == Side::Source && i.message.contains(REPLICA)));
+    failed
+        .map(|i| {
+            let place = match i.side() {
+                Side::Source => "the destination",
+                Side::Destination => "the source",
+                Side::Both | Side::Unspecified => "both ends",
+            };
+            format!("{} at {place}: {}. {}", i.key, i.message, i.action)
+        })
+        .collect()
+}
+
+/// The record of the way back of a project's switchover.
+async fn made(
+    state: &MetaState,
+    ends: &Ends,
+    number: u32,
+    start: ReverseStart,
+) -> Result<ProjectRecord, Failure> {
+    let project = ends.scope.record.public.clone().unwrap_or_default();
+    let spec = project.spec.unwrap_or_default();
+    // The same after a crash: the metadata knows it then.
+    let own = format!("{:08x}", server_id(&format!("{}.way-back.{number}", project.id)));
+    let wanted = WantedReverse {
+        name: free_name(&spec.name, |name| state.project(name).is_some()),
+        labels: spec.labels,
+        own: own.chars().take(OWN).collect(),
+        incremental: None,
+        precheck: spec.precheck,
+        start,
+        lower_case: ends.destination.as_source()?.catalog().folds_names().await?,
+    };
+    let kinds = (ends.source.capabilities(), ends.destination.capabilities());
+    let mut record = reverse_record(&ends.scope.record, kinds, wanted)
+        .map_err(|problems| Failure::new(codes::switchover::NO_WAY_BACK, problems.join("; ")))?;
+    if let Some(spec) = record.public.as_mut().and_then(|p| p.spec.as_mut()) {
+        // Data sources may have got other names since the project was made.
+        spec.source.clone_from(&ends.destination.record.name);
+        spec.destination.clone_from(&ends.source.record.name);
+        check_spec(spec, kinds.1)?;
+    }
+    Ok(record)
+}
+
+/// Of `shop` it is `shop (reverse)`, of that `shop (forward)`, then `shop (reverse 2)`, and so on.
+fn free_name(of: &str, is_taken: impl Fn(&str) -> bool) -> String {
+    let (base, direction) = match of.strip_suffix(')').and_then(|name| name.rsplit_once(" (")) {
+        Some((base, word)) if word.starts_with("reverse") => (base, "forward"),
+        Some((base, word)) if word.starts_with("forward") => (base, "reverse"),
+        _ => (of, "reverse"),
+    };
+    let base: String = base.chars().take(NAME).collect();
+    let mut name = format!("{base} ({direction})");
+    let mut number = 2u32;
+    while is_taken(&name) {
+        name = format!("{base} ({direction} {number})");
+        number = number.saturating_add(1);
+    }
+    name
+}
+
+/// Makes the way back and sees it run.
+pub(super) struct WayBack<'a> {
+    pub(super) metadata: &'a Metadata,
+    pub(super) ends: &'a Ends,
+    pub(super) attempt: u32,
+    /// The attempt in which it was last resumed after a failure. Forgotten by the next owner, who resumes it once more.
+    pub(super) resumed: &'a AtomicU32,
+}
+
+impl WayBack<'_> {
+    /// The next move; `None`: made, or nothing to say yet.
+    ///
+    /// # Errors
+    /// `OMS-SWITCH-0005` when it has failed, or cannot be made.
+    pub(super) async fn go_on(&self) -> Result<Option<Report>, Failure> {
+        let state = self.metadata.latest().await?;
+        let own = self.ends.scope.record.public.clone().unwrap_or_default();
+        let before = writes_before(&state, &own);
+        let Some(back) = state.way_back(&own).and_then(|r| r.public.as_ref()) else {
+            // Where the way back begins is noted: what applications write from here on is behind it.
+            if let Some(before) = &before {
+                self.ends.destination.write_freeze()?.restore(before).await?;
+            }
+            let switchover = self.ends.scope.switchover().cloned().unwrap_or_default();
+            let start = ReverseStart::behind(&switchover)?;
+            let record = Some(made(&state, self.ends, switchover.number, start).await?);
+            let create = MetaCommand::CreateProject(CreateProject { record });
+            self.metadata.propose(create).await?;
+            return Ok(None);
+        };
+        let name = back.spec.as_ref().map_or(back.id.as_str(), |s| s.name.as_str());
+        let again = self.attempt > 1 && self.resumed.load(Ordering::Relaxed) != self.attempt;
+        match back.state() {
+            ProjectState::Init => self.change(back, ProjectChange::Start).await?,
+            ProjectState::Suspend | ProjectState::Failed if again => {
+                self.change(back, ProjectChange::Resume).await?;
+                self.resumed.store(self.attempt, Ordering::Relaxed);
+            }
+            ProjectState::Running if is_passed(back) => {
+                let words = format!("changes of the destination come back by project {name:?}");
+                let allowed = match before {
+                    Some(_) => "; the destination may be written as before it was set read-only",
+                    None => "",
+                };
+                return Ok(Some(Said::Done(format!("{words}{allowed}")).into()));
+            }
+            ProjectState::Running => {}
+            other => {
+                let error = back.error.clone().unwrap_or_default();
+                let why = match error.code.as_str() {
+                    "" => String::new(),
+                    code => format!(": {code} {}", error.message),
+                };
+                return Err(Failure::new(
+                    codes::switchover::NO_WAY_BACK,
+                    format!("project {name:?} is {}{why}", other.name()),
+                ));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn change(&self, project: &Project, change: ProjectChange) -> Result<(), Failure> {
+        let body = MetaCommand::ChangeProject(ChangeProject {
+            id: project.id.clone(),
+            change: change as i32,
+            ..Default::default()
+        });
+        self.metadata.propose(body).await
+    }
+}
+
+/// How a reverse project's destination could be written before the switchover of its project set it read-only.
+fn writes_before(state: &MetaState, project: &Project) -> Option<SourceWrites> {
+    let forward = state.project(&project.reverse_of)?;
+    switched_over(forward.public.as_ref()?)?.source_writes
+}
+
+/// Whether it follows: its precheck has passed, the loop test with it, and it has caught up.
+fn is_passed(project: &Project) -> bool {
+    let follows = |s: &Step| s.kind() == StepKind::IncrTransfer && s.state() == StepState::Monitoring;
+    project.steps.iter().any(follows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_go_there_and_back() {
+        let mut taken = vec!["shop".to_owned()];
+        for expected in [
+            "shop (reverse)",
+            "shop (forward)",
+            "shop (reverse 2)",
+            "shop (forward 2)",
+        ] {
+            let last = taken.last().cloned().unwrap_or_default();
+            let next = free_name(&last, |name| taken.iter().any(|t| t == name));
+            assert_eq!(next, expected);
+            taken.push(next);
+        }
+        assert_eq!(free_name("a (b)", |_| false), "a (b) (reverse)");
+    }
+}

@@ -1,0 +1,83 @@
+//! Topic creation: the schema step of a project to a queue.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use oms_core::{Failure, Mapping, MessageSink, codes};
+use oms_plan::{published_tables, topic_plan, topics};
+use oms_proto::v1::KafkaOptions;
+use oms_publish::PublishedTable;
+
+use crate::{Behavior, Completion, Context};
+
+/// How long brokers may take to learn of a topic, and how often they are asked.
+const KNOWN_WITHIN: Duration = Duration::from_secs(30);
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
+
+/// Creates the topics that are missing.
+pub(crate) struct TopicCreation {
+    queue: Arc<dyn MessageSink>,
+    options: KafkaOptions,
+    tables: Vec<PublishedTable>,
+}
+
+impl TopicCreation {
+    pub(crate) fn new(
+        queue: Arc<dyn MessageSink>,
+        options: KafkaOptions,
+        mappings: Vec<Mapping>,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            queue,
+            tables: published_tables(&options, mappings)?,
+            options,
+        })
+    }
+
+    /// Brokers learn of a new topic a moment after it was created.
+    async fn wait_for(&self, topic: &str) -> Result<(), Failure> {
+        let deadline = tokio::time::Instant::now() + KNOWN_WITHIN;
+        while self.queue.partitions(topic).await?.is_none() {
+            if tokio::time::Instant::now() > deadline {
+                let what = format!("topic `{topic}` was created, and is not known yet");
+                return Err(Failure::new(codes::dst::TRANSIENT, what));
+            }
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Behavior for TopicCreation {
+    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+        let (mut created, mut there) = (0, 0);
+        for (topic, table) in topics(&self.options, &self.tables) {
+            if context.cancel.is_cancelled() {
+                return Ok(Completion::Stopped);
+            }
+            context.progress.advance();
+            if self.queue.partitions(topic).await?.is_some() {
+                there += 1;
+                continue;
+            }
+            if self.options.existing_topics_only {
+                return Err(Failure::new(
+                    codes::message::TOPIC_MISSING,
+                    format!("topic `{topic}` of {table}, and `existing_topics_only` is set"),
+                ));
+            }
+            self.queue.create_topic(&topic_plan(topic, &self.options)).await?;
+            self.wait_for(topic).await?;
+            context.log.info(format!("created topic {topic}"));
+            created += 1;
+        }
+        Ok(Completion::Done(format!(
+            "{created} topics created, {there} were there"
+        )))
+    }
+
+    async fn remove(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+}

@@ -1,0 +1,98 @@
+//! The DDL replication of a project.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use oms_connector::DataSource;
+use oms_core::{Failure, Source, TableName, codes};
+use oms_plan::{NewTables, choices, options::schema::convert_options, position, server_charsets, table_name};
+use oms_proto::{
+    meta::{ProjectRecord, QualifiedName},
+    v1::{ObjectKind, ObjectState, ProjectSpec},
+};
+use oms_transform::TableChoices;
+
+use crate::{DdlDecision, FollowSettings, FollowedSelection};
+
+/// How definitions of a project are followed.
+pub(super) fn follow_settings(
+    project: &ProjectRecord,
+    spec: &ProjectSpec,
+    source: &DataSource,
+    destination: &DataSource,
+    log: Arc<dyn Source>,
+) -> Result<FollowSettings, Failure> {
+    let named: BTreeMap<TableName, TableName> = project
+        .selection
+        .iter()
+        .filter_map(|o| {
+            Some((
+                table_name(o.source.as_ref()?),
+                table_name(o.destination.as_ref()?),
+            ))
+        })
+        .collect();
+    let removed: BTreeSet<TableName> = project
+        .objects
+        .iter()
+        .filter(|o| {
+            o.state() == ObjectState::Removed && matches!(o.kind(), ObjectKind::Table | ObjectKind::View)
+        })
+        .map(|o| {
+            table_name(&QualifiedName {
+                database: o.database.clone(),
+                table: o.table.clone(),
+            })
+        })
+        .collect();
+    let mut joined = BTreeMap::new();
+    for j in &project.joined {
+        if let (Some(table), Some(at)) = (&j.table, position(Some(&j.position))?) {
+            joined.insert(table_name(table), at);
+        }
+    }
+    let new = NewTables::of(spec)?;
+    let mut databases: BTreeMap<String, String> = new.databases();
+    // What is created later is for the project that the objects are added to.
+    let is_sub_project = project.public.as_ref().is_some_and(|p| !p.parent.is_empty());
+    for (from, to) in &named {
+        databases.insert(from.database.clone(), to.database.clone());
+    }
+    let decisions = project.ddl_decisions.iter().map(|d| DdlDecision {
+        number: d.number,
+        decided_at_ms: d.decided_at_ms,
+        statements: d.statements.clone(),
+    });
+    let mut options = convert_options(spec, &project.selection);
+    for (from, to) in &databases {
+        options
+            .renames
+            .databases
+            .entry(from.clone())
+            .or_insert_with(|| to.clone());
+    }
+    let ports = source
+        .as_source()?
+        .ddl_ports(destination, log, options)
+        .ok_or_else(|| {
+            let (from, to) = (source.capabilities().product, destination.capabilities().product);
+            let detail = format!(
+                "incremental.ddl: DDL cannot be replicated from {from} to {to}; make the project with `stop`"
+            );
+            Failure::new(codes::api::INVALID_ARGUMENT, detail)
+        })?;
+    Ok(FollowSettings {
+        ports,
+        selection: FollowedSelection {
+            named,
+            removed,
+            joined,
+            new_tables: Arc::new(move |table| new.destination(table).filter(|_| !is_sub_project)),
+            databases,
+            choices: TableChoices::new(choices(spec, &project.selection), server_charsets()),
+        },
+        decisions: decisions.collect(),
+    })
+}

@@ -1,0 +1,110 @@
+//! The incremental synchronization of a project.
+
+use std::{sync::Arc, time::Duration};
+
+use oms_connector::SourceOptions;
+use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, TableName, codes};
+use oms_plan::{
+    choices, chosen, facts, mappings,
+    options::{conflicts::conflict_rule, incremental},
+    position, table_name,
+};
+use oms_proto::meta::{ComponentFacts, ProjectRecord};
+
+use super::{Assignment, ddl, reconciling, shared_log};
+use crate::{Behavior, IncrSync, IncrSyncSettings, Settle, components::cascade_scope};
+
+impl Assignment<'_> {
+    pub(super) fn incr_sync(&self) -> Result<Arc<dyn Behavior>, Failure> {
+        let (id, project, spec, source) = (self.id.project(), self.project, &self.spec, &self.source);
+        let filter = LoopFilter::of(id);
+        let has_markers = source.capabilities().loop_prevention == LoopPrevention::LogMarker;
+        let log = source.as_source()?.source(SourceOptions {
+            loop_filter: has_markers.then(|| filter.clone()),
+            ..self.source_options(id.as_str())
+        })?;
+        let (log, left_out) = chosen(log, project);
+        let sync = IncrSync::new(
+            log.clone(),
+            self.sink(&log)?,
+            self.factory.shelf.clone(),
+            self.sync_settings()?,
+        )
+        .leaving_out(left_out)
+        .cascading(cascade_scope(spec, &project.selection))
+        .reconciling(reconciling::how(self.metadata(), id, source, project))
+        .counting_echoes(Arc::new(move || filter.transactions()));
+        Ok(Arc::new(match spec.replicates_ddl() {
+            true => sync.following(ddl::follow_settings(
+                project,
+                spec,
+                source,
+                &self.destination,
+                log,
+            )?),
+            false => sync,
+        }))
+    }
+
+    fn sync_settings(&self) -> Result<IncrSyncSettings, Failure> {
+        let (project, spec, source) = (self.project, &self.spec, self.source.capabilities());
+        let store = facts(project, ComponentKind::Store).unwrap_or_default();
+        let import = facts(project, ComponentKind::FullImport).unwrap_or_default();
+        let start = position(Some(&store.store_start))?.ok_or_else(|| {
+            Failure::new(
+                codes::api::INTERNAL,
+                "the Store has not recorded its start position",
+            )
+        })?;
+        // RocketMQ may have forgotten the checkpoint; then it goes on where the component was known to be last.
+        let noted = facts(project, ComponentKind::IncrSync).filter(|_| spec.rocketmq.is_some());
+        let start = position(noted.as_ref().map(|f| f.applied.as_str()))?.unwrap_or(start);
+        Ok(IncrSyncSettings {
+            tables: mappings(project),
+            start,
+            safe_until: position(Some(&import.safe_until))?,
+            snapshots: snapshots(project, &import)?,
+            config: incremental::config(spec, source),
+            log_project: shared_log::read_by(project),
+            publishes: spec.publishes(),
+            conflicts: spec.conflicts.as_ref().map(conflict_rule),
+            caught_up: Duration::from_secs(incremental::resolved(spec, source).caught_up_seconds.into()),
+            settle: match project.settle {
+                true => Some(Settle {
+                    behind: position(Some(&project.settle_behind))?,
+                }),
+                false => None,
+            },
+            always_safe: if spec.is_bidirectional() && source.net_changes && spec.conflicts.is_none() {
+                // A row that both directions wrote between two snapshots comes as it is, whether the other end has it or not.
+                mappings(project).into_iter().map(|m| m.source).collect()
+            } else {
+                let filtered = choices(spec, &project.selection).into_iter();
+                let filtered = filtered.filter(|(_, choice)| !choice.changes.is_all());
+                filtered.map(|(name, _)| name).collect()
+            },
+        })
+    }
+}
+
+/// The tables whose rows at the destination hold all changes up to a position, with that position.
+fn snapshots(
+    project: &ProjectRecord,
+    import: &ComponentFacts,
+) -> Result<Vec<(TableName, Position)>, Failure> {
+    let mut snapshots = Vec::new();
+    for s in &import.snapshots {
+        if let (Some(table), Some(p)) = (&s.table, position(Some(&s.position))?) {
+            snapshots.push((table_name(table), p));
+        }
+    }
+    // Of a table that joined, a sub-project has applied what is before that position; it counts instead of earlier ones.
+    for j in &project.joined {
+        if let (Some(table), Some(p)) = (&j.table, position(Some(&j.position))?) {
+            let name = table_name(table);
+            snapshots.retain(|(other, _)| *other != name);
+            snapshots.push((name, p));
+        }
+    }
+    Ok(snapshots)
+}

@@ -1,0 +1,130 @@
+//! From a project's record to the work of its components.
+
+mod ddl;
+mod full_import;
+mod incr_sync;
+mod reconciling;
+mod shared_log;
+mod sink;
+mod store;
+mod verification;
+
+use std::{path::PathBuf, sync::Arc};
+
+use oms_connector::{DataSource, SourceOptions};
+use oms_core::{ComponentId, ComponentKind, Failure};
+use oms_plan::{mappings, message_options, options::incremental::applies_partial_rows, server_id, spec_of};
+use oms_proto::{
+    meta::{ComponentRecord, ProjectRecord},
+    v1::{ProjectSpec, StepKind},
+};
+
+use crate::{
+    Behavior, Metadata, Shelf,
+    components::{Phase, Precheck, SchemaMigration, Switchover, TopicCreation},
+};
+
+/// Builds the work of components.
+pub struct ComponentFactory {
+    /// The metadata.
+    pub metadata: Metadata,
+    /// Where change logs are found.
+    pub shelf: Arc<Shelf>,
+    /// The directory that has a directory for each change log of this node.
+    pub logs_dir: PathBuf,
+    /// Free bytes that change logs leave to others on their disk.
+    pub reserve_bytes: u64,
+}
+
+/// A component that is assigned to this node, with all that it is built from.
+struct Assignment<'a> {
+    factory: &'a ComponentFactory,
+    id: &'a ComponentId,
+    project: &'a ProjectRecord,
+    component: &'a ComponentRecord,
+    spec: ProjectSpec,
+    source: DataSource,
+    destination: DataSource,
+}
+
+impl ComponentFactory {
+    /// The work of a component as its project's record wants it. Connects to nothing.
+    ///
+    /// # Errors
+    /// When a data source cannot be opened or cannot play its part, or the record lacks what an earlier step must have left.
+    pub fn build(
+        &self,
+        id: &ComponentId,
+        project: &ProjectRecord,
+        component: &ComponentRecord,
+    ) -> Result<Arc<dyn Behavior>, Failure> {
+        let state = self.metadata.state()?;
+        let assignment = Assignment {
+            factory: self,
+            id,
+            project,
+            component,
+            spec: spec_of(project),
+            source: self.metadata.data_source(&state, &project.source_id)?,
+            destination: self.metadata.data_source(&state, &project.destination_id)?,
+        };
+        match id.kind() {
+            ComponentKind::Precheck => Ok(assignment.precheck()),
+            ComponentKind::SchemaMigration => assignment.schema_migration(),
+            ComponentKind::Store => assignment.store(),
+            ComponentKind::FullImport => assignment.full_import(),
+            ComponentKind::IncrSync => assignment.incr_sync(),
+            ComponentKind::FullVerification => assignment.verification(),
+            ComponentKind::Switchover => Ok(Arc::new(Switchover::new(self.metadata.clone()))),
+        }
+    }
+}
+
+impl Assignment<'_> {
+    fn metadata(&self) -> Metadata {
+        self.factory.metadata.clone()
+    }
+
+    /// How the project reads its source; `reader` is the name from which its number at the server is derived.
+    fn source_options(&self, reader: &str) -> SourceOptions {
+        SourceOptions {
+            reader_id: server_id(reader),
+            partial_rows: applies_partial_rows(&self.spec),
+            ..SourceOptions::default()
+        }
+    }
+
+    fn precheck(self) -> Arc<dyn Behavior> {
+        Arc::new(Precheck {
+            metadata: self.metadata(),
+            source: self.source,
+            destination: self.destination,
+            spec: self.spec,
+            selection: self.project.selection.clone(),
+        })
+    }
+
+    fn schema_migration(self) -> Result<Arc<dyn Behavior>, Failure> {
+        if let Some(options) = message_options(&self.spec) {
+            let queue = self.destination.as_queue()?.sink(&self.spec);
+            return Ok(Arc::new(TopicCreation::new(
+                queue,
+                options,
+                mappings(self.project),
+            )?));
+        }
+        Ok(Arc::new(SchemaMigration {
+            metadata: self.metadata(),
+            route: self.source.route_to(&self.destination)?,
+            destination: self.destination,
+            spec: self.spec,
+            selection: self.project.selection.clone(),
+            recorded: self.project.objects.clone(),
+            phase: match self.component.step() {
+                StepKind::IndexTransfer => Phase::AfterRows,
+                StepKind::TransferAppSwitch => Phase::Switchover,
+                _ => Phase::First,
+            },
+        }))
+    }
+}

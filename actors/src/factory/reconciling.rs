@@ -1,0 +1,54 @@
+//! What is done where a source has lost the changes that follow.
+
+use std::sync::Arc;
+
+use oms_connector::{DataSource, SourceOptions};
+use oms_core::{ComponentKind, Position};
+use oms_plan::{chosen, facts, followed, server_charsets};
+use oms_proto::{meta::ProjectRecord, v1::LostChanges};
+use oms_types::ProjectId;
+
+use crate::{Live, Metadata, Reconciling};
+
+/// Whether the project compares all rows then, as it is now. Not before incremental synchronization has begun: until then the
+/// destination holds no state of the source.
+pub(super) fn is_wanted(metadata: Metadata, project: &ProjectId) -> Live<bool> {
+    let project = project.to_string();
+    Live::new(move || {
+        let Ok(state) = metadata.state() else { return false };
+        let Some(record) = state.project(&project) else {
+            return false;
+        };
+        let spec = record.public.as_ref().and_then(|p| p.spec.as_ref());
+        let asked = spec
+            .and_then(|s| s.incremental)
+            .is_some_and(|i| i.lost_changes() == LostChanges::Reconcile);
+        asked && facts(record, ComponentKind::IncrSync).is_some_and(|f| !f.applied.is_empty())
+    })
+}
+
+/// How incremental synchronization compares all rows. `None`: the source cannot show them as they were.
+pub(super) fn how(
+    metadata: Metadata,
+    project: &ProjectId,
+    source: &DataSource,
+    record: &ProjectRecord,
+) -> Option<Reconciling> {
+    if !source.capabilities().as_of_reads {
+        return None;
+    }
+    let (source, record) = (source.clone(), record.clone());
+    let as_of = move |position: &Position| {
+        let rows = source.as_source()?.source(SourceOptions {
+            tables: followed(&record),
+            as_of: Some(position.clone()),
+            ..SourceOptions::default()
+        })?;
+        Ok(chosen(rows, &record).0)
+    };
+    Some(Reconciling {
+        wanted: is_wanted(metadata, project),
+        as_of: Arc::new(as_of),
+        charsets: server_charsets(),
+    })
+}

@@ -1,0 +1,75 @@
+//! Change logs that several projects read, as the metadata has them.
+
+use oms_core::{ComponentKind, Position};
+use oms_plan::{
+    facts,
+    options::incremental::{retention, start_at_us},
+};
+use oms_proto::meta::ProjectRecord;
+use oms_types::ProjectId;
+
+use crate::{Live, LogReaders, Metadata, log_consumer};
+
+/// Whether a project's start lies in the log that it reads with others; `None` while it has no start.
+fn shares(project: &ProjectRecord) -> Option<bool> {
+    let store = facts(project, ComponentKind::Store)?;
+    (!store.store_start.is_empty()).then_some(store.shares_log)
+}
+
+/// The project whose change log this one reads, if that is not its own.
+pub(super) fn read_by(project: &ProjectRecord) -> Option<ProjectId> {
+    if shares(project) != Some(true) {
+        return None;
+    }
+    project.log_project.parse().ok()
+}
+
+/// As [`shares`], asked when it is wanted.
+pub(super) fn decided(metadata: Metadata, project: &ProjectId) -> Live<Option<bool>> {
+    let project = project.to_string();
+    Live::new(move || shares(metadata.state().ok()?.project(&project)?))
+}
+
+/// The earliest time from which on a reader of the log wants changes; `None`: none from before it started.
+pub(super) fn earliest(metadata: &Metadata, log: &ProjectId) -> Option<i64> {
+    let state = metadata.state().ok()?;
+    let specs = state
+        .log_readers(log.as_str())
+        .filter_map(|r| r.public.as_ref()?.spec.as_ref());
+    specs.filter_map(start_at_us).min()
+}
+
+/// Who reads the log that a project keeps, and what each needs of it: what follows the changes that it noted as applied, or its
+/// start. Those with a log of their own are none.
+pub(super) fn readers(metadata: Metadata, log: &ProjectId) -> Live<LogReaders> {
+    let (log, last) = (log.clone(), parking_lot::Mutex::new(LogReaders::default()));
+    Live::new(move || {
+        // A state that cannot be read says nothing: nobody is forgotten for it.
+        let Ok(state) = metadata.state() else {
+            return last.lock().clone();
+        };
+        let mut readers = LogReaders::default();
+        for record in state.log_readers(log.as_str()) {
+            let Some(public) = &record.public else { continue };
+            let Ok(id) = public.id.parse::<ProjectId>() else {
+                continue;
+            };
+            let shares = shares(record);
+            if shares == Some(false) {
+                continue;
+            }
+            let applied = facts(record, ComponentKind::IncrSync).unwrap_or_default().applied;
+            let start = facts(record, ComponentKind::Store)
+                .unwrap_or_default()
+                .store_start;
+            let needed = if applied.is_empty() { start } else { applied };
+            let position = Position::decode(&needed).ok().filter(|_| shares == Some(true));
+            readers.needs.insert(log_consumer(&log, &id), position);
+            readers.retention = readers
+                .retention
+                .max(public.spec.as_ref().map(retention).unwrap_or_default());
+        }
+        readers.clone_into(&mut last.lock());
+        readers
+    })
+}

@@ -1,0 +1,59 @@
+//! What full import and incremental synchronization write to.
+
+use std::sync::Arc;
+
+use oms_connector::SinkSettings;
+use oms_core::{ComponentId, ComponentKind, Failure, ProjectId, Sink, Source};
+use oms_plan::{mappings, message_options, publication};
+use oms_proto::{meta::ProjectRecord, v1::ObjectChangeState};
+use oms_publish::TopicSink;
+
+use super::Assignment;
+
+impl Assignment<'_> {
+    /// The destination's tables, or the topics for the tables of `source`.
+    pub(super) fn sink(&self, source: &Arc<dyn Source>) -> Result<Arc<dyn Sink>, Failure> {
+        let spec = &self.spec;
+        let Some(options) = message_options(spec) else {
+            let settings = SinkSettings {
+                bidirectional: spec.is_bidirectional(),
+            };
+            return Ok(self.destination.as_destination()?.sink(settings));
+        };
+        let (queue, origin) = (
+            self.destination.as_queue()?,
+            self.source.as_source()?.message_origin(),
+        );
+        let mut publication = publication(spec, &options, &origin, mappings(self.project))?;
+        publication.registry = queue.schema_registry(spec)?;
+        let metadata = self.metadata();
+        let clock = Arc::new(move || metadata.now_ms());
+        let sink = TopicSink::new(queue.sink(spec), source.clone(), publication, clock);
+        Ok(Arc::new(sink.after(predecessors(self.id, self.project))))
+    }
+}
+
+/// The components that may have written to a component's topics before it: it must use the same partitions.
+///
+/// Those are full import before incremental synchronization, the project before its sub-project, and the sub-project before the
+/// project that takes its tables in. The project claims while it holds for them, when the sub-project still has its notes.
+fn predecessors(id: &ComponentId, project: &ProjectRecord) -> Vec<ComponentId> {
+    let public = project.public.as_ref();
+    let parent = public.map(|p| p.parent.as_str()).filter(|p| !p.is_empty());
+    let joins = public
+        .and_then(|p| p.changes.last())
+        .filter(|c| c.state() == ObjectChangeState::Integrating)
+        .map(|c| c.sub_project.as_str());
+    let mut all = Vec::new();
+    if id.kind() == ComponentKind::IncrSync {
+        all.push(ComponentId::new(id.project().clone(), ComponentKind::FullImport));
+    }
+    for other in parent.into_iter().chain(joins) {
+        let Ok(other) = other.parse::<ProjectId>() else {
+            continue;
+        };
+        all.push(ComponentId::new(other.clone(), ComponentKind::IncrSync));
+        all.push(ComponentId::new(other, ComponentKind::FullImport));
+    }
+    all
+}

@@ -1,0 +1,57 @@
+//! The Store of a project.
+
+use std::sync::Arc;
+
+use oms_connector::SourceOptions;
+use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention};
+use oms_plan::{facts, followed, log_family, options::incremental, position};
+
+use super::{Assignment, reconciling, shared_log};
+use crate::{Behavior, SharedStore, Store, StoreSettings};
+
+impl Assignment<'_> {
+    pub(super) fn store(&self) -> Result<Arc<dyn Behavior>, Failure> {
+        let (id, project, spec) = (self.id.project(), self.project, &self.spec);
+        let applied = facts(project, ComponentKind::IncrSync).map(|f| f.applied);
+        let settings = StoreSettings {
+            dir: self.factory.logs_dir.join(id.as_str()),
+            log_family: log_family(id.as_str()),
+            reserve_bytes: self.factory.reserve_bytes,
+            retention: incremental::retention(spec),
+            start: match position(self.component.facts.as_ref().map(|f| f.store_start.as_str()))? {
+                Some(start) => Some(start),
+                None => position(Some(&project.log_start))?,
+            },
+            start_at_us: incremental::start_at_us(spec),
+            readers: None,
+            applied: position(applied.as_deref())?,
+        };
+        let capabilities = self.source.capabilities();
+        // A journal is read while changes are captured; markers only when they are decoded.
+        let reads_journal =
+            spec.is_bidirectional() && capabilities.loop_prevention == LoopPrevention::Journal;
+        let source = self.source.as_source()?.source(SourceOptions {
+            tables: followed(project),
+            loop_filter: reads_journal.then(|| LoopFilter::of(id)),
+            ..self.source_options(id.as_str())
+        })?;
+        let shelf = self.factory.shelf.clone();
+        if project.keeps_log {
+            let settings = StoreSettings {
+                readers: Some(shared_log::readers(self.metadata(), id)),
+                start_at_us: shared_log::earliest(&self.factory.metadata, id),
+                ..settings
+            };
+            return Ok(Arc::new(Store::new(source, shelf, settings)));
+        }
+        if let Ok(log) = project.log_project.parse() {
+            let decided = shared_log::decided(self.metadata(), id);
+            return Ok(Arc::new(SharedStore::new(source, shelf, log, settings, decided)));
+        }
+        let store = Store::new(source, shelf, settings);
+        Ok(Arc::new(match capabilities.as_of_reads {
+            true => store.beginning_anew(reconciling::is_wanted(self.metadata(), id)),
+            false => store,
+        }))
+    }
+}

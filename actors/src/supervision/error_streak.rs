@@ -1,0 +1,91 @@
+//! The errors after which a component was restarted, for observers.
+
+use std::time::Duration;
+
+use oms_core::{ErrorCode, Failure, codes};
+use tokio::time::Instant;
+
+use crate::{Progress, Retrying, Trouble};
+
+/// The errors after which a component was restarted.
+#[derive(Debug)]
+pub(super) struct ErrorStreak {
+    healthy_after: Duration,
+    pub(super) count: u64,
+    /// The last of them, in full.
+    pub(super) last: Option<String>,
+    retrying: Option<Retrying>,
+    /// Of the errors without progress between them: when they began, when the newest came, and which it was.
+    lasting: Option<(Instant, Instant, ErrorCode)>,
+    /// When the present run began, and from where; none between two runs.
+    run: Option<(Instant, Progress)>,
+}
+
+impl ErrorStreak {
+    pub(super) fn new(healthy_after: Duration) -> Self {
+        Self {
+            healthy_after,
+            count: 0,
+            last: None,
+            retrying: None,
+            lasting: None,
+            run: None,
+        }
+    }
+
+    pub(super) fn begin_run(&mut self, progress: Progress) {
+        self.run = Some((Instant::now(), progress));
+    }
+
+    /// The run has ended with an error.
+    pub(super) fn note(&mut self, error: &Failure, progress: &Progress) {
+        if self.has_recovered(progress) {
+            self.lasting = None;
+        }
+        let now = Instant::now();
+        self.count += 1;
+        self.last = Some(error.to_string());
+        self.retrying = Some(error.into());
+        self.run = None;
+        // A stall moves no component: on another node the watchdog's limit would begin short again.
+        self.lasting = (error.code() != codes::apply::STALLED).then(|| {
+            let noticed_late = now.checked_sub(error.lasting()).unwrap_or(now);
+            (
+                self.lasting.map_or(noticed_late, |(since, ..)| since),
+                now,
+                error.code(),
+            )
+        });
+    }
+
+    /// The last error, unless the component works again.
+    pub(super) fn retrying(&self, progress: &Progress) -> Option<Retrying> {
+        self.retrying.clone().filter(|_| !self.has_recovered(progress))
+    }
+
+    /// How long errors have lasted, unless the component works again. A single error has not lasted unless it says so: only its
+    /// repetition shows that.
+    pub(super) fn trouble(&self, progress: &Progress) -> Option<Trouble> {
+        let (since, newest, code) = self.lasting.filter(|_| !self.has_recovered(progress))?;
+        Some(Trouble {
+            lasting: newest.duration_since(since),
+            code,
+        })
+    }
+
+    /// Whether the present run shows that the component works again. After a stall, time does not while it has work.
+    fn has_recovered(&self, progress: &Progress) -> bool {
+        let stalled = self
+            .retrying
+            .as_ref()
+            .is_some_and(|r| r.code == codes::apply::STALLED);
+        self.run.as_ref().is_some_and(|(began, then)| {
+            let moved = progress.rows != then.rows
+                || progress.bytes != then.bytes
+                || progress.objects != then.objects
+                || progress.position != then.position
+                || progress.applied != then.applied;
+            moved || began.elapsed() >= self.healthy_after && !(stalled && progress.work.is_some())
+        })
+    }
+}

@@ -1,0 +1,235 @@
+//! The components of one node, each under a supervisor.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use oms_core::{ComponentId, Epoch};
+use parking_lot::Mutex;
+use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
+use thiserror::Error;
+use tokio_util::sync::CancellationToken;
+
+use super::supervisor::{Control, Flags, Supervisor};
+use crate::{Behavior, Clock, ComponentLog, Context, Observation, ProgressCell, Reporter, RestartPolicy};
+
+/// How long a component that is forgotten may take to stop.
+const FORGET_GRACE: Duration = Duration::from_secs(10);
+
+/// Why the host could not do something.
+#[derive(Debug, Error)]
+pub enum HostError {
+    /// The actor system did not start or answer.
+    #[error("the component's actor does not answer: {0}")]
+    Actor(String),
+    /// Already running here under another epoch.
+    #[error("{0} is running here under epoch {1}; stop it first")]
+    Running(ComponentId, Epoch),
+}
+
+/// Root of the supervisors. One that fails takes its worker with it, and no other.
+struct Root;
+
+impl Actor for Root {
+    type Msg = ();
+    type State = ();
+    type Arguments = ();
+
+    async fn pre_start(&self, _: ActorRef<()>, (): ()) -> Result<(), ActorProcessingErr> {
+        Ok(())
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        _: ActorRef<()>,
+        event: SupervisionEvent,
+        (): &mut (),
+    ) -> Result<(), ActorProcessingErr> {
+        // A supervisor fails only through a defect. Its component is then not listed, so the node agent starts it again.
+        if let SupervisionEvent::ActorFailed(cell, error) = event {
+            tracing::error!(actor = ?cell.get_name(), "a supervisor failed: {error}");
+        }
+        Ok(())
+    }
+}
+
+struct Entry {
+    epoch: Epoch,
+    flags: Arc<Flags>,
+    actor: ActorRef<Control>,
+    context: Context,
+}
+
+/// Runs the components of one node.
+///
+/// At most one actor per component. Starting is refused while the component runs under another
+/// epoch, so that two workers of one component never overlap on a node.
+pub struct ComponentHost {
+    root: ActorRef<()>,
+    clock: Arc<dyn Clock>,
+    policy: RestartPolicy,
+    entries: Mutex<BTreeMap<ComponentId, Entry>>,
+}
+
+impl ComponentHost {
+    /// Starts the root actor.
+    pub async fn start(clock: Arc<dyn Clock>, policy: RestartPolicy) -> Result<Self, HostError> {
+        let (root, _) = Actor::spawn(None, Root, ())
+            .await
+            .map_err(|e| HostError::Actor(e.to_string()))?;
+        Ok(Self {
+            root,
+            clock,
+            policy,
+            entries: Mutex::new(BTreeMap::new()),
+        })
+    }
+
+    /// Starts a component. Does nothing if it runs here under this epoch.
+    pub async fn run(
+        &self,
+        id: ComponentId,
+        epoch: Epoch,
+        behavior: Arc<dyn Behavior>,
+        reporter: Arc<dyn Reporter>,
+    ) -> Result<(), HostError> {
+        let log = match self.entries.lock().get(&id) {
+            Some(entry) if alive(entry) && entry.epoch == epoch && !halted(entry) => return Ok(()),
+            Some(entry) if alive(entry) && !entry.flags.ended.load(Ordering::Acquire) => {
+                return Err(HostError::Running(id, entry.epoch));
+            }
+            // The log goes on over restarts: what happened before is what users look for.
+            Some(entry) => entry.context.log.clone(),
+            None => Arc::new(ComponentLog::new(id.clone(), self.clock.clone())),
+        };
+        let context = Context {
+            id: id.clone(),
+            epoch,
+            cancel: CancellationToken::new(),
+            reporter,
+            log,
+            progress: Arc::new(ProgressCell::default()),
+            clock: self.clock.clone(),
+        };
+        context.log.info(format!("starting under epoch {epoch}"));
+        let flags = Arc::new(Flags::default());
+        let supervisor = Supervisor {
+            behavior,
+            context: context.clone(),
+            policy: self.policy,
+            flags: flags.clone(),
+        };
+        let (actor, _) = Actor::spawn_linked(None, supervisor, (), self.root.get_cell())
+            .await
+            .map_err(|e| HostError::Actor(e.to_string()))?;
+        let old = self.entries.lock().insert(
+            id,
+            Entry {
+                epoch,
+                flags,
+                actor,
+                context,
+            },
+        );
+        if let Some(old) = old {
+            old.actor.stop(None);
+        }
+        Ok(())
+    }
+
+    /// Stops a component and waits until its worker has ended. Does nothing for one that is not here.
+    pub async fn stop(&self, id: &ComponentId) -> Result<(), HostError> {
+        let actor = self.entries.lock().get(id).map(|e| e.actor.clone());
+        match actor {
+            Some(actor) => ractor::call!(actor, Control::Stop).map_err(|e| HostError::Actor(e.to_string())),
+            None => Ok(()),
+        }
+    }
+
+    /// The same, but a worker that has not ended after `grace` is ended where it stands: its future is
+    /// dropped, which closes its connections, and a run that comes later mends what it left.
+    pub async fn stop_within(&self, id: &ComponentId, grace: Duration) -> Result<(), HostError> {
+        let actor = self.entries.lock().get(id).map(|e| e.actor.clone());
+        let Some(actor) = actor else { return Ok(()) };
+        let stop = async { ractor::call!(actor, Control::Stop).map_err(|e| HostError::Actor(e.to_string())) };
+        let mut stop = std::pin::pin!(stop);
+        if let Ok(stopped) = tokio::time::timeout(grace, &mut stop).await {
+            return stopped;
+        }
+        let _ = actor.send_message(Control::Abort);
+        stop.await
+    }
+
+    /// Stops all components at once without reporting it, because this node may not run any for now. Their
+    /// assignments stand, and [`ComponentHost::run`] starts them again under the same epochs. Returns when the
+    /// last worker has ended, which those are made to that need longer than `grace`.
+    pub async fn halt(&self, grace: Duration) {
+        let ids: Vec<_> = {
+            let entries = self.entries.lock();
+            let running = entries
+                .iter()
+                .filter(|(_, e)| !e.flags.ended.load(Ordering::Acquire));
+            running
+                .map(|(id, e)| {
+                    e.flags.silent.store(true, Ordering::Release);
+                    e.context.log.warn("this node's lease has run out; stopping");
+                    id.clone()
+                })
+                .collect()
+        };
+        futures::future::join_all(ids.iter().map(|id| self.stop_within(id, grace))).await;
+    }
+
+    /// Stops a component and forgets it.
+    pub async fn forget(&self, id: &ComponentId) -> Result<(), HostError> {
+        self.stop_within(id, FORGET_GRACE).await?;
+        let entry = self.entries.lock().remove(id);
+        if let Some(entry) = entry {
+            entry.actor.stop(None);
+        }
+        Ok(())
+    }
+
+    /// Stops all components and waits for them.
+    pub async fn shutdown(&self) {
+        let ids: Vec<_> = self.entries.lock().keys().cloned().collect();
+        futures::future::join_all(ids.iter().map(|id| self.stop(id))).await;
+        self.root.stop(None);
+    }
+
+    /// A reading of a component that is here.
+    pub async fn observe(&self, id: &ComponentId) -> Option<Observation> {
+        let actor = self.entries.lock().get(id).map(|e| e.actor.clone())?;
+        ractor::call!(actor, Control::Observe).ok()
+    }
+
+    /// The log of a component that is or was here.
+    pub fn log(&self, id: &ComponentId) -> Option<Arc<ComponentLog>> {
+        self.entries.lock().get(id).map(|e| e.context.log.clone())
+    }
+
+    /// The components here with their epochs, those that have ended included, but not those that were
+    /// halted and have not been started again, nor those whose supervisor has failed.
+    pub fn list(&self) -> Vec<(ComponentId, Epoch)> {
+        self.entries
+            .lock()
+            .iter()
+            .filter(|(_, e)| alive(e) && !halted(e))
+            .map(|(id, e)| (id.clone(), e.epoch))
+            .collect()
+    }
+}
+
+/// Ended only because this node had to stop everything.
+fn halted(entry: &Entry) -> bool {
+    entry.flags.ended.load(Ordering::Acquire) && entry.flags.silent.load(Ordering::Acquire)
+}
+
+fn alive(entry: &Entry) -> bool {
+    !matches!(
+        entry.actor.get_status(),
+        ractor::ActorStatus::Stopping | ractor::ActorStatus::Stopped
+    )
+}

@@ -1,0 +1,11 @@
+//! The supervision tree: a root, a supervisor for each component, and under it a worker for each run.
+
+mod error_streak;
+mod host;
+mod policy;
+mod supervisor;
+mod watchdog;
+mod worker;
+
+pub use host::{ComponentHost, HostError};
+pub use policy::RestartPolicy;

@@ -1,0 +1,84 @@
+//! When a component is restarted, and when it is given up.
+
+use std::time::Duration;
+
+use oms_core::{Backoff, ErrorCode, Failure, codes};
+use tokio::time::Instant;
+
+/// A crashed component never stands still for a second.
+const LONGEST_AFTER_CRASH: Duration = Duration::from_millis(800);
+
+/// When a component is restarted, and when it is given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestartPolicy {
+    /// The pauses after errors in a row.
+    pub backoff: Backoff,
+    /// Give up when errors have followed each other for this long.
+    pub window: Duration,
+    /// A run that lasted this long is healthy even without progress, and resets all counts. Longer than an attempt to connect
+    /// takes to fail.
+    pub healthy_after: Duration,
+    /// Give up after this many crashes (panics) in a row.
+    pub crashes: u32,
+    /// Restart a component that has had work and no progress for this long. Doubles with each such restart.
+    pub stall_limit: Duration,
+}
+
+impl Default for RestartPolicy {
+    fn default() -> Self {
+        Self {
+            backoff: Backoff::new(Duration::from_millis(200), Duration::from_secs(3)),
+            window: Duration::from_secs(3_600),
+            healthy_after: Duration::from_secs(20),
+            crashes: 5,
+            stall_limit: Duration::from_secs(600),
+        }
+    }
+}
+
+/// What is done after a failed run.
+#[derive(Debug)]
+pub(super) enum Decision {
+    /// Another run after this pause.
+    Restart(Duration),
+    /// The component fails with this error.
+    GiveUp(ErrorCode, String),
+}
+
+/// The failed runs in a row of one component.
+#[derive(Debug, Default)]
+pub(super) struct Restarts {
+    errors: u32,
+    crashes: u32,
+    since: Option<Instant>,
+}
+
+impl Restarts {
+    /// Decides about a run that began at `began`. A fenced one comes here only if this node is still the owner.
+    pub(super) fn decide(&mut self, policy: &RestartPolicy, began: Instant, failure: &Failure) -> Decision {
+        if began.elapsed() >= policy.healthy_after {
+            *self = Self::default();
+        }
+        let code = failure.code();
+        let pause = if code == codes::apply::CRASHED {
+            self.crashes += 1;
+            if self.crashes >= policy.crashes {
+                return Decision::GiveUp(
+                    code,
+                    format!("{} times in a row: {}", self.crashes, failure.text()),
+                );
+            }
+            policy.backoff.pause(self.crashes - 1).min(LONGEST_AFTER_CRASH)
+        } else if failure.is_transient() || failure.is_fenced() {
+            self.errors = self.errors.saturating_add(1);
+            policy.backoff.pause(self.errors - 1)
+        } else {
+            return Decision::GiveUp(code, failure.text());
+        };
+        // From the first error, not from the start of its run, which may have worked for days.
+        if self.since.get_or_insert_with(Instant::now).elapsed() >= policy.window {
+            return Decision::GiveUp(code, format!("gave up after {:?}: {failure}", policy.window));
+        }
+        Decision::Restart(pause)
+    }
+}

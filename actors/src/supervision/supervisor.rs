@@ -1,0 +1,354 @@
+//! The supervisor of one component: starts its workers, restarts them or gives up, and answers for it.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use oms_core::{Disposition, Failure, codes};
+use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, SupervisionEvent};
+use tokio::time::Instant;
+
+use super::{
+    error_streak::ErrorStreak,
+    policy::{Decision, Restarts},
+    watchdog::Watchdog,
+    worker::{Outcome, Task, Worker},
+};
+use crate::{Behavior, Completion, Context, Observation, RestartPolicy, RunState};
+
+/// How often the watchdog looks.
+const WATCH_EVERY: Duration = Duration::from_secs(10);
+
+/// What a supervisor is told.
+pub(super) enum Control {
+    /// Stop; answered when the last worker has ended.
+    Stop(RpcReplyPort<()>),
+    /// Kill the worker, if there still is one.
+    Abort,
+    Observe(RpcReplyPort<Observation>),
+    /// From its own timer: the pause before a restart is over.
+    Restart,
+    /// From its own timer: the watchdog looks.
+    Watch,
+}
+
+/// What the host reads without asking the supervisor.
+#[derive(Debug, Default)]
+pub(super) struct Flags {
+    /// No worker runs, and none will.
+    pub(super) ended: AtomicBool,
+    /// A stop is nobody's decision about the component, so is not reported: it may run again under the same epoch.
+    pub(super) silent: AtomicBool,
+}
+
+/// The supervisor of one component under one epoch.
+pub(super) struct Supervisor {
+    pub(super) behavior: Arc<dyn Behavior>,
+    pub(super) context: Context,
+    pub(super) policy: RestartPolicy,
+    pub(super) flags: Arc<Flags>,
+}
+
+/// What the supervisor waits for.
+enum Phase {
+    /// The metadata's word that this node is the owner: at first, or after the run that began then was fenced.
+    Confirming(Option<(Instant, Failure)>),
+    /// The run that began then.
+    Running(Instant),
+    /// The end of the run that began then, which the watchdog has killed.
+    Stalled(Instant, Failure),
+    /// The end of the pause before a restart.
+    BackingOff,
+    /// The report of how the component has ended.
+    Reporting(RunState),
+    /// The end of a worker that did not stop in time.
+    Aborting,
+    Ended(RunState),
+}
+
+pub(super) struct State {
+    phase: Phase,
+    worker: Option<ActorRef<Task>>,
+    restarts: Restarts,
+    errors: ErrorStreak,
+    watchdog: Watchdog,
+    waiting: Vec<RpcReplyPort<()>>,
+}
+
+type Handled = Result<(), ActorProcessingErr>;
+
+impl Actor for Supervisor {
+    type Msg = Control;
+    type State = State;
+    type Arguments = ();
+
+    async fn pre_start(&self, _: ActorRef<Control>, (): ()) -> Result<State, ActorProcessingErr> {
+        Ok(State {
+            phase: Phase::Confirming(None),
+            worker: None,
+            restarts: Restarts::default(),
+            errors: ErrorStreak::new(self.policy.healthy_after),
+            watchdog: Watchdog::new(self.policy.stall_limit),
+            waiting: Vec::new(),
+        })
+    }
+
+    async fn post_start(&self, myself: ActorRef<Control>, state: &mut State) -> Handled {
+        myself.send_after(WATCH_EVERY, || Control::Watch);
+        self.spawn(&myself, state, Phase::Confirming(None), Task::Confirm)
+            .await
+    }
+
+    async fn post_stop(&self, _: ActorRef<Control>, _: &mut State) -> Handled {
+        // Its worker is killed with it; this ends the tasks that the run has spawned.
+        self.context.cancel.cancel();
+        Ok(())
+    }
+
+    async fn handle(&self, myself: ActorRef<Control>, message: Control, state: &mut State) -> Handled {
+        match (message, &state.phase) {
+            (Control::Stop(port), phase) => {
+                self.context.cancel.cancel();
+                match phase {
+                    Phase::Ended(_) => drop(port.send(())),
+                    Phase::BackingOff => {
+                        state.waiting.push(port);
+                        self.finish(&myself, state, RunState::Stopped, String::new())
+                            .await?;
+                    }
+                    _ => state.waiting.push(port),
+                }
+            }
+            (Control::Abort, _) => {
+                if let Some(worker) = &state.worker {
+                    self.context
+                        .log
+                        .warn("did not stop in time; ended where it stood");
+                    worker.kill();
+                    state.phase = Phase::Aborting;
+                }
+            }
+            (Control::Observe(port), _) => drop(port.send(self.observe(state))),
+            (Control::Restart, Phase::BackingOff) => self.run(&myself, state).await?,
+            (Control::Restart, _) | (Control::Watch, Phase::Ended(_)) => {}
+            (Control::Watch, _) => {
+                self.watch(state);
+                myself.send_after(WATCH_EVERY, || Control::Watch);
+            }
+        }
+        Ok(())
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        myself: ActorRef<Control>,
+        event: SupervisionEvent,
+        state: &mut State,
+    ) -> Handled {
+        let ended = match event {
+            SupervisionEvent::ActorTerminated(_, last, _) => Ok(last
+                .and_then(|mut last| last.take::<Option<Outcome>>().ok())
+                .flatten()),
+            // An error that is not the run's own is the text of a panic.
+            SupervisionEvent::ActorFailed(_, error) => Err(error.downcast::<Failure>().map_or_else(
+                |panic| Failure::new(codes::apply::CRASHED, format!("the worker crashed: {panic}")),
+                |failure| *failure,
+            )),
+            _ => return Ok(()),
+        };
+        state.worker = None;
+        self.worker_ended(&myself, state, ended).await
+    }
+}
+
+impl Supervisor {
+    async fn spawn(
+        &self,
+        myself: &ActorRef<Control>,
+        state: &mut State,
+        phase: Phase,
+        task: Task,
+    ) -> Handled {
+        let (worker, _) =
+            Actor::spawn_linked(None, Worker(self.context.clone()), (), myself.get_cell()).await?;
+        worker.send_message(task).map_err(|error| error.to_string())?;
+        (state.worker, state.phase) = (Some(worker), phase);
+        Ok(())
+    }
+
+    async fn run(&self, myself: &ActorRef<Control>, state: &mut State) -> Handled {
+        if self.context.cancel.is_cancelled() {
+            return self.finish(myself, state, RunState::Stopped, String::new()).await;
+        }
+        self.context
+            .progress
+            .update(|p| (p.work, p.retrying) = (None, None));
+        state.watchdog.check(None);
+        state.errors.begin_run(self.context.progress.read().0);
+        let task = Task::Run(self.behavior.clone());
+        self.spawn(myself, state, Phase::Running(Instant::now()), task)
+            .await
+    }
+
+    /// `Ok(None)`: the worker was killed.
+    async fn worker_ended(
+        &self,
+        myself: &ActorRef<Control>,
+        state: &mut State,
+        ended: Result<Option<Outcome>, Failure>,
+    ) -> Handled {
+        let (last, summary) = match (std::mem::replace(&mut state.phase, Phase::BackingOff), ended) {
+            (Phase::Reporting(last) | Phase::Ended(last), _) => {
+                self.end(state, last);
+                return Ok(());
+            }
+            (Phase::Aborting, _) => {
+                self.end(state, RunState::Stopped);
+                return Ok(());
+            }
+            (_, Ok(Some(Outcome::Ran(Completion::Done(summary))))) => (RunState::Completed, summary),
+            (Phase::Confirming(None), Ok(Some(Outcome::Confirmed(true)))) => {
+                return self.run(myself, state).await;
+            }
+            (Phase::Confirming(Some((began, failure))), Ok(Some(Outcome::Confirmed(true))))
+            | (Phase::Stalled(began, failure), _) => {
+                return self.restart(myself, state, began, &failure).await;
+            }
+            (Phase::Confirming(Some((_, fenced))), _) => {
+                (RunState::Failed(fenced.code(), fenced.text()), String::new())
+            }
+            (Phase::Confirming(None), Ok(Some(Outcome::Confirmed(false)))) => (
+                RunState::Failed(codes::apply::FENCED, "assigned elsewhere".to_owned()),
+                String::new(),
+            ),
+            // An earlier life of this very owner may have claimed late. Only the metadata knows whether there is a newer one.
+            (Phase::Running(began), Err(failure)) if failure.is_fenced() => {
+                return self
+                    .spawn(
+                        myself,
+                        state,
+                        Phase::Confirming(Some((began, failure))),
+                        Task::Confirm,
+                    )
+                    .await;
+            }
+            (Phase::Running(began), Err(failure)) => {
+                return self.restart(myself, state, began, &failure).await;
+            }
+            (_, Err(failure)) => (RunState::Failed(failure.code(), failure.text()), String::new()),
+            (_, Ok(_)) => (RunState::Stopped, String::new()),
+        };
+        self.finish(myself, state, last, summary).await
+    }
+
+    /// After a failed run: starts another after a pause, or gives up.
+    async fn restart(
+        &self,
+        myself: &ActorRef<Control>,
+        state: &mut State,
+        began: Instant,
+        failure: &Failure,
+    ) -> Handled {
+        if self.context.cancel.is_cancelled() {
+            return self.finish(myself, state, RunState::Stopped, String::new()).await;
+        }
+        match state.restarts.decide(&self.policy, began, failure) {
+            Decision::GiveUp(code, text) => {
+                self.finish(myself, state, RunState::Failed(code, text), String::new())
+                    .await
+            }
+            Decision::Restart(pause) => {
+                state.errors.note(failure, &self.context.progress.read().0);
+                self.context
+                    .log
+                    .warn(format!("{failure}; trying again in {} ms", pause.as_millis()));
+                state.phase = Phase::BackingOff;
+                myself.send_after(pause, || Control::Restart);
+                Ok(())
+            }
+        }
+    }
+
+    /// Logs how the component has ended, and reports it if it may.
+    async fn finish(
+        &self,
+        myself: &ActorRef<Control>,
+        state: &mut State,
+        last: RunState,
+        summary: String,
+    ) -> Handled {
+        let log = &self.context.log;
+        let mut reports = true;
+        match &last {
+            RunState::Failed(code, message) if code.disposition() == Disposition::Fenced => {
+                log.warn(format!("ended as fenced: {code} {message}"));
+                reports = false;
+            }
+            RunState::Failed(code, message) => log.error(format!("{code} {message}")),
+            RunState::Completed => log.info(format!("completed: {summary}")),
+            RunState::Stopped | RunState::Running => {
+                log.info("stopped");
+                reports = !self.flags.silent.load(Ordering::Acquire);
+            }
+        }
+        if !reports {
+            self.end(state, last);
+            return Ok(());
+        }
+        self.spawn(
+            myself,
+            state,
+            Phase::Reporting(last.clone()),
+            Task::Report(last, summary),
+        )
+        .await
+    }
+
+    fn end(&self, state: &mut State, last: RunState) {
+        state.phase = Phase::Ended(last);
+        self.flags.ended.store(true, Ordering::Release);
+        for port in state.waiting.drain(..) {
+            // Who asked may have given up.
+            let _ = port.send(());
+        }
+    }
+
+    fn watch(&self, state: &mut State) {
+        if let (Phase::Running(began), Some(worker)) = (&state.phase, &state.worker)
+            && let Some(stalled) = state.watchdog.check(self.context.progress.read().0.work)
+        {
+            worker.kill();
+            state.phase = Phase::Stalled(*began, stalled);
+        }
+    }
+
+    fn observe(&self, state: &State) -> Observation {
+        let (mut progress, rows_per_second, bytes_per_second) = self.context.progress.read();
+        let (run, trouble) = match &state.phase {
+            Phase::Ended(last) => {
+                progress.retrying = None;
+                (last.clone(), None)
+            }
+            _ => {
+                progress.retrying = progress
+                    .retrying
+                    .take()
+                    .or_else(|| state.errors.retrying(&progress));
+                (RunState::Running, state.errors.trouble(&progress))
+            }
+        };
+        Observation {
+            state: run,
+            progress,
+            rows_per_second,
+            bytes_per_second,
+            retries: state.errors.count,
+            last_retry: state.errors.last.clone(),
+            trouble,
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The connectors of this binary. No other file of the node names their crates.
+
+use oms_connector::Registry;
+
+/// The connectors of this binary.
+pub const CONNECTORS: Registry = Registry(&[
+    &oms_mysql_control::MYSQL,
+    &oms_mysql_control::MARIADB,
+    &oms_oceanbase::OceanBaseConnector,
+    &oms_kafka::KafkaConnector,
+    &oms_rocketmq::RocketmqConnector,
+]);
+
+#[cfg(test)]
+mod tests {
+    use oms_core::Secret;
+    use oms_meta::{FEATURE_LEVEL, RECORDS_CAPABILITIES, capabilities_of};
+    use oms_proto::{
+        meta::DataSourceRecord,
+        v1::{Connection, DataSource, DataSourceKind},
+    };
+
+    use super::*;
+    use crate::wiring::stored_capabilities;
+
+    #[test]
+    fn every_kind_has_a_connector_whose_roles_are_its_capabilities() {
+        assert_eq!(CONNECTORS.0.len(), DataSourceKind::NAMES.len());
+        for name in DataSourceKind::NAMES {
+            let record = DataSource {
+                connection: Some(Connection {
+                    kind: DataSourceKind::from_name(name).unwrap() as i32,
+                    host: "h".into(),
+                    port: 1,
+                    ..Default::default()
+                }),
+                ..Default::default()
+            };
+            let opened = CONNECTORS.open(record.clone(), Secret::default()).unwrap();
+            let (descriptor, capabilities) = (opened.descriptor(), opened.capabilities());
+            assert_eq!(
+                opened.as_queue().is_ok(),
+                capabilities.messages.is_some(),
+                "{name}"
+            );
+            assert_eq!(opened.write_freeze().is_ok(), capabilities.write_freeze, "{name}");
+            assert!(descriptor.feature_level <= FEATURE_LEVEL, "{name}");
+            if descriptor.feature_level < RECORDS_CAPABILITIES {
+                let old = DataSourceRecord {
+                    public: Some(record),
+                    ..Default::default()
+                };
+                assert_eq!(capabilities_of(&old), stored_capabilities(descriptor), "{name}");
+            }
+        }
+    }
+}

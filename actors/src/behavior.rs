@@ -18,7 +18,7 @@ pub enum Completion {
 ///
 /// `run` may be called again after it ended with an error: it must find out by itself, from what is
 /// durable, where to continue. It watches [`Context::cancel`] and returns soon after it is
-/// cancelled. Dropping the future must leave nothing half-written that a later run cannot mend.
+/// cancelled. Dropping the future must leave nothing half-written that a later run cannot fix.
 #[async_trait]
 pub trait Behavior: Send + Sync + 'static {
     /// Runs until done, cancelled or failed.

@@ -24,13 +24,13 @@ mod components;
 pub use behavior::{Behavior, Completion};
 pub use clock::{Clock, SystemClock};
 pub use components::{
-    Alone, AsOf, DdlDecision, DdlEntry, EchoCount, EntryState, EntryStep, FollowSettings, FollowedSelection,
-    FullImport, FullImportSettings, FullVerification, FullVerificationSettings, History, IncrSync,
-    IncrSyncSettings, LogConsumer, LogReaders, LogStart, LogStream, NewTables, OtherNodes, Reconciling,
-    Settle, SharedStore, Shelf, ShelfGuard, ShelvedLog, Store, StoreSettings, StoreSite, load_pairs_each,
+    Alone, AsOf, DdlDecision, DdlEntry, EntryState, EntryStep, FollowSettings, FollowedSelection, FullImport,
+    FullImportSettings, FullVerification, FullVerificationSettings, History, IncrSync, IncrSyncSettings,
+    LogConsumer, LogReaders, LogRegistry, LogStart, LogStream, LoopCount, NewTables, OpenLog, OtherNodes,
+    Reconciling, Registration, Settle, SharedStore, Store, StoreSettings, StoreSite, load_pairs_each,
     log_consumer,
 };
-pub use components::{Ends, precheck_items, shared_topics, sub_step, way_back_missing};
+pub use components::{Ends, precheck_items, reverse_missing, shared_topics, sub_step};
 pub use context::Context;
 pub use factory::ComponentFactory;
 pub use live::Live;

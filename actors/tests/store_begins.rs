@@ -23,9 +23,9 @@ fn commit(source: &MemorySource, from: i64, to: i64) {
 
 /// Waits until the log of the node has come to the end of the source.
 async fn captured(node: &Node, source: &MemorySource) {
-    let shelved = node.shelf.wait_for(&project()).await;
+    let open_log = node.log_registry.wait_for(&project()).await;
     let end = source.end();
-    until("capture", || shelved.log.resume_position().unwrap() >= end).await;
+    until("capture", || open_log.log.resume_position().unwrap() >= end).await;
 }
 
 async fn stop(node: &Node) {
@@ -34,8 +34,8 @@ async fn stop(node: &Node) {
 
 /// The position at which the log that is up begins.
 async fn begins(node: &Node) -> Position {
-    let shelved = node.shelf.wait_for(&project()).await;
-    let mut reader = shelved.log.open_reader(ReadFrom::Start).await.unwrap();
+    let open_log = node.log_registry.wait_for(&project()).await;
+    let mut reader = open_log.log.open_reader(ReadFrom::Start).await.unwrap();
     assert_eq!(reader.next_seq(), LogSeq::FIRST, "nothing was removed");
     let first = reader.next_batch(1).await.unwrap().remove(0);
     let mut end = first.position.clone();
@@ -295,7 +295,7 @@ async fn applied_is_durable(node: &Node, source: &MemorySource, sink: &MemorySin
         assert!(begun.elapsed() < Duration::from_secs(60), "it is not applied");
         tokio::task::yield_now().await;
     }
-    let log = node.shelf.wait_for(&project()).await.log;
+    let log = node.log_registry.wait_for(&project()).await.log;
     log.resume_position().unwrap() >= source.end()
 }
 
@@ -319,7 +319,7 @@ async fn what_is_applied_ahead_of_the_disk_gets_there_soon_or_at_the_end() {
     assert!(begun.elapsed() <= Duration::from_millis(50));
 
     assert!(!applied_is_durable(&node, &source, &sink, 2).await);
-    let log = node.shelf.wait_for(&project()).await.log;
+    let log = node.log_registry.wait_for(&project()).await.log;
     stop(&node).await;
     assert!(log.resume_position().unwrap() >= source.end());
 }

@@ -76,12 +76,15 @@ async fn every_change_arrives_once_whatever_happens_between_the_nodes() {
         progress(20).await;
     }
     assert_eq!(said(reader, "claimed as"), 1, "it never restarted");
-    assert_eq!(said(reader, "begun anew"), 0);
+    assert_eq!(said(reader, "recreated"), 0);
 
     // The Store's node is lost with its disk, within a large transaction as often as not.
     let mut logs = vec![nodes[1].log_id().await];
     for (epoch, number) in [(2, 2usize), (3, 3), (4, 2)] {
-        let former = nodes.iter().find(|n| n.shelf.get(&project()).is_some()).unwrap();
+        let former = nodes
+            .iter()
+            .find(|n| n.log_registry.get(&project()).is_some())
+            .unwrap();
         former.host.stop(&id("store")).await.unwrap();
         if epoch == 3 {
             std::fs::remove_dir_all(former.log_dir()).unwrap();
@@ -89,12 +92,12 @@ async fn every_change_arrives_once_whatever_happens_between_the_nodes() {
         nodes[number].run_store(&source, epoch).await;
         // What was read before is applied meanwhile.
         let anew = epoch as usize - 1;
-        until("the next log is read", || said(reader, "begun anew") == anew).await;
+        until("the next log is read", || said(reader, "recreated") == anew).await;
         progress(50).await;
         logs.push(nodes[number].log_id().await);
     }
     assert_eq!(said(reader, "claimed as"), 1, "it never restarted");
-    assert_eq!(said(reader, "begun anew"), 3);
+    assert_eq!(said(reader, "recreated"), 3);
     logs.dedup();
     assert_eq!(logs.len(), 4, "each log has an identity of its own");
 
@@ -175,7 +178,7 @@ async fn the_mark_of_one_log_is_never_set_in_another() {
     until("the copy", || equal(&source, &sink)).await;
     // Everything that the mark allows may go; what was begun anew must still be there for a reader that
     // begins where the destination is.
-    let log = nodes[2].shelf.wait_for(&project()).await.log;
+    let log = nodes[2].log_registry.wait_for(&project()).await.log;
     let newest = log.durable_seq();
     assert!(log.set_low_watermark("probe", newest.next()).await.is_ok());
     let all = oms_changelog::RetentionPolicy {

@@ -19,7 +19,7 @@ fn spec_files_are_complete() {
     for entry in std::fs::read_dir(examples()).unwrap() {
         let entry = entry.unwrap();
         let name = entry.file_name().into_string().unwrap();
-        // Others are settings, scripts and folders.
+        // Others are settings, scripts and directories.
         if !(name.ends_with(".yaml") || name.ends_with(".json")) || entry.file_type().unwrap().is_dir() {
             continue;
         }

@@ -486,7 +486,7 @@ async fn everybody_is_frozen_once() {
     println!("store: {} retries, {}", store.retries, store.last_retry);
 }
 
-/// SIGTERM in the middle of full import and of synchronization; a second process is kept away from the folder and
+/// SIGTERM in the middle of full import and of synchronization; a second process is kept away from the directory and
 /// from the port.
 #[tokio::test(flavor = "multi_thread")]
 async fn stopped_and_started_again() {

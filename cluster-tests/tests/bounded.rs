@@ -19,7 +19,7 @@ const EVERY: usize = 5_000;
 /// Callers at the same time.
 const CALLERS: usize = 50;
 
-/// Bytes of all files below a folder.
+/// Bytes of all files below a directory.
 fn size(folder: &Path) -> u64 {
     let mut bytes = 0;
     for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
@@ -39,7 +39,7 @@ fn levels_off(values: &[u64]) -> bool {
     second.iter().max() <= first.iter().max().map(|most| most + SLACK).as_ref()
 }
 
-/// As many decisions as in weeks, while a project follows its source: neither the folder of the node nor its memory grow with their number.
+/// As many decisions as in weeks, while a project follows its source: neither the directory of the node nor its memory grow with their number.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn decisions_without_end_take_bounded_room() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)

@@ -70,7 +70,7 @@ async fn three_nodes_are_one_cluster() {
     }
 }
 
-/// From another machine the API is only there for those with credentials, which any node's folder makes.
+/// From another machine the API is only there for those with credentials, which any node's directory makes.
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_elsewhere_need_credentials() {
     let (mut cluster, folder) = grown(&["a", "b"]).await;

@@ -1,4 +1,4 @@
-//! A cluster is lost and its projects go on: from the folder of one survivor, and from a backup.
+//! A cluster is lost and its projects go on: from the directory of one survivor, and from a backup.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ async fn one_survivor_goes_on_and_the_majority_that_returns_is_fenced() {
     d.settle_bank(bank, survivor).await.unwrap();
 }
 
-/// Every node and every disk is lost. A new folder with the backup and the key goes on where the destination stands.
+/// Every node and every disk is lost. A new directory with the backup and the key goes on where the destination stands.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_brings_the_projects_back() {
     let mut d = Deployment::start(DeploymentOptions::default()).await.unwrap();

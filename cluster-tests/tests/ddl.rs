@@ -1,4 +1,4 @@
-//! Statements that define tables are followed: in their place among the changes of rows, once, whatever is killed.
+//! DDL is replicated: in their place among the changes of rows, once, whatever is killed.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::Duration;
@@ -215,7 +215,7 @@ async fn from_mysql_56_to_mysql_97() {
 }
 
 /// A list of names: new tables are not followed, and what cannot be carried over stops with the statement until it is
-/// skipped, edited, or the destination is mended.
+/// skipped, edited, or the destination is fixed.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_stops_is_decided() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
@@ -260,7 +260,7 @@ async fn what_stops_is_decided() {
     caught_up(&scenario).await;
     assert_eq!(names(&mut to, "SELECT v FROM e.a WHERE id = 7").await, ["back"]);
 
-    // The destination refuses a step; it is mended and tried again.
+    // The destination refuses a step; it is fixed and tried again.
     run(
         &mut to,
         &[

@@ -1,4 +1,4 @@
-//! The node that executes a statement that defines tables dies in the middle of it; another one goes on with what is
+//! The node that executes a DDL statement dies in the middle of it; another one goes on with what is
 //! recorded, and the data stays exact.
 #![allow(clippy::print_stdout)]
 

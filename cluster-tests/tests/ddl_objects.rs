@@ -1,4 +1,4 @@
-//! Statements that define tables are followed where rows and columns are chosen, and where objects come and go.
+//! DDL is replicated where rows and columns are chosen, and where objects come and go.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::Duration;

@@ -243,7 +243,7 @@ async fn resume(scenario: &Scenario) {
 }
 
 /// Garbage behind the last record, as a power cut leaves it, is cut off. Missing records that were acknowledged are
-/// named, and captured again when the folder was removed as the error says.
+/// named, and captured again when the directory was removed as the error says.
 #[tokio::test(flavor = "multi_thread")]
 async fn change_log_has_a_torn_tail() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)

@@ -12,7 +12,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-/// Files below a folder with this ending, without what is built or belongs to tools.
+/// Files below a directory with this ending, without what is built or belongs to tools.
 fn files(folder: &Path, ending: &str, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).unwrap().flatten() {
         let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
@@ -118,7 +118,7 @@ fn files_that_pages_name_exist() {
     let mut checked = 0;
     for (path, text) in pages() {
         for name in quoted(&text) {
-            // A path begins with a folder of the top and is nothing but a path.
+            // A path begins with a directory of the top and is nothing but a path.
             let plain = name
                 .bytes()
                 .all(|b| b.is_ascii_alphanumeric() || b"/._-".contains(&b));

@@ -367,7 +367,7 @@ fn the_units_of_systemd_are_in_order() {
         let words: Vec<&str> = started[0].iter().map(String::as_str).collect();
         assert_eq!(words[0], command);
         is_known(&words).unwrap();
-        // Both run on the same folder, which the unit makes and owns, and with the same file.
+        // Both run on the same directory, which the unit makes and owns, and with the same file.
         let after = |option: &str| words.iter().skip_while(|w| **w != option).nth(1).copied();
         assert_eq!(after("--data-dir"), Some("/var/lib/omsnode"), "{words:?}");
         assert_eq!(after("--config"), Some("/etc/omsnode/omsnode.toml"), "{words:?}");

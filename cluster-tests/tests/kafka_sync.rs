@@ -587,7 +587,7 @@ async fn what_is_wrong_is_named() {
     assert_eq!(rows[1]["postStruct"]["note"].as_str().unwrap().len(), 3_000_000);
 }
 
-/// Statements that define tables are sent behind the changes before them and in front of those behind them, to every
+/// DDL statements are sent behind the changes before them and in front of those behind them, to every
 /// partition once, also when the node is killed meanwhile; rows are written as they are at their place, also of a new table.
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_come_in_their_place() {

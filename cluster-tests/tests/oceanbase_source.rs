@@ -190,7 +190,7 @@ const FOLLOWED: &[&[&str]] = &[
     ],
 ];
 
-/// The project goes on behind statements that define, also behind those that ran while nobody looked.
+/// The project goes on behind DDL statements, also behind those that ran while nobody looked.
 async fn follows_definitions(source: ServerKind, destination: ServerKind) {
     let mut scenario = Scenario::start(source, destination).await.unwrap();
     let options = LoadOptions {

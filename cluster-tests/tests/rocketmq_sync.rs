@@ -231,7 +231,7 @@ async fn the_table_is_rebuilt_whatever_dies() {
     assert_eq!(sink.partitions("Topic_counted_counters").await.unwrap(), Some(4));
 }
 
-/// Wrong keys, a missing topic, a broker that is down when the project starts: each is said, and mended without a new project.
+/// Wrong keys, a missing topic, a broker that is down when the project starts: each is said, and fixed without a new project.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_wrong_is_said_and_can_be_mended() {
     let mut cluster = RocketmqCluster::start_with_accounts(RocketmqRelease::V4)
@@ -405,7 +405,7 @@ async fn its_options_are_those_of_kafka() {
     }
 }
 
-/// Statements that define tables are in every queue, at least once, between the changes before and behind them, also when the node
+/// DDL statements are in every queue, at least once, between the changes before and behind them, also when the node
 /// is killed meanwhile; a new table's rows come, too.
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_come_in_their_place() {

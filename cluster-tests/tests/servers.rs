@@ -58,7 +58,7 @@ async fn lives(kind: ServerKind, options: ServerOptions) {
         !std::path::Path::new(&format!("/proc/{pid}")).exists(),
         "{kind}: still runs"
     );
-    assert!(!folder.exists(), "{kind}: folder left behind");
+    assert!(!folder.exists(), "{kind}: directory left behind");
 }
 
 #[tokio::test]

@@ -81,7 +81,7 @@ fn every_test_file_is_compiled() {
         let main = std::path::Path::new(program["src_path"].as_str().expect("a path"));
         let text = std::fs::read_to_string(main).expect("main.rs");
         for entry in std::fs::read_dir(main.with_file_name(""))
-            .expect("a folder")
+            .expect("a directory")
             .flatten()
         {
             let path = entry.path();
@@ -270,7 +270,7 @@ fn unsafe_code_stands_where_it_was_measured() {
         .map(|f| top.join(f))
         .into();
     while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder).expect("a folder").flatten() {
+        for entry in std::fs::read_dir(folder).expect("a directory").flatten() {
             let path = entry.path();
             if path.is_dir() {
                 folders.push(path);

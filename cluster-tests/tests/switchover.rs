@@ -166,7 +166,7 @@ async fn switches_over_under_load(destination: ServerKind) {
     let plan = start(&scenario.node, dry_run.clone()).await.unwrap();
     let missing = plan.missing.join("; ");
     assert!(
-        missing.contains("for the way back") && missing.contains("at the source"),
+        missing.contains("for reverse replication") && missing.contains("at the source"),
         "{missing}"
     );
     grant(&scenario, &mut source, "ALL PRIVILEGES").await;

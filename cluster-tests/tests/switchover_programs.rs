@@ -284,7 +284,7 @@ async fn sequences_and_merged_counters_are_advanced_and_a_cancellation_enables_e
         .unwrap();
 
     // A row that the source does not have fails the verification.
-    let options = ["--set-read-only", "--without-way-back", "merged"];
+    let options = ["--set-read-only", "--no-reverse", "merged"];
     ends.new.query_drop("INSERT INTO d.a VALUES (1)").await.unwrap();
     let failed = ends.switch("start", "p", &options).await;
     assert!(!failed.forward_stopped, "{failed:#?}");

@@ -74,7 +74,7 @@ async fn ends_with_its_servers(signal: Signal) {
     assert_eq!(left_in(folder.path()).len(), 2);
     kill_process(Pid::from_child(&up.child), signal).unwrap();
     up.child.wait().unwrap();
-    until("the end of the folders", || left_in(folder.path()).is_empty()).await;
+    until("the end of the directories", || left_in(folder.path()).is_empty()).await;
     for server in &up.servers {
         assert!(connect(server).await.is_err(), "{} lives on", server["server"]);
     }

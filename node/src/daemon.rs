@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use oms_actors::{ComponentFactory, ComponentHost, RestartPolicy, Shelf, SystemClock};
+use oms_actors::{ComponentFactory, ComponentHost, LogRegistry, RestartPolicy, SystemClock};
 use oms_config::NodeConfig;
 use oms_core::{ErrorCode, Failure, codes};
 use oms_kv::{KvEngine, SledEngine};
@@ -26,13 +26,13 @@ use crate::{
     heartbeat::{Heart, Leave},
     identity::{self, Identity},
     join::{self, JoinOptions, Newcomer},
+    leadership::{Deed, Leadership},
     lease::Lease,
     leftovers::{Leftovers, logs_dir},
     liveness::LivenessTable,
     membership,
     metadata::{Machine, Metadata},
     observer::Observer,
-    office::{Deed, Office},
     peer::{Elsewhere, PeerChannels},
     removal::Removals,
     secrets::Vault,
@@ -41,7 +41,7 @@ use crate::{
     wiring::Wiring,
 };
 
-/// Folder of the metadata in the data folder.
+/// Directory of the metadata in the data directory.
 const METADATA: &str = "meta";
 /// How long components may take to stop, and to have that written down.
 const STOP_GRACE: Duration = Duration::from_secs(30);
@@ -102,11 +102,11 @@ pub struct Daemon {
     ending: Ending,
     leave: Leave,
     deed: Deed,
-    // Held as long as the node lives: one process per data folder.
+    // Held as long as the node lives: one process per data directory.
     _lock: std::fs::File,
 }
 
-/// A data folder that is ours, and the address that is.
+/// A data directory that is ours, and the address that is.
 struct Place {
     lock: std::fs::File,
     listener: TcpListener,
@@ -147,7 +147,7 @@ impl Place {
 }
 
 impl Daemon {
-    /// Starts a node on its data folder; a new folder becomes a cluster of one.
+    /// Starts a node on its data directory; a new directory becomes a cluster of one.
     ///
     /// Returns when the API answers. A node that has a majority by itself leads by then, and the components
     /// that were running when it stopped are started again a moment later. Any other node does so when it
@@ -177,15 +177,15 @@ impl Daemon {
         Box::pin(Self::run(config, place, identity)).await
     }
 
-    /// Starts a node as part of an existing cluster. With an empty data folder it asks the seeds to be let
-    /// in first; repeating a join that was interrupted goes on with it. A folder that belongs to the cluster
+    /// Starts a node as part of an existing cluster. With an empty data directory it asks the seeds to be let
+    /// in first; repeating a join that was interrupted goes on with it. A directory that belongs to the cluster
     /// already is just started, and needs neither a token nor a seed that answers.
     ///
     /// Returns when the API answers; the leader takes the node in within a second of that.
     ///
     /// # Errors
     /// What the cluster refuses with: `OMS-CLUSTER-0013` to `-0017` and `-0030`; `OMS-CLUSTER-0004` when the
-    /// folder belongs to another cluster than the seeds, `-0031` when something else lies in it, `-0032` when
+    /// directory belongs to another cluster than the seeds, `-0031` when something else lies in it, `-0032` when
     /// no seed answers.
     pub async fn join(config: &NodeConfig, options: JoinOptions) -> Result<Self, DaemonError> {
         let place = Place::take(config).await?;
@@ -260,7 +260,7 @@ impl Daemon {
             host: host.clone(),
             elsewhere: elsewhere.clone(),
         });
-        let shelf = Arc::new(Shelf::new(elsewhere));
+        let log_registry = Arc::new(LogRegistry::new(elsewhere));
         let liveness = Arc::new(LivenessTable::new(identity.node, lease_length));
         let wiring = Arc::new(Wiring {
             metadata: metadata.clone(),
@@ -275,7 +275,7 @@ impl Daemon {
             cluster_id: cluster.clone(),
             liveness: liveness.clone(),
             peers: peers.clone(),
-            shelf: shelf.clone(),
+            log_registry: log_registry.clone(),
         };
         let cancel = CancellationToken::new();
         let incoming = Incoming {
@@ -292,7 +292,7 @@ impl Daemon {
             host: host.clone(),
             factory: ComponentFactory {
                 metadata: wiring,
-                shelf,
+                log_registry,
                 logs_dir: logs_dir(&dir),
                 reserve_bytes: config.disk_reserve_mb << 20,
             },
@@ -307,7 +307,7 @@ impl Daemon {
             peers: peers.clone(),
             cluster_id: cluster.clone(),
         };
-        let office = Office::new(deed.clone());
+        let leadership = Leadership::new(deed.clone());
         let heart = Heart {
             metadata: metadata.clone(),
             lease: lease.clone(),
@@ -354,7 +354,7 @@ impl Daemon {
                     }
                 }
             }),
-            tokio::spawn(membership::run(metadata, liveness, office, cancel.clone())),
+            tokio::spawn(membership::run(metadata, liveness, leadership, cancel.clone())),
         ];
         tracing::info!(address = %place.address, node = identity.node, data_dir = %dir.display(), "node is ready");
         Ok(Self {
@@ -409,7 +409,7 @@ impl Daemon {
     pub async fn stop(self) {
         self.deed.resign().await;
         self.leave.say().await;
-        // The loops end first, so that stopping components is not taken for something to mend.
+        // The loops end first, so that stopping components is not taken for something to fix.
         self.cancel.cancel();
         // What a component reports last may have nowhere to go. It is as safe as a crash to leave then.
         let writable = self.raft.watch().borrow().role != Role::Stopped;
@@ -431,7 +431,7 @@ impl Daemon {
     }
 }
 
-/// Lets the cluster give this folder its identity, and makes that durable: the key first, so that a member
+/// Lets the cluster give this directory its identity, and makes that durable: the key first, so that a member
 /// always has it.
 async fn admit(
     config: &NodeConfig,
@@ -449,7 +449,7 @@ async fn admit(
         );
         return Err(DaemonError::new(codes::config::INVALID, words));
     }
-    // The folder's own id is durable before anybody hears it: a repeated join is the same node.
+    // The directory's own id is durable before anybody hears it: a repeated join is the same node.
     identity.write(dir)?;
     let newcomer = Newcomer {
         identity: &identity,

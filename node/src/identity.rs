@@ -1,4 +1,4 @@
-//! Who this node is: kept in its data folder, made once.
+//! Who this node is: kept in its data directory, made once.
 
 use std::path::{Path, PathBuf};
 
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use crate::durable_file;
 
 const FILE: &str = "identity";
-/// Where folders from before there were clusters keep their cluster's id.
+/// Where directories from before there were clusters keep their cluster's id.
 const OLD_FILE: &str = "cluster-id";
 const VERSION: u32 = 2;
-/// What may lie in a folder that a node can join with.
+/// What may lie in a directory that a node can join with.
 const HARMLESS: &[&str] = &[
     "lock",
     FILE,
@@ -23,8 +23,8 @@ const HARMLESS: &[&str] = &[
 
 /// Who a node is.
 ///
-/// A folder is *founded*: it began a cluster of its own as node 1; or it *joined*: the cluster gave it its id.
-/// While a join is under way, only the folder's own id is known.
+/// A directory is *founded*: it began a cluster of its own as node 1; or it *joined*: the cluster gave it its id.
+/// While a join is under way, only the directory's own id is known.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Identity {
@@ -33,9 +33,9 @@ pub(crate) struct Identity {
     pub(crate) cluster: String,
     /// The node's id in it; 0 while a join is under way.
     pub(crate) node: u64,
-    /// Made at random with the folder. A repeated join is recognised by it.
+    /// Made at random with the directory. A repeated join is recognised by it.
     pub(crate) folder: String,
-    /// Whether the cluster was there before the folder.
+    /// Whether the cluster was there before the directory.
     pub(crate) joined: bool,
     /// Whether it only votes, as was said when it joined.
     #[serde(default)]
@@ -71,7 +71,7 @@ impl Identity {
         }
     }
 
-    /// The same folder as a member.
+    /// The same directory as a member.
     pub(crate) fn admitted(&self, cluster: &str, node: u64, secured: bool) -> Self {
         Self {
             cluster: cluster.to_owned(),
@@ -81,7 +81,7 @@ impl Identity {
         }
     }
 
-    /// The same node, of whose cluster all nodes talk under TLS. Versions that cannot do that refuse the folder then.
+    /// The same node, of whose cluster all nodes talk under TLS. Versions that cannot do that refuse the directory then.
     pub(crate) fn secured(&self) -> Self {
         Self {
             version: VERSION,
@@ -95,7 +95,7 @@ impl Identity {
         self.node != 0 && !self.cluster.is_empty()
     }
 
-    /// Reads the folder's identity; a folder from before there were clusters is node 1 of its own.
+    /// Reads the directory's identity; a directory from before there were clusters is node 1 of its own.
     ///
     /// # Errors
     /// `OMS-CLUSTER-0002` when the file does not say who the node is, `OMS-CLUSTER-0005` when a newer version
@@ -132,7 +132,7 @@ impl Identity {
         Ok(Some(identity))
     }
 
-    /// Makes this the folder's identity, durably.
+    /// Makes this the directory's identity, durably.
     pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {
         let path = dir.join(FILE);
         let text = serde_json::to_string_pretty(self)
@@ -141,7 +141,7 @@ impl Identity {
     }
 }
 
-/// Fails unless a node can join with this folder.
+/// Fails unless a node can join with this directory.
 ///
 /// # Errors
 /// `OMS-CLUSTER-0031` names what lies there.

@@ -184,7 +184,7 @@ pub(crate) async fn check_cluster(
         request.set_timeout(PROBE);
         let said = match tokio::time::timeout(PROBE, client.heartbeat(request)).await {
             Ok(Err(status)) if is_foreign(&status) => {
-                let words = format!("whoever answers at {seed} is no node of this folder's cluster");
+                let words = format!("whoever answers at {seed} is no node of this directory's cluster");
                 return Err(Failure::new(codes::cluster::WRONG_CLUSTER, words));
             }
             Ok(Err(status)) => error_of(&status),

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::metadata::Metadata;
 
-/// How often the folders are looked at.
+/// How often the directories are looked at.
 const EVERY: Duration = Duration::from_secs(60);
 /// How long a log must have been of no use before it is removed. Until then a Store that comes back goes
 /// on with it instead of reading the source again.
@@ -48,7 +48,7 @@ impl Leftovers {
         }
     }
 
-    /// One look; `useless` holds since when each folder is of no use.
+    /// One look; `useless` holds since when each directory is of no use.
     async fn sweep(&self, useless: &mut BTreeMap<PathBuf, Instant>, now: Instant) {
         // A copy of the state that is behind could lack a project that has just come here.
         let Ok(state) = self.metadata.latest().await else {
@@ -76,7 +76,7 @@ impl Leftovers {
     }
 }
 
-/// The folders that are named by a project.
+/// The directories that are named by a project.
 fn folders(logs: &Path) -> Vec<(ProjectId, PathBuf)> {
     let Ok(entries) = std::fs::read_dir(logs) else {
         return Vec::new();

@@ -9,7 +9,7 @@ use oms_raft::NodeInfo;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::{liveness::LivenessTable, metadata::Metadata, office::Office};
+use crate::{leadership::Leadership, liveness::LivenessTable, metadata::Metadata};
 
 /// How often it is looked whether a change is due.
 const LOOK: Duration = Duration::from_millis(250);
@@ -25,7 +25,7 @@ const LATE: u64 = 1_000;
 pub(crate) async fn run(
     metadata: Metadata,
     liveness: Arc<LivenessTable>,
-    mut office: Office,
+    mut leadership: Leadership,
     cancel: CancellationToken,
 ) {
     loop {
@@ -33,8 +33,8 @@ pub(crate) async fn run(
         let mut pause = LOOK;
         if liveness.observe(&status, Instant::now()) {
             let round = async {
-                office.look().await;
-                step(&metadata, &liveness, &office).await
+                leadership.look().await;
+                step(&metadata, &liveness, &leadership).await
             };
             let change = tokio::select! {
                 () = cancel.cancelled() => return,
@@ -45,7 +45,7 @@ pub(crate) async fn run(
                 pause = PAUSE;
             }
         } else {
-            office.leave();
+            leadership.leave();
         }
         tokio::select! {
             () = cancel.cancelled() => return,
@@ -54,7 +54,7 @@ pub(crate) async fn run(
     }
 }
 
-async fn step(metadata: &Metadata, liveness: &LivenessTable, office: &Office) -> Result<(), Failure> {
+async fn step(metadata: &Metadata, liveness: &LivenessTable, leadership: &Leadership) -> Result<(), Failure> {
     let state = metadata.state()?;
     let metrics = metadata.metrics();
     let newcomer = state
@@ -82,7 +82,7 @@ async fn step(metadata: &Metadata, liveness: &LivenessTable, office: &Office) ->
                 tracing::debug!(?late, "voters wait until they have caught up");
                 return Ok(());
             }
-            if !voters.contains(&metadata.node_id()) && office.is_about_to_hand_over() {
+            if !voters.contains(&metadata.node_id()) && leadership.is_about_to_hand_over() {
                 tracing::debug!(because, "the voters are changed by the next leader");
                 return Ok(());
             }

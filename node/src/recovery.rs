@@ -1,6 +1,6 @@
-//! New clusters out of what is left of old ones: from a backup file, or from one node's folder.
+//! New clusters out of what is left of old ones: from a backup file, or from one node's directory.
 //!
-//! Both work on a folder that no process uses. Until the last step the folder is as it was; a crash between the
+//! Both work on a directory that no process uses. Until the last step the directory is as it was; a crash between the
 //! last two leaves one that refuses to start, and the command can be repeated.
 
 use std::{
@@ -18,7 +18,7 @@ use oms_raft::{NodeInfo, RaftConfig, RaftError, Salvaged, StateMachine as _, sal
 
 use crate::{DaemonError, backup, identity::Identity, metadata::Machine, secrets::Vault};
 
-/// Folder of the metadata in the data folder.
+/// Directory of the metadata in the data directory.
 const META: &str = "meta";
 
 /// What came out of a recovery.
@@ -49,7 +49,7 @@ pub struct Recovered {
 /// the new ones have claimed. What only the lost nodes knew is lost.
 ///
 /// # Errors
-/// `OMS-CLUSTER-0003` while a process uses the folder, `OMS-CLUSTER-0002` when it does not hold together.
+/// `OMS-CLUSTER-0003` while a process uses the directory, `OMS-CLUSTER-0002` when it does not hold together.
 pub fn force_recover(config: &NodeConfig) -> Result<Recovered, DaemonError> {
     Ok(recover_folder(config)?)
 }
@@ -60,7 +60,7 @@ fn recover_folder(config: &NodeConfig) -> Result<Recovered, Failure> {
         Failure::new(
             codes::cluster::RECOVERY_IMPOSSIBLE,
             format!(
-                "{} is not the folder of a node that was in a cluster",
+                "{} is not the directory of a node that was in a cluster",
                 dir.display()
             ),
         )
@@ -97,7 +97,7 @@ fn recover_folder(config: &NodeConfig) -> Result<Recovered, Failure> {
 
     let fresh = unused(dir, "meta.recovery")?;
     build(&fresh, config, &next, &address, &state)?;
-    // A folder whose identity and metadata name different clusters refuses to start.
+    // A directory whose identity and metadata name different clusters refuses to start.
     next.write(dir)?;
     // At no moment is there no metadata, which would look like a new node.
     rustix::fs::renameat_with(
@@ -118,13 +118,13 @@ fn recover_folder(config: &NodeConfig) -> Result<Recovered, Failure> {
     })
 }
 
-/// Makes an empty data folder that of the first node of a new cluster with the metadata of a backup file.
+/// Makes an empty data directory that of the first node of a new cluster with the metadata of a backup file.
 ///
-/// `key` is the content of `secret.key` of a node of the old cluster; without it passwords must be set anew.
+/// `key` is the content of `secret.key` of a node of the old cluster; without it passwords must be set again.
 /// Raises every epoch, as [`force_recover`] does.
 ///
 /// # Errors
-/// `OMS-CLUSTER-0050` when the file is not a whole backup, `OMS-CLUSTER-0031` when the folder is not empty.
+/// `OMS-CLUSTER-0050` when the file is not a whole backup, `OMS-CLUSTER-0031` when the directory is not empty.
 pub fn restore_backup(
     config: &NodeConfig,
     file: &[u8],
@@ -159,7 +159,7 @@ fn restore_folder(config: &NodeConfig, file: &[u8], key: Option<&[u8]>) -> Resul
     let meta = dir.join(META);
     std::fs::rename(&fresh, &meta).map_err(|e| io(&meta, &e))?;
     sync(dir)?;
-    // Last: a folder with metadata and no identity refuses to start.
+    // Last: a directory with metadata and no identity refuses to start.
     next.write(dir)?;
     Ok(Recovered {
         former_cluster_id: backup.cluster_id,
@@ -168,7 +168,7 @@ fn restore_folder(config: &NodeConfig, file: &[u8], key: Option<&[u8]>) -> Resul
     })
 }
 
-/// The same folder as a node of a new cluster.
+/// The same directory as a node of a new cluster.
 fn renewed(identity: &Identity, node_id: u64) -> Identity {
     let mut next = identity.admitted(&uuid::Uuid::new_v4().to_string(), node_id, false);
     // Like one that joined: if its metadata were lost, it must not found an empty cluster in its place.
@@ -203,7 +203,7 @@ fn record(config: &NodeConfig, identity: &Identity, id: u64, address: &str) -> N
     }
 }
 
-/// Writes the metadata of a cluster of one into an empty folder.
+/// Writes the metadata of a cluster of one into an empty directory.
 fn build(
     folder: &Path,
     config: &NodeConfig,

@@ -59,7 +59,7 @@ impl Vault {
         })
     }
 
-    /// Makes a key the folder's, durably and readable by the owner only.
+    /// Makes a key the directory's, durably and readable by the owner only.
     pub(crate) fn store(dir: &Path, key: &[u8; KEY_LEN]) -> Result<(), Failure> {
         let path = dir.join(FILE);
         durable_file::replace(&path, key, true)

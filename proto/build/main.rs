@@ -11,7 +11,7 @@ use prost_types::field_descriptor_proto::{Label, Type};
 const CAPITALS: &[&str] = &["ProjectState", "StepKind", "StepState"];
 
 /// Fields in milliseconds that files have as a time.
-const MOMENTS: &[&str] = &[".oms.v1.IncrementalOptions.start_at"];
+const TIMESTAMPS: &[&str] = &[".oms.v1.IncrementalOptions.start_at"];
 
 /// Other names that files may have for fields.
 const ALIASES: &[(&str, &str)] = &[(".oms.v1.IncrementalOptions.both_ways", "bidirectional")];
@@ -46,10 +46,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                         &field_path,
                         format!("#[serde(with = \"crate::names::{module}\", skip_serializing_if = \"crate::names::is_zero\")]"),
                     );
-                } else if MOMENTS.contains(&field_path.as_str()) {
+                } else if TIMESTAMPS.contains(&field_path.as_str()) {
                     config = config.field_attribute(
                         &field_path,
-                        "#[serde(with = \"crate::moment\", skip_serializing_if = \"crate::moment::is_unset\")]",
+                        "#[serde(with = \"crate::timestamp\", skip_serializing_if = \"crate::timestamp::is_unset\")]",
                     );
                 } else if field.proto3_optional() || (field.r#type() == Type::Message && single) {
                     config = config

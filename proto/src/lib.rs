@@ -41,10 +41,10 @@ pub use oms::v1;
 mod levels {
     include!(concat!(env!("OUT_DIR"), "/levels.rs"));
 }
-mod moment;
 mod names;
 mod spec;
 mod status;
+mod timestamp;
 
 pub use spec::SHAREPLEX_ZONE;
 pub use status::{error_of, status_of};

@@ -55,7 +55,7 @@ impl Default for RaftTimings {
 pub struct RaftConfig {
     /// Identity of the cluster; nodes of different clusters refuse each other.
     pub cluster_id: String,
-    /// This node. Stored in its folder at first start and checked afterwards.
+    /// This node. Stored in its directory at first start and checked afterwards.
     pub node_id: u64,
     /// Where this node is.
     pub node: NodeInfo,

@@ -19,9 +19,9 @@ pub enum RaftError {
     /// What is stored contradicts itself.
     #[error("the stored consensus state is damaged: {0}")]
     Damaged(String),
-    /// The folder belongs to another node or cluster.
+    /// The directory belongs to another node or cluster.
     #[error(
-        "the data folder belongs to node {stored_node} of cluster \"{stored_cluster}\", not to node {node} of cluster \
+        "the data directory belongs to node {stored_node} of cluster \"{stored_cluster}\", not to node {node} of cluster \
          \"{cluster}\""
     )]
     WrongFolder {

@@ -45,7 +45,7 @@ impl<S> Clone for RaftHandle<S> {
 }
 
 impl<S: StateMachine> RaftHandle<S> {
-    /// Opens the node on its engine: checks the folder, restores the last snapshot into `machine`, and
+    /// Opens the node on its engine: checks the directory, restores the last snapshot into `machine`, and
     /// applies again what is known to be committed since.
     ///
     /// A node that led a cluster of one before leads it again when this returns or a moment later. A new
@@ -53,7 +53,7 @@ impl<S: StateMachine> RaftHandle<S> {
     ///
     /// # Errors
     /// [`RaftError::Config`], [`RaftError::WrongFolder`], [`RaftError::Damaged`] or
-    /// [`RaftError::Storage`]; the folder is then as it was.
+    /// [`RaftError::Storage`]; the directory is then as it was.
     pub async fn open(
         config: RaftConfig,
         engine: Arc<dyn KvEngine>,
@@ -88,7 +88,7 @@ impl<S: StateMachine> RaftHandle<S> {
         })
     }
 
-    /// Makes this node, when its folder is new, a cluster of one voter, and returns once it leads it. On
+    /// Makes this node, when its directory is new, a cluster of one voter, and returns once it leads it. On
     /// a node that is a member of a cluster already it does nothing but wait for a leader, so it may be
     /// called at every start.
     pub async fn initialize_single(&self) -> RaftResult<()> {

@@ -34,7 +34,7 @@ async fn open(folder: &Path) -> RaftHandle<Slots> {
 }
 
 /// As many commands as a cluster with a few projects makes in days (about one a second and project), with the snapshots
-/// and restarts that belong to them: the folder reaches its size early, and keeps it.
+/// and restarts that belong to them: the directory reaches its size early, and keeps it.
 #[tokio::test(flavor = "multi_thread")]
 async fn days_of_commands_take_the_room_of_hours() {
     const CYCLES: usize = 8;

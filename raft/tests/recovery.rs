@@ -1,4 +1,4 @@
-//! What one folder knows becomes a new cluster.
+//! What one directory knows becomes a new cluster.
 
 use crate::testbed;
 
@@ -50,7 +50,7 @@ async fn a_seeded_folder_leads_with_its_state_and_grows() {
         let mut target = config(7, 0);
         target.cluster_id = "recovered".to_owned();
         seed(&engine, &target, &state.snapshot()).unwrap();
-        // Only an empty folder may be seeded.
+        // Only an empty directory may be seeded.
         assert!(matches!(
             seed(&engine, &target, &state.snapshot()),
             Err(RaftError::Config(_))

@@ -4,11 +4,11 @@
 //!   side ([`KeyExtractor`], [`ConflictGraph`]), gives them to lanes, and keeps at the destination
 //!   what was applied;
 //! * [`Importer`] copies the rows that exist, in chunks that can be resumed;
-//! * [`Climber`] finds out how many workers are worth having;
+//! * [`AdaptiveConcurrency`] finds out how many workers are worth having;
 //! * `node/docs/incremental-apply.md` is the argument why the destination is right at any moment.
 
+mod adaptive_concurrency;
 mod cascade;
-mod climb;
 mod conflict;
 mod error;
 mod import;
@@ -16,8 +16,8 @@ mod sync;
 #[cfg(feature = "testing")]
 pub mod testing;
 
+pub use adaptive_concurrency::{AdaptiveConcurrency, AdaptiveConfig, Sample, Strain};
 pub use cascade::CascadeScope;
-pub use climb::{ClimbConfig, Climber, Sample, Strain};
 pub use conflict::{ConflictGraph, ForeignKeyEdge, KeyExtractor, KeyLock, Placement, TransactionKeys};
 pub use error::ApplyError;
 pub use import::{
@@ -25,6 +25,6 @@ pub use import::{
     ImportTuning, Importer, RetryPolicy, TableProgress, TableReport, TableState, TokenBucket, Workers,
 };
 pub use sync::{
-    AfterDdl, ApplyProgress, CommitOrder, DefinitionHandler, EventFeed, EventSource, Setback, SyncConfig,
+    AfterDdl, ApplyProgress, CommitOrder, DdlHandler, EventFeed, EventSource, FailureMemory, SyncConfig,
     SyncEnd, SyncPlan, Synchronizer, Tracker, resume_or_initialize,
 };

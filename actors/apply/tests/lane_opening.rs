@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use model::{options, pairs, plan, row, shapes, token};
 use oms_apply::{
-    ClimbConfig, SyncConfig, SyncEnd, Synchronizer, resume_or_initialize,
+    AdaptiveConfig, SyncConfig, SyncEnd, Synchronizer, resume_or_initialize,
     testing::{MemorySink, MemorySource},
 };
 use oms_core::{
@@ -91,14 +91,14 @@ async fn end_of(meanwhile: Meanwhile) -> Result<SyncEnd, Failure> {
     source.close();
     let config = SyncConfig {
         lanes: 4,
-        climb: Some(ClimbConfig {
+        adaptive: Some(AdaptiveConfig {
             start: 1,
             settle: 0,
             window: 1,
             rest: 1,
-            ..ClimbConfig::default()
+            ..AdaptiveConfig::default()
         }),
-        climb_interval: Duration::from_millis(2),
+        adapt_interval: Duration::from_millis(2),
         batch_rows: 1,
         window: 500,
         ..SyncConfig::default()

@@ -326,7 +326,7 @@ async fn an_import_stops_at_a_key_that_two_tables_have() {
         failure.detail().contains("`d`.`one`") && !failure.detail().contains('9'),
         "{failure}"
     );
-    // Mended, it goes on.
+    // Fixed, it goes on.
     for (table, row) in [(1, world.row(9, 1)), (0, world.row(14, 0))] {
         world.source.commit(vec![RowChange {
             table,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use model::{options, pairs, plan, row, shapes, token};
 use oms_apply::{
-    ClimbConfig, Setback, SyncConfig, Synchronizer, resume_or_initialize,
+    AdaptiveConfig, FailureMemory, SyncConfig, Synchronizer, resume_or_initialize,
     testing::{Fault, MemorySink, MemorySource},
 };
 use oms_core::{RowChange, Sink, codes};
@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 struct Backlog {
     source: MemorySource,
     sink: MemorySink,
-    setback: Setback,
+    failure_memory: FailureMemory,
 }
 
 impl Backlog {
@@ -38,7 +38,7 @@ impl Backlog {
         Self {
             source,
             sink,
-            setback: Setback::default(),
+            failure_memory: FailureMemory::default(),
         }
     }
 
@@ -50,7 +50,7 @@ impl Backlog {
             .claim(token("incr-sync", 1), options(&pairs, config.lanes));
         let claim = claim.await.unwrap();
         let checkpoint = resume_or_initialize(&*claim, &self.source.start()).await.unwrap();
-        let engine = Synchronizer::new(plan(&pairs), config).mindful_of(self.setback.clone());
+        let engine = Synchronizer::new(plan(&pairs), config).remembering(self.failure_memory.clone());
         let never = CancellationToken::new();
         tokio::select! {
             seen = watch(&engine) => Some(seen),
@@ -82,7 +82,7 @@ fn fixed(lanes: u32, batch_rows: usize) -> SyncConfig {
 
 fn auto() -> SyncConfig {
     SyncConfig {
-        climb: Some(ClimbConfig::default()),
+        adaptive: Some(AdaptiveConfig::default()),
         ..fixed(4, 2)
     }
 }

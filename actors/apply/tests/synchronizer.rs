@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use model::*;
 use oms_apply::{
-    ClimbConfig, CommitOrder, SyncConfig, SyncEnd, SyncPlan, Synchronizer, resume_or_initialize,
+    AdaptiveConfig, CommitOrder, SyncConfig, SyncEnd, SyncPlan, Synchronizer, resume_or_initialize,
     testing::{Fault, MemorySink, MemorySource},
 };
 use oms_core::{ApplyCheckpoint, Position, RowChange, Sink, TablePair, TableSchema, codes};
@@ -75,17 +75,17 @@ fn run() -> impl Strategy<Value = Run> {
 
 fn config(run: &Run) -> SyncConfig {
     // Looks often and believes everything, so it goes up and down.
-    let restless = ClimbConfig {
+    let restless = AdaptiveConfig {
         start: 1,
         settle: 0,
         window: 1,
         rest: 1,
-        ..ClimbConfig::default()
+        ..AdaptiveConfig::default()
     };
     SyncConfig {
         lanes: run.lanes,
-        climb: run.climbs.then_some(restless),
-        climb_interval: Duration::from_micros(700),
+        adaptive: run.climbs.then_some(restless),
+        adapt_interval: Duration::from_micros(700),
         commit_order: run.order,
         turn_patience: Duration::from_micros(900),
         batch_rows: run.batch_rows,

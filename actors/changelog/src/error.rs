@@ -13,13 +13,13 @@ pub type Result<T, E = ChangeLogError> = std::result::Result<T, E>;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeLogError {
-    /// Another process or handle has the folder open.
+    /// Another process or handle has the directory open.
     #[error("the change log {} is in use", dir.display())]
     InUse {
-        /// The log's folder.
+        /// The log's directory.
         dir: PathBuf,
     },
-    /// The folder holds a different log than the one asked for.
+    /// The directory holds a different log than the one asked for.
     #[error("{} belongs to another change log", file.display())]
     WrongLog {
         /// The segment that says so.
@@ -39,7 +39,7 @@ pub enum ChangeLogError {
         rolled_back(rolled_back_to)
     )]
     DiskFull {
-        /// The log's folder.
+        /// The log's directory.
         dir: PathBuf,
         /// Free bytes.
         free: u64,
@@ -61,7 +61,7 @@ pub enum ChangeLogError {
     /// Opening or reading failed; the log is unchanged.
     #[error("cannot access {}: {source}", path.display())]
     Io {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The system's error.
         source: io::Error,
@@ -81,7 +81,7 @@ pub enum ChangeLogError {
     /// The log ends before a record that had been acknowledged.
     #[error("the change log {} ends at record {found}, but {acknowledged} had been acknowledged", dir.display())]
     AcknowledgedMissing {
-        /// The log's folder.
+        /// The log's directory.
         dir: PathBuf,
         /// The last acknowledged record.
         acknowledged: LogSeq,

@@ -3,7 +3,7 @@
 use oms_core::Row;
 
 use crate::{
-    Change, CodecError, Format, Moment, Settings, TablePlan,
+    Change, ChangeMetadata, CodecError, Format, Settings, TablePlan,
     format::{Images, Input, canal, dataworks, debezium, default, maxwell, shareplex, upstream},
     settings::Tool,
 };
@@ -47,7 +47,7 @@ impl Encoder {
     pub fn encode(
         &self,
         change: &Change<'_>,
-        moment: &Moment<'_>,
+        moment: &ChangeMetadata<'_>,
         out: &mut Vec<u8>,
     ) -> Result<Written, CodecError> {
         let before = out.len();
@@ -78,12 +78,12 @@ impl Encoder {
         !self.settings.format.is_debezium() && self.settings.tool() != Some(Tool::Maxwell)
     }
 
-    /// Whether messages may depend on [`Moment::transaction`] and [`Moment::unique_id`].
+    /// Whether messages may depend on [`ChangeMetadata::transaction`] and [`ChangeMetadata::unique_id`].
     pub fn names_transactions(&self) -> bool {
         self.settings.tool().is_some() || !self.settings.format.is_debezium()
     }
 
-    /// Whether messages depend on [`Moment::last`].
+    /// Whether messages depend on [`ChangeMetadata::last`].
     pub fn tells_last(&self) -> bool {
         self.settings.tool() == Some(Tool::Maxwell)
     }

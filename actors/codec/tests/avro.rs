@@ -6,7 +6,7 @@ use apache_avro::{Schema, reader::datum::GenericDatumReader, types::Value as Avr
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bed::{extreme, kinds, ordinary, plan, row, settings};
 use oms_codec::{
-    Change, CodecError, Dialect, Encoder, Encoding, Format, Moment, PartitionRule, Router, Settings,
+    Change, ChangeMetadata, CodecError, Dialect, Encoder, Encoding, Format, PartitionRule, Router, Settings,
     TablePlan,
 };
 use oms_core::{TableSchema, Value};
@@ -83,12 +83,12 @@ fn messages_say_in_avro_what_they_say_in_json() {
             },
         ]
     };
-    let moment = Moment {
+    let moment = ChangeMetadata {
         event_seconds: 1_709_605_230,
         processed_ms: 1_709_605_230_911,
         transaction: Some("0-77-20"),
         file: Some("binlog.000007"),
-        ..Moment::default()
+        ..ChangeMetadata::default()
     };
     let router = Router::new(PartitionRule::Hash, false);
     let written = |settings: &Settings, change: &Change<'_>| {
@@ -131,6 +131,6 @@ fn what_the_log_leaves_out_is_not_invented() {
         after: &after,
     };
     let encoder = Encoder::new(avro()).expect("an encoder");
-    let refused = encoder.encode(&change, &Moment::default(), &mut Vec::new());
+    let refused = encoder.encode(&change, &ChangeMetadata::default(), &mut Vec::new());
     assert!(matches!(refused, Err(CodecError::RequiredAbsent { column, .. }) if column == "i"));
 }

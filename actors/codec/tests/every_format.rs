@@ -4,8 +4,8 @@ use crate::bed;
 
 use bed::{decimal, int, item, kinds, ordinary, plan, row, settings, table, varchar};
 use oms_codec::{
-    Change, CodecError, Ddl, DdlKind, Encoder, Format, Moment, PartitionRule, Router, SchemaBlock, Settings,
-    TablePlan, Target, Unchanged, Written, murmur2,
+    Change, ChangeMetadata, CodecError, Ddl, DdlKind, Encoder, Format, PartitionRule, Router, SchemaBlock,
+    Settings, TablePlan, Target, Unchanged, Written, murmur2,
 };
 use oms_core::Value;
 use proptest::prelude::*;
@@ -22,7 +22,7 @@ proptest! {
             let plan = plan(&schema, &settings);
             let mut out = b"before".to_vec();
             let change = Change::Insert { table: &plan, after: &after };
-            let written = Encoder::new(settings).expect("the change is a message").encode(&change, &Moment::default(), &mut out).expect("the change is a message");
+            let written = Encoder::new(settings).expect("the change is a message").encode(&change, &ChangeMetadata::default(), &mut out).expect("the change is a message");
             prop_assert_eq!(written, Written::Message);
             let message = std::str::from_utf8(out.strip_prefix(b"before").expect("the change is a message")).expect("the change is a message");
             let json: serde_json::Value = serde_json::from_str(message).expect("the change is a message");
@@ -73,7 +73,7 @@ fn the_same_change_gives_the_same_bytes_and_an_error_gives_none() {
                 table: &plan,
                 after: &after,
             };
-            encoder.encode(&change, &Moment::default(), out)
+            encoder.encode(&change, &ChangeMetadata::default(), out)
         };
         let (mut once, mut twice) = (Vec::new(), Vec::new());
         assert_eq!(encode(&ordinary(), &mut once), Ok(Written::Message));
@@ -134,7 +134,7 @@ fn what_the_log_does_not_carry_is_null_or_left_out_and_named() {
         };
         let mut out = Vec::new();
         assert_eq!(
-            encoder.encode(&change, &Moment::default(), &mut out),
+            encoder.encode(&change, &ChangeMetadata::default(), &mut out),
             Ok(Written::Message)
         );
         let text = String::from_utf8(out).unwrap();
@@ -245,7 +245,7 @@ fn only_chosen_columns_are_sent() {
     let mut out = Vec::new();
     let encoder = Encoder::new(settings).unwrap();
     assert_eq!(
-        encoder.encode(&change, &Moment::default(), &mut out),
+        encoder.encode(&change, &ChangeMetadata::default(), &mut out),
         Ok(Written::Message)
     );
     assert_eq!(out, br#"{"price":"3.0000","__deleted":"false"}"#);
@@ -372,7 +372,7 @@ fn a_schema_for_connect_is_true() {
         after: &after,
     };
     assert_eq!(
-        encoder.encode(&change, &Moment::default(), &mut out),
+        encoder.encode(&change, &ChangeMetadata::default(), &mut out),
         Ok(Written::Message)
     );
     let json: serde_json::Value = serde_json::from_slice(&out).unwrap();

@@ -3,20 +3,20 @@
 use crate::bed;
 
 use bed::{PAID_AT, due, item, plan, row, settings};
-use oms_codec::{Change, Ddl, DdlKind, Encoder, Format, Moment, Sequence, Settings, TablePlan};
+use oms_codec::{Change, ChangeMetadata, Ddl, DdlKind, Encoder, Format, Sequence, Settings, TablePlan};
 use oms_core::{Row, Value};
 
-fn at(seconds: i64, processed_ms: i64, checkpoint: i64) -> Moment<'static> {
-    Moment {
+fn at(seconds: i64, processed_ms: i64, checkpoint: i64) -> ChangeMetadata<'static> {
+    ChangeMetadata {
         event_seconds: seconds,
         processed_ms,
         checkpoint_seconds: checkpoint,
         ordinal: 1,
-        ..Moment::default()
+        ..ChangeMetadata::default()
     }
 }
 
-fn text(settings: &Settings, change: &Change<'_>, moment: &Moment<'_>) -> String {
+fn text(settings: &Settings, change: &Change<'_>, moment: &ChangeMetadata<'_>) -> String {
     let mut out = Vec::new();
     let written = Encoder::new(settings.clone())
         .expect("the example is a message")
@@ -74,7 +74,7 @@ fn default() {
         &["order_id", "line_no", "price"],
         &["order_id", "line_no"],
     );
-    let moment = Moment {
+    let moment = ChangeMetadata {
         sequence: Sequence::new(1_709_605_241_000, 0),
         stream: Some("OB_MYSQL_np_demo_1-1-0"),
         unique_id: Some("91"),
@@ -92,7 +92,7 @@ fn default() {
         r#"{"prevStruct":{"order_id":7001,"line_no":2,"price":12.5000},"postStruct":{"order_id":7001,"line_no":2,"price":11.0000},"allMetaData":{"checkpoint":"1709605240","record_primary_key":"order_id\u0001line_no","record_primary_value":"7001\u00012","source_identity":"OB_MYSQL_np_demo_1-1-0","dbType":"OB_MYSQL","storeDataSequence":170960524100000000,"table_name":"order_item","db":"trade.shop","timestamp":"1709605241","uniqueId":"91","transId":"1004_77131","clusterId":"1","ddlType":null},"recordType":"UPDATE"}"#
     );
     let scanned = row(&[Value::Int(1), Value::Int(1), Value::Decimal("3.0000")]);
-    let moment = Moment {
+    let moment = ChangeMetadata {
         stream: Some("42"),
         ..at(0, 0, 0)
     };
@@ -113,7 +113,7 @@ fn default() {
         text(&b.settings, &ddl, &at(1_709_605_305, 0, 1_709_605_300)),
         r#"{"prevStruct":null,"postStruct":{"ddl":"alter table shop.order_item add column gift tinyint default 0 comment \"flag\""},"allMetaData":{"checkpoint":"1709605300","dbType":"OB_MYSQL","storeDataSequence":null,"db":"shop","timestamp":"1709605305","uniqueId":null,"ddlType":"ALTER_TABLE","record_primary_key":null,"source_identity":null,"record_primary_value":null,"table_name":"order_item"},"recordType":"DDL"}"#
     );
-    let moment = Moment {
+    let moment = ChangeMetadata {
         sequence: Sequence::new(1_709_605_310_000, 0),
         stream: Some("OB_MYSQL_np_demo_1-1-0"),
         cluster: Some("1"),
@@ -128,7 +128,7 @@ fn default() {
 #[test]
 fn default_with_schema() {
     let b = bench(Format::DefaultWithSchema, &["order_id", "price"], &["order_id"]);
-    let moment = Moment {
+    let moment = ChangeMetadata {
         sequence: Sequence::new(1_709_605_230_000, 3),
         unique_id: Some("88"),
         transaction: Some("1004_77120"),
@@ -204,7 +204,7 @@ fn dataworks() {
         dataworks_sequence: true,
         ..b.settings.clone()
     };
-    let moment = Moment {
+    let moment = ChangeMetadata {
         sequence: Sequence::new(1_709_605_241_000, 0),
         ..at(1_709_605_241, 1_709_605_241_377, 1_709_605_240)
     };
@@ -234,7 +234,7 @@ fn shareplex() {
         &["order_id", "line_no", "sku", "price"],
         &["order_id", "line_no"],
     );
-    let moment = Moment {
+    let moment = ChangeMetadata {
         sequence: Sequence::new(1_709_605_241_000, 0),
         transaction: Some("1004_77131"),
         ..at(1_709_605_241, 1_709_605_241_377, 1_709_605_240)
@@ -261,7 +261,7 @@ fn shareplex() {
 #[test]
 fn debezium() {
     let b = bench(Format::Debezium, &["order_id", "price"], &["order_id"]);
-    let moment = Moment {
+    let moment = ChangeMetadata {
         offset: 51_902,
         ..at(1_709_605_241, 1_709_605_241_302, 0)
     };
@@ -275,7 +275,7 @@ fn debezium() {
         r#"{"payload":{"op":"u","before":{"order_id":7001,"price":"12.5000"},"source":{"connector":"OB_MYSQL","pos":"51902@1709605241","name":"OMS","version":"","ts_ms":1709605241000,"db":"shop","table":"order_item"},"after":{"order_id":7001,"price":"11.0000"},"ts_ms":1709605241302}}"#
     );
     let flat = bench(Format::DebeziumFlatten, &["order_id", "price"], &["order_id"]);
-    let moment = Moment {
+    let moment = ChangeMetadata {
         offset: 51_960,
         ..at(1_709_605_260, 1_709_605_260_208, 0)
     };
@@ -320,7 +320,7 @@ fn maxwell() {
         &["order_id", "line_no", "price"],
         &["order_id", "line_no"],
     );
-    let moment = Moment {
+    let moment = ChangeMetadata {
         transaction: Some("1004_77140"),
         ..at(1_709_605_260, 0, 1_709_605_260)
     };
@@ -343,7 +343,7 @@ fn maxwell() {
         ),
         r#"{"database":"shop","table":"order_item","type":"table-alter","ts":1709605305,"xid":null,"commit":true,"position":"1709605300","primary_key":null,"primary_key_columns":null,"data":null,"old":null,"sql":"alter table shop.order_item drop column gift","def":{"database":"shop","table":"order_item","primary-key":[],"columns":[]}}"#
     );
-    let moment = Moment {
+    let moment = ChangeMetadata {
         message_id: 0x3f0c_2a52_6f0e_4a2f_9f53_0f5f_3e9d_7a11,
         ..at(1_709_605_310, 0, 1_709_605_310)
     };

@@ -7,12 +7,12 @@ use crate::bed;
 
 use bed::{PAID_AT, due, extreme, int, item, kinds, ordinary, plan, row, settings, table, varchar};
 use oms_codec::{
-    Change, Ddl, DdlKind, Dialect, Encoder, Format, Moment, SchemaBlock, Sequence, Settings, Written,
+    Change, ChangeMetadata, Ddl, DdlKind, Dialect, Encoder, Format, SchemaBlock, Sequence, Settings, Written,
 };
 use oms_core::Value;
 
-fn moment() -> Moment<'static> {
-    Moment {
+fn moment() -> ChangeMetadata<'static> {
+    ChangeMetadata {
         event_seconds: 1_709_605_230,
         processed_ms: 1_709_605_230_911,
         checkpoint_seconds: 1_709_605_228,

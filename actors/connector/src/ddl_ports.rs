@@ -1,4 +1,4 @@
-//! What following definitions asks of both servers.
+//! What DDL replication asks of both servers.
 
 use std::collections::BTreeMap;
 
@@ -111,9 +111,9 @@ pub struct SourceDefinitions {
     pub read_at: Position,
 }
 
-/// What following definitions asks of both servers.
+/// What DDL replication asks of both servers.
 #[async_trait]
-pub trait DefinitionPorts: Send + Sync {
+pub trait DdlPorts: Send + Sync {
     /// What statements of the source's log are read with, asked now.
     async fn facts(&self) -> Result<SourceFacts, Failure>;
 

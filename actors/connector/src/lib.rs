@@ -16,7 +16,7 @@ mod source;
 
 pub use connector::{Connector, Database, Descriptor, WriteFreeze};
 pub use data_source::DataSource;
-pub use ddl_ports::{DefinitionPorts, SourceDefinitions, SourceFacts, ZoneFacts};
+pub use ddl_ports::{DdlPorts, SourceDefinitions, SourceFacts, ZoneFacts};
 pub use destination::{CreateError, DdlWait, DestinationDatabase, SchemaSession, SinkSettings};
 pub use queue::{Queue, server_list};
 pub use registry::Registry;

@@ -10,7 +10,7 @@ use oms_core::{
 use oms_plan::MessageOrigin;
 use oms_schema::ConvertOptions;
 
-use crate::{DataSource, DefinitionPorts};
+use crate::{DataSource, DdlPorts};
 
 /// How a source is read. The default reads definitions, positions and present rows.
 #[derive(Clone, Debug)]
@@ -77,7 +77,7 @@ pub trait SourceDatabase: Send + Sync {
         _destination: &DataSource,
         _log: Arc<dyn Source>,
         _options: ConvertOptions,
-    ) -> Option<Arc<dyn DefinitionPorts>> {
+    ) -> Option<Arc<dyn DdlPorts>> {
         None
     }
 }

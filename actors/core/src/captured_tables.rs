@@ -12,7 +12,7 @@ pub type Selects = Arc<dyn Fn(&TableName) -> bool + Send + Sync>;
 pub enum CapturedTables {
     /// These. DDL on one of them may end the capture.
     These(Arc<[TableName]>),
-    /// Of some databases those that are there at the time and selected; the log has the statements that define, too.
+    /// Of some databases those that are there at the time and selected; the log has the DDL statements, too.
     Selected {
         /// The databases.
         databases: Arc<[String]>,
@@ -41,7 +41,7 @@ impl CapturedTables {
         }
     }
 
-    /// Whether statements that define are followed.
+    /// Whether DDL is replicated.
     pub fn has_ddl(&self) -> bool {
         matches!(self, Self::Selected { .. })
     }

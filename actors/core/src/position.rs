@@ -74,12 +74,12 @@ pub struct ScnPosition {
     /// What the tables that are followed were like at that moment: their storage and columns, as a digest. Rows of
     /// two moments can be compared only if it is the same at both. Takes no part in the order.
     pub shape: String,
-    /// The last statement that defines which is before the position, of those behind `scn`. `None`: none of them is.
+    /// The last DDL statement which is before the position, of those behind `scn`. `None`: none of them is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defined: Option<ScnStatement>,
 }
 
-/// A statement that defines, in the order in which a database that numbers its commits made them take effect.
+/// A DDL statement, in the order in which a database that numbers its commits made them take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ScnStatement {
     /// The number of its commit.

@@ -50,7 +50,7 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
         None
     }
 
-    /// Whether statements that define are told of ([`Claim::announce`]) instead of executed: its tables then look as they
+    /// Whether DDL statements are told of ([`Claim::announce`]) instead of executed: its tables then look as they
     /// do at the source.
     fn announces(&self) -> bool {
         false
@@ -108,7 +108,7 @@ pub struct SinkOptions {
 #[serde(transparent)]
 pub struct LaneId(pub u32);
 
-/// Executes statements that define, one after the other ([`Claim::definer`]).
+/// Executes DDL statements, one after the other ([`Claim::definer`]).
 ///
 /// The claim is checked in the packet of the statement and, where there is one, under the component's lock: once a later
 /// claim has got a definer, no statement of this one begins to run, and with the lock none runs.
@@ -156,7 +156,7 @@ pub enum DefinitionKind {
     Other,
 }
 
-/// A statement that defines, for destinations that tell of it instead of executing it ([`Claim::announce`]).
+/// A DDL statement, for destinations that tell of it instead of executing it ([`Claim::announce`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Announcement {
     /// Which of the component's announcements: these numbers only rise. First the statement in the component's history, then
@@ -203,7 +203,7 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
         ))
     }
 
-    /// A session for statements that define (DDL), under these session settings; those that the server does not know
+    /// A session for DDL, under these session settings; those that the server does not know
     /// are passed over. At most one at a time.
     ///
     /// Where the destination has locks that end with their session, this waits until no statement of an earlier claim is
@@ -217,11 +217,11 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
         let _ = settings;
         Err(Failure::new(
             codes::apply::INTERNAL,
-            "this destination takes no statements that define",
+            "this destination takes no DDL",
         ))
     }
 
-    /// Tells of a statement that defines, where [`Sink::announces`]. In order behind everything that was committed before.
+    /// Tells of a DDL statement, where [`Sink::announces`]. In order behind everything that was committed before.
     /// Idempotent: one that was told under this or an earlier claim is not told again. No lane may have a transaction
     /// under way.
     ///

@@ -68,7 +68,7 @@ pub trait Source: Send + Sync + std::fmt::Debug {
         self.current_position().await
     }
 
-    /// The position in front of the first transaction that the log dates at this time, in microseconds since 1970, or later,
+    /// The position before the first transaction that the log dates at this time, in microseconds since 1970, or later,
     /// in the log's order; the end of the log if there is none. So every transaction of such a date is behind it.
     ///
     /// # Errors
@@ -96,7 +96,7 @@ pub trait Source: Send + Sync + std::fmt::Debug {
     /// Follows the log from a position. The position must lie between transactions.
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure>;
 
-    /// A decoder of this source's records for the given tables, starting behind a position.
+    /// A decoder of this source's records for the given tables, starting after a position.
     fn decoder(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn LogDecoder>, Failure>;
 
     /// A reader of rows, on its own connection.
@@ -110,7 +110,7 @@ pub struct CapturedRecord {
     pub flags: RecordFlags,
     /// The source's time of it, in microseconds since the epoch.
     pub source_time_us: i64,
-    /// The position behind it, on records with `TXN_LAST` or `HEARTBEAT`.
+    /// The position after it, on records with `TXN_LAST` or `HEARTBEAT`.
     pub position: Option<Position>,
     /// The source's bytes.
     pub payload: Bytes,
@@ -119,7 +119,7 @@ pub struct CapturedRecord {
 /// A running capture: one connection that follows a log.
 ///
 /// Records come in the order of the log, transactions never interleave. After an error the capture
-/// is finished; the caller opens a new one behind the last `TXN_LAST` it made durable, and notes an
+/// is finished; the caller opens a new one after the last `TXN_LAST` it made durable, and notes an
 /// abort if it had made part of a transaction durable.
 #[async_trait]
 pub trait Capture: Send {
@@ -219,7 +219,7 @@ pub trait SnapshotReader: Send {
         Ok(None)
     }
 
-    /// A key of the table that lies between two others, behind `after` and before `before`, near a guess: the least
+    /// A key of the table that lies between two others, after `after` and before `before`, near a guess: the least
     /// that is not less than `guess`, and if there is none the greatest. `None`: no key lies between the two, or this reader does
     /// not tell. Takes no longer the more rows there are.
     ///
@@ -236,7 +236,7 @@ pub trait SnapshotReader: Send {
         Ok(None)
     }
 
-    /// The key of the row that lies `rows` rows behind `after` in key order, that is the end of a
+    /// The key of the row that lies `rows` rows after `after` in key order, that is the end of a
     /// chunk of `rows` rows. `None`: fewer rows are left, the chunk is open-ended. So many keys are read for it:
     /// [`ChunkEnds`](crate::ChunkEnds) finds ends without it where the server tells enough.
     async fn chunk_end(
@@ -286,7 +286,7 @@ pub trait SnapshotReader: Send {
         Ok(None)
     }
 
-    /// The key of the row that lies `rows` rows behind `after` in key order, as it is committed now, and the row's SHA-256 as in
+    /// The key of the row that lies `rows` rows after `after` in key order, as it is committed now, and the row's SHA-256 as in
     /// [`SnapshotReader::digest_rows`]. `None`: there is none, or this server cannot digest.
     async fn digested_key(
         &mut self,
@@ -304,7 +304,7 @@ pub trait SnapshotReader: Send {
 
     /// From now on a chunk that is read in [`KeyOrder::Any`] gives its large rows last, each as it is then, in a batch
     /// of its own, and only when the room has as many permits, one per KiB, as the largest of them needs; one that is
-    /// larger than all of it takes all. They are given back behind the last one. So what is on the way of large rows
+    /// larger than all of it takes all. They are given back after the last one. So what is on the way of large rows
     /// is bounded over all readers that share a room. Without it, or where a reader cannot, rows come as they are.
     fn share_room(&mut self, room: Arc<Semaphore>, permits: u32) {
         let _ = (room, permits);

@@ -9,7 +9,7 @@ use oms_proto::v1::{MatchRules, ProjectSpec, StepKind};
 use crate::{
     messages::{check_kafka, check_rocketmq},
     options::{conflicts, full, incremental, schema, verify},
-    selection::{Rule, check_choices},
+    selection::{Rule, check_transforms},
 };
 
 /// Checks a spec as far as that needs no database. `source` is [`Capabilities::NONE`] while the source is not known.
@@ -20,7 +20,7 @@ pub fn check_spec(spec: &ProjectSpec, source: &Capabilities) -> Result<(), Failu
     let mut problems = Vec::new();
     check_names(spec, &mut problems);
     check_selection(spec, source, &mut problems);
-    check_choices(spec, &mut problems);
+    check_transforms(spec, &mut problems);
     if spec.merge_tables {
         check_merging(spec, &mut problems);
     }
@@ -127,7 +127,8 @@ fn check_selection(spec: &ProjectSpec, source: &Capabilities, problems: &mut Vec
 fn check_merging(spec: &ProjectSpec, problems: &mut Vec<String>) {
     if spec.replicates_ddl() {
         problems.push(
-            "merge_tables: a statement about one of the tables cannot be followed: set `incremental.ddl: stop`".to_owned(),
+            "merge_tables: DDL on one of the tables cannot be replicated: set `incremental.ddl: stop`"
+                .to_owned(),
         );
     }
     let has = |kind: StepKind| has_step(spec, kind);
@@ -215,7 +216,7 @@ mod tests {
             ..Default::default()
         };
         let error = check_spec(&spec(DdlSynchronization::Follow, false)).unwrap_err();
-        for part in ["cannot be followed", "needs the step `verification`"] {
+        for part in ["cannot be replicated", "needs the step `verification`"] {
             assert!(error.detail().contains(part), "{part}: {error}");
         }
         check_spec(&spec(DdlSynchronization::Stop, true)).unwrap();

@@ -32,6 +32,6 @@ pub use messages::{
 pub use objects::{deferred, label, losses, summary};
 pub use record::{facts, position, spec_of, steps_include};
 pub use reverse::{ReverseStart, WantedReverse, named_besides, reverse_record};
-pub use selection::{NewTables, Resolved, check_against, choices, databases, resolve};
+pub use selection::{NewTables, Resolved, check_against, databases, resolve, transforms};
 pub use switchover::{SwitchoverScope, items};
-pub use tables::{all_mappings, chosen, followed, mappings, merged, server_charsets, table_name};
+pub use tables::{all_mappings, captured_tables, mappings, merged, server_charsets, table_name, transformed};

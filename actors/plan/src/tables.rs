@@ -10,7 +10,7 @@ use oms_proto::{
 };
 use oms_transform::{LeftOut, MergedSource, MergedTables, ShapedSource};
 
-use crate::{NewTables, choices};
+use crate::{NewTables, transforms};
 
 /// Decodes text for row filters and verification, as the sinks do.
 pub fn server_charsets() -> Arc<dyn Charsets> {
@@ -19,10 +19,13 @@ pub fn server_charsets() -> Arc<dyn Charsets> {
 
 /// The source as far as the project has chosen rows, columns and changes of it, with the tables that it merges as one; and
 /// what the choice leaves out, counted.
-pub fn chosen(source: Arc<dyn Source>, project: &ProjectRecord) -> (Arc<dyn Source>, Option<Arc<LeftOut>>) {
+pub fn transformed(
+    source: Arc<dyn Source>,
+    project: &ProjectRecord,
+) -> (Arc<dyn Source>, Option<Arc<LeftOut>>) {
     let spec = project.public.as_ref().and_then(|p| p.spec.as_ref());
     let choice = spec
-        .map(|spec| choices(spec, &project.selection))
+        .map(|spec| transforms(spec, &project.selection))
         .unwrap_or_default();
     let (source, left_out): (Arc<dyn Source>, _) = if choice.is_empty() {
         (source, None)
@@ -50,9 +53,9 @@ pub fn table_name(name: &QualifiedName) -> TableName {
     TableName::new(&name.database, &name.table)
 }
 
-/// All tables that the project has ever moved: what is captured must not change while it runs. Where it follows statements that define,
+/// All tables that the project has ever moved: what is captured must not change while it runs. Where it replicates DDL,
 /// also those that its rules select later.
-pub fn followed(project: &ProjectRecord) -> CapturedTables {
+pub fn captured_tables(project: &ProjectRecord) -> CapturedTables {
     let tables = project.selection.iter().filter(|o| !o.view);
     let named: BTreeSet<TableName> = tables.filter_map(|o| o.source.as_ref().map(table_name)).collect();
     let spec = project.public.as_ref().and_then(|p| p.spec.as_ref());
@@ -67,7 +70,7 @@ pub fn followed(project: &ProjectRecord) -> CapturedTables {
     CapturedTables::selected(databases, Arc::new(selects))
 }
 
-/// The tables whose rows move, as [`chosen`] shows them: of tables that become one the first, which stands for all.
+/// The tables whose rows move, as [`transformed`] shows them: of tables that become one the first, which stands for all.
 pub fn mappings(project: &ProjectRecord) -> Vec<Mapping> {
     let merged = merged(project);
     let mut tables = all_mappings(project);

@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, num::NonZeroUsize, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use oms_codec::{
-    Change, Ddl, DdlKind, Encoder, Moment, PartitionRule, Router, Sequence, TablePlan, Target, Written,
+    Change, ChangeMetadata, Ddl, DdlKind, Encoder, PartitionRule, Router, Sequence, TablePlan, Target,
+    Written,
 };
 use oms_core::{
     Announcement, DefinitionKind, Failure, Message, MessageProducer, Origin, Position, Row, RowOp,
@@ -164,7 +165,7 @@ impl Subjects {
             statement: &announcement.statement,
         });
         let seconds = announcement.source_time_us.div_euclid(1_000_000);
-        let moment = Moment {
+        let moment = ChangeMetadata {
             event_seconds: seconds,
             processed_ms: now_ms,
             checkpoint_seconds: seconds,
@@ -174,7 +175,7 @@ impl Subjects {
             ordinal: 1,
             offset: offset(&announcement.position),
             message_id: (u128::from(announcement.number.0) << 64) | u128::from(announcement.number.1) << 48,
-            ..Moment::default()
+            ..ChangeMetadata::default()
         };
         let mut draft = Draft::default();
         append(
@@ -393,7 +394,7 @@ impl Composer {
         let event_seconds = origin
             .source_time_us
             .map_or(now_ms.div_euclid(1_000), |us| us.div_euclid(1_000_000));
-        let moment = Moment {
+        let moment = ChangeMetadata {
             event_seconds,
             processed_ms: now_ms,
             checkpoint_seconds: event_seconds,
@@ -424,7 +425,7 @@ impl Composer {
                 continue;
             }
             let sequence = subjects.sequence(now_ms);
-            let moment = Moment {
+            let moment = ChangeMetadata {
                 event_seconds: seconds,
                 processed_ms: now_ms,
                 checkpoint_seconds: seconds,
@@ -432,7 +433,7 @@ impl Composer {
                 stream: Some(&subjects.stream),
                 ordinal: 1,
                 message_id: u128::from(sequence.map_or(0, Sequence::get)) << 64,
-                ..Moment::default()
+                ..ChangeMetadata::default()
             };
             append(
                 subjects,
@@ -454,14 +455,14 @@ impl Composer {
         for row in rows {
             let now_ms = (self.clock)();
             let seconds = now_ms.div_euclid(1_000);
-            let moment = Moment {
+            let moment = ChangeMetadata {
                 event_seconds: seconds,
                 processed_ms: now_ms,
                 checkpoint_seconds: seconds,
                 sequence: subjects.sequence(now_ms),
                 stream: Some(&subjects.stream),
                 ordinal: 1,
-                ..Moment::default()
+                ..ChangeMetadata::default()
             };
             let change = Change::Full {
                 table: &subject.plan,
@@ -482,7 +483,7 @@ fn append(
     subjects: &Subjects,
     (topic, partitions): (&Arc<str>, u32),
     (change, twin): (&Change<'_>, Option<&Change<'_>>),
-    moment: &Moment<'_>,
+    moment: &ChangeMetadata<'_>,
     draft: &mut Draft,
 ) -> Result<(), Failure> {
     let start = draft.bytes.len();

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use oms_core::{ComponentId, Failure, MessageSink, Record, RecordReader, RecordWriter};
 use parking_lot::Mutex;
 
-use crate::notebook::{Notebook, Notes};
+use crate::state_store::{Notes, StateStore};
 
 /// What names of these notes begin with.
 const PREFIX: &str = "record/";
@@ -80,7 +80,7 @@ impl RecordReader for NoteRecords {
 
 /// Writes records as notes.
 #[derive(Debug)]
-pub(crate) struct NoteRecordWriter(pub(crate) Arc<Notebook>);
+pub(crate) struct NoteRecordWriter(pub(crate) Arc<StateStore>);
 
 impl NoteRecordWriter {
     async fn remove(&self, is_gone: impl Fn(&str) -> bool) -> Result<(), Failure> {

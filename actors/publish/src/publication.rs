@@ -18,7 +18,7 @@ pub struct Publication {
     pub tables: Vec<PublishedTable>,
     /// What becomes of large contents.
     pub oversized: Oversized,
-    /// Statements that define are told, and tables may come while the project runs.
+    /// DDL statements are told, and tables may come while the project runs.
     pub follows: Option<NewTopics>,
     /// How often every partition is told up to when the source was read. `None`: never.
     pub heartbeat: Option<Duration>,

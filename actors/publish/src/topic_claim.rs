@@ -14,8 +14,8 @@ use crate::{
     claim_check::ClaimCheck,
     composer::{Composer, Subjects},
     note_records::NoteRecordWriter,
-    notebook::Notebook,
     receipt_note,
+    state_store::StateStore,
     topic_applier::TopicApplier,
     topic_chunk_writer::{Import, TopicChunkWriter},
     topic_sink::{Clock, TopicSink},
@@ -37,7 +37,7 @@ pub(crate) struct TopicClaim {
     options: SinkOptions,
     queue: Arc<dyn MessageSink>,
     publication: Arc<Publication>,
-    notebook: Option<Arc<Notebook>>,
+    state_store: Option<Arc<StateStore>>,
 }
 
 impl std::fmt::Debug for TopicClaim {
@@ -55,9 +55,9 @@ impl TopicClaim {
         options: SinkOptions,
         lanes: u32,
         (stream, run): (String, String),
-        notebook: Option<Arc<Notebook>>,
+        state_store: Option<Arc<StateStore>>,
     ) -> Result<Self, Failure> {
-        let partitions = partitions(sink, &*claim, &options, notebook.as_deref()).await?;
+        let partitions = partitions(sink, &*claim, &options, state_store.as_deref()).await?;
         let find = |topic: &str| partitions.get(topic).copied();
         let mut subjects = Subjects::new(&sink.publication, &options.tables, stream, find)?;
         if let Some(registry) = &sink.publication.registry {
@@ -89,15 +89,15 @@ impl TopicClaim {
             options,
             queue: sink.queue.clone(),
             publication: sink.publication.clone(),
-            notebook,
+            state_store,
         })
     }
 
-    fn notebook(&self) -> Result<&Arc<Notebook>, Failure> {
-        self.notebook.as_ref().ok_or_else(|| {
+    fn state_store(&self) -> Result<&Arc<StateStore>, Failure> {
+        self.state_store.as_ref().ok_or_else(|| {
             Failure::new(
                 codes::apply::INTERNAL,
-                "a project that does not follow statements keeps no records",
+                "a project that does not replicate DDL keeps no records",
             )
         })
     }
@@ -113,7 +113,7 @@ async fn partitions(
     sink: &TopicSink,
     claim: &dyn MessageClaim,
     options: &SinkOptions,
-    notebook: Option<&Notebook>,
+    state_store: Option<&StateStore>,
 ) -> Result<BTreeMap<String, u32>, Failure> {
     let mut known = claim.notes().clone();
     let mut new = taken_over(sink, &mut known).await?;
@@ -136,9 +136,9 @@ async fn partitions(
         let mut producer = claim.producer(LaneId(0))?;
         producer.begin().await?;
         producer.commit_notes(&new).await?;
-        if let Some(notebook) = notebook {
+        if let Some(state_store) = state_store {
             let noted = new.into_iter().filter_map(|(name, note)| Some((name, note?)));
-            notebook.notes().lock().extend(noted);
+            state_store.notes().lock().extend(noted);
         }
     }
     Ok(all)
@@ -274,13 +274,13 @@ impl Claim for TopicClaim {
     }
 
     fn record_writer(&self) -> Result<Arc<dyn RecordWriter>, Failure> {
-        Ok(Arc::new(NoteRecordWriter(self.notebook()?.clone())))
+        Ok(Arc::new(NoteRecordWriter(self.state_store()?.clone())))
     }
 
     /// To each topic of the tables once, naming the first of them there.
     async fn announce(&self, announcement: &Announcement) -> Result<(), Failure> {
-        let notebook = self.notebook()?;
-        let known = notebook.notes().lock().clone();
+        let state_store = self.state_store()?;
+        let known = state_store.notes().lock().clone();
         let told: Option<(u64, u64)> = match known.get(TOLD) {
             None => None,
             Some(note) => Some(serde_json::from_slice(note).map_err(|e| {
@@ -311,7 +311,7 @@ impl Claim for TopicClaim {
             messages.extend(about);
             done.push(topic);
         }
-        notebook.write(messages, notes).await
+        state_store.write(messages, notes).await
     }
 
     async fn receipts(&self, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {

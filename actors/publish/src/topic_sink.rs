@@ -9,7 +9,7 @@ use oms_core::{
 };
 use parking_lot::Mutex;
 
-use crate::{Publication, note_records::NoteRecords, notebook::Notebook, topic_claim::TopicClaim};
+use crate::{Publication, note_records::NoteRecords, state_store::StateStore, topic_claim::TopicClaim};
 
 /// The time now, in milliseconds since the epoch.
 pub type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
@@ -25,7 +25,7 @@ pub struct TopicSink {
     pub(crate) clock: Clock,
     pub(crate) forerunners: Vec<ComponentId>,
     /// The notes of the latest claim.
-    claimed: Mutex<Option<(ComponentId, Arc<Notebook>)>>,
+    claimed: Mutex<Option<(ComponentId, Arc<StateStore>)>>,
 }
 
 impl std::fmt::Debug for TopicSink {
@@ -106,10 +106,10 @@ impl Sink for TopicSink {
         let follows = self.publication.follows.is_some() && component.kind() == ComponentKind::IncrSync;
         // What is told and noted beside the changes has a lane of its own.
         let claim = self.queue.claim(token, lanes + u32::from(follows)).await?;
-        let notebook = follows.then(|| Arc::new(Notebook::new(claim.clone(), LaneId(lanes))));
-        *self.claimed.lock() = notebook.clone().map(|notebook| (component, notebook));
+        let state_store = follows.then(|| Arc::new(StateStore::new(claim.clone(), LaneId(lanes))));
+        *self.claimed.lock() = state_store.clone().map(|state_store| (component, state_store));
         Ok(Arc::new(
-            TopicClaim::new(self, claim, options, lanes, (stream, run), notebook).await?,
+            TopicClaim::new(self, claim, options, lanes, (stream, run), state_store).await?,
         ))
     }
 
@@ -118,8 +118,8 @@ impl Sink for TopicSink {
         let queue = self.queue.clone();
         let claimed = self.claimed.lock();
         Some(Arc::new(match &*claimed {
-            Some((of, notebook)) if of == component => {
-                NoteRecords::claimed(queue, component.clone(), notebook.notes().clone())
+            Some((of, state_store)) if of == component => {
+                NoteRecords::claimed(queue, component.clone(), state_store.notes().clone())
             }
             _ => NoteRecords::new(queue, component.clone()),
         }))

@@ -16,7 +16,7 @@ pub enum SchemaError {
     },
     /// A statement of the log does not fit the schema that was followed, or what it leaves behind
     /// cannot be known from its text.
-    #[error("cannot follow the definition of {object}: {reason}")]
+    #[error("cannot track the definition of {object}: {reason}")]
     NotFollowed {
         /// The table, database or view.
         object: String,

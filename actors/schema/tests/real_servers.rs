@@ -73,7 +73,7 @@ async fn load(client: &mut Client, kind: ServerKind) {
     }
     for file in ["common.sql".to_owned(), format!("{}.sql", folder(kind))] {
         for sql in statements(&file) {
-            // A folder of another machine.
+            // A directory of another machine.
             if !sql.contains("data directory") {
                 run(client, &sql).await;
             }

@@ -12,8 +12,8 @@ use oms_types::ProjectId;
 use tokio::time::sleep;
 
 use super::{
+    log_registry::{LocalStream, LogRegistry},
     other_nodes::{LogConsumer, LogStart, LogStream, StoreSite, log_consumer},
-    shelf::{LocalStream, Shelf},
     store::{CONSUMER, failure_of},
 };
 use crate::ComponentLog;
@@ -82,7 +82,7 @@ fn owner(site: StoreSite) -> String {
 /// which a part was handed out is voided by a `TXN_ABORT` record, as a Store that reconnects voids it,
 /// and comes again as a whole.
 pub(crate) struct FollowedLog {
-    shelf: Arc<Shelf>,
+    log_registry: Arc<LogRegistry>,
     /// Whose log it is.
     project: ProjectId,
     consumer: String,
@@ -114,14 +114,14 @@ impl FollowedLog {
     /// `OMS-APPLY-0006` when the log does not reach back to the position; others that do not pass by
     /// themselves.
     pub(crate) async fn open(
-        shelf: Arc<Shelf>,
+        log_registry: Arc<LogRegistry>,
         (project, reader): (ProjectId, &ProjectId),
         from: &Position,
         link: Arc<LogLink>,
         log: Arc<ComponentLog>,
     ) -> Result<Self, Failure> {
         let mut followed = Self {
-            shelf,
+            log_registry,
             consumer: log_consumer(&project, reader),
             patience: 0,
             project,
@@ -147,7 +147,7 @@ impl FollowedLog {
     /// # Errors
     /// As [`FollowedLog::open`].
     pub(crate) async fn open_needed(
-        shelf: Arc<Shelf>,
+        log_registry: Arc<LogRegistry>,
         who: (ProjectId, &ProjectId),
         from: &Position,
         link: Arc<LogLink>,
@@ -157,7 +157,7 @@ impl FollowedLog {
         loop {
             let who = (who.0.clone(), who.1);
             let shared = who.0 != *who.1;
-            match Self::open(shelf.clone(), who, from, link.clone(), log.clone()).await {
+            match Self::open(log_registry.clone(), who, from, link.clone(), log.clone()).await {
                 Err(failure)
                     if shared
                         && failure.code() == codes::apply::POSITION_BEHIND_STORE
@@ -194,7 +194,7 @@ impl FollowedLog {
                 self.connect().await?;
                 continue;
             };
-            let left = self.shelf.others().store_left(&self.project, *site);
+            let left = self.log_registry.others().store_left(&self.project, *site);
             // Records that are there go first: what was read needs not be sent again.
             let read = tokio::select! {
                 biased;
@@ -267,12 +267,12 @@ impl FollowedLog {
     async fn connect(&mut self) -> Result<(), Failure> {
         let from = self.start()?;
         loop {
-            let others = self.shelf.others();
+            let others = self.log_registry.others();
             let site = others.store_site(&self.project);
             let opening = async {
                 match site {
                     StoreSite::Here => {
-                        LocalStream::open(self.shelf.wait_for(&self.project).await, &from).await
+                        LocalStream::open(self.log_registry.wait_for(&self.project).await, &from).await
                     }
                     StoreSite::On { .. } => others.open_log(&self.project, site, &from).await,
                     StoreSite::Nowhere => std::future::pending().await,
@@ -305,13 +305,13 @@ impl FollowedLog {
             self.void |= self.within;
         }
         if another || self.errors > 0 {
-            let begun_anew = if another { ", which was begun anew" } else { "" };
-            self.log.info(format!("{}{begun_anew}", self.link.place()));
+            let recreated = if another { ", which was recreated" } else { "" };
+            self.log.info(format!("{}{recreated}", self.link.place()));
         }
         self.stream = Some((site, stream));
     }
 
-    /// Waits a while before the next attempt; gives back what no attempt can mend.
+    /// Waits a while before the next attempt; gives back what no attempt can fix.
     async fn pause(&mut self, site: StoreSite, failure: Failure) -> Result<(), Failure> {
         let may_come = self.consumer != CONSUMER && self.errors < self.patience;
         if failure.code() == codes::store::POSITION_PURGED && !may_come {
@@ -334,7 +334,7 @@ impl FollowedLog {
         self.errors = self.errors.saturating_add(1);
         tokio::select! {
             () = sleep(pause) => {}
-            () = self.shelf.others().store_left(&self.project, site) => {}
+            () = self.log_registry.others().store_left(&self.project, site) => {}
         }
         Ok(())
     }

@@ -120,7 +120,7 @@ fn words(tuning: &ImportTuning) -> String {
         }
     }
     if let Some(lag) = tuning.replica_lag {
-        words.push_str(&format!(", replicas at most {} s behind", lag.as_secs()));
+        words.push_str(&format!(", replica lag at most {} s", lag.as_secs()));
     }
     words
 }

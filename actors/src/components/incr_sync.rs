@@ -4,9 +4,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_apply::{
-    ApplyProgress, CascadeScope, Setback, SyncConfig, SyncEnd, SyncPlan, Synchronizer, resume_or_initialize,
+    ApplyProgress, CascadeScope, FailureMemory, SyncConfig, SyncEnd, SyncPlan, Synchronizer,
+    resume_or_initialize,
 };
-use oms_connector::DefinitionPorts;
+use oms_connector::DdlPorts;
 use oms_core::{
     ApplyCheckpoint, Claim, ClaimToken, ConflictRule, Counters, Failure, Mapping, Position, Sink,
     SinkOptions, Source, TableMap, TableName, TablePair, codes,
@@ -19,9 +20,9 @@ use super::{
     definitions::{DdlDecision, FollowedSelection, Follower, Parts, TableList},
     followed_log::LogLink,
     log_feed::{LogEventSource, Marks},
+    log_registry::LogRegistry,
     pairs::{load_pairs, with_reproduced_keys},
     reconciled_log::{ReconciledLog, Reconciling},
-    shelf::Shelf,
 };
 use crate::{Behavior, Completion, Context, Facts};
 
@@ -72,7 +73,7 @@ pub struct Settle {
 #[derive(Clone)]
 pub struct FollowSettings {
     /// Both servers.
-    pub ports: Arc<dyn DefinitionPorts>,
+    pub ports: Arc<dyn DdlPorts>,
     /// Which tables are followed, and where they go.
     pub selection: FollowedSelection,
     /// What the user decided about statements.
@@ -86,38 +87,38 @@ pub struct FollowSettings {
 pub struct IncrSync {
     source: Arc<dyn Source>,
     sink: Arc<dyn Sink>,
-    shelf: Arc<Shelf>,
+    log_registry: Arc<LogRegistry>,
     settings: IncrSyncSettings,
     follow: Option<FollowSettings>,
     left_out: Option<Arc<LeftOut>>,
-    echoes: Option<EchoCount>,
+    loops: Option<LoopCount>,
     reconciling: Option<Reconciling>,
     cascades: Option<CascadeScope>,
-    setback: Setback,
+    failure_memory: FailureMemory,
 }
 
 /// How many transactions of the other direction of a link were left out since the component was made.
-pub type EchoCount = Arc<dyn Fn() -> u64 + Send + Sync>;
+pub type LoopCount = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 impl IncrSync {
-    /// Applies the project's log, which is on the shelf or found through it on another node.
+    /// Applies the project's log, which is in the registry or found through it on another node.
     pub fn new(
         source: Arc<dyn Source>,
         sink: Arc<dyn Sink>,
-        shelf: Arc<Shelf>,
+        log_registry: Arc<LogRegistry>,
         settings: IncrSyncSettings,
     ) -> Self {
         Self {
             source,
             sink,
-            shelf,
+            log_registry,
             settings,
             follow: None,
             left_out: None,
-            echoes: None,
+            loops: None,
             reconciling: None,
             cascades: None,
-            setback: Setback::default(),
+            failure_memory: FailureMemory::default(),
         }
     }
 
@@ -128,7 +129,7 @@ impl IncrSync {
         self
     }
 
-    /// The same with statements that define carried over. Without that they stop it.
+    /// The same with DDL statements carried over. Without that they stop it.
     #[must_use]
     pub fn following(mut self, follow: FollowSettings) -> Self {
         self.follow = Some(follow);
@@ -148,16 +149,16 @@ impl IncrSync {
     }
 
     /// Tells in its progress how many transactions of the other direction its source has left out.
-    pub fn counting_echoes(self, echoes: EchoCount) -> Self {
+    pub fn counting_loops(self, loops: LoopCount) -> Self {
         Self {
-            echoes: Some(echoes),
+            loops: Some(loops),
             ..self
         }
     }
 
     /// What of the other direction was left out, behind a comma; empty if that is nothing.
-    fn echo_words(&self) -> String {
-        match self.echoes.as_ref().map(|count| count()) {
+    fn loop_words(&self) -> String {
+        match self.loops.as_ref().map(|count| count()) {
             None | Some(0) => String::new(),
             Some(n) => format!(", {n} transactions of the other direction left out"),
         }
@@ -205,7 +206,7 @@ impl IncrSync {
                     now.lanes,
                     link.place(),
                     left_out_words(self.left_out.as_deref()),
-                    self.echo_words()
+                    self.loop_words()
                 );
                 p.applied = Some(watermark.position.clone());
             });
@@ -282,7 +283,7 @@ impl IncrSync {
         let checkpoint = resume_or_initialize(&*claim, &self.settings.start).await?;
         context.progress.update(|p| p.work = None);
         context.log.info(format!(
-            "claimed as {}.{}; continuing behind transaction {} at {}",
+            "claimed as {}.{}; continuing after transaction {} at {}",
             context.epoch,
             claim.number(),
             checkpoint.watermark.applied,
@@ -337,7 +338,7 @@ impl IncrSync {
         link: Arc<LogLink>,
     ) -> LogEventSource {
         LogEventSource {
-            shelf: self.shelf.clone(),
+            log_registry: self.log_registry.clone(),
             project: self
                 .settings
                 .log_project
@@ -412,7 +413,7 @@ impl IncrSync {
         let records = self.sink.records(&context.id).ok_or_else(|| {
             Failure::new(
                 codes::apply::INTERNAL,
-                "this destination keeps no records, which following definitions needs",
+                "this destination keeps no records, which DDL replication needs",
             )
         })?;
         let parts = Parts {
@@ -499,7 +500,7 @@ impl Behavior for IncrSync {
                 (None, Some(list)) => Synchronizer::new(plan, config.clone()).following(list.clone()),
                 (None, None) => Synchronizer::new(plan, config.clone()),
             };
-            let next = next.mindful_of(self.setback.clone());
+            let next = next.remembering(self.failure_memory.clone());
             let end = self
                 .round(context, &next, round, list.as_deref(), &mut caught_up)
                 .await?;

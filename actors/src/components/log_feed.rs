@@ -19,7 +19,7 @@ use oms_types::ProjectId;
 
 use super::{
     followed_log::{FollowedLog, LogLink},
-    shelf::Shelf,
+    log_registry::LogRegistry,
     store::failure_of,
 };
 use crate::ComponentLog;
@@ -29,7 +29,7 @@ const MARK_EVERY: u64 = 2_000;
 
 /// Opens feeds over the project's change log.
 pub(crate) struct LogEventSource {
-    pub(crate) shelf: Arc<Shelf>,
+    pub(crate) log_registry: Arc<LogRegistry>,
     /// Whose log it is, and who reads it.
     pub(crate) project: ProjectId,
     pub(crate) reader: ProjectId,
@@ -80,9 +80,14 @@ impl EventSource for LogEventSource {
     async fn open(&self, from: &Position) -> Result<Box<dyn EventFeed>, Failure> {
         let decoder = self.source.decoder(self.tables.clone(), from)?;
         let who = (self.project.clone(), &self.reader);
-        let reader =
-            FollowedLog::open_needed(self.shelf.clone(), who, from, self.link.clone(), self.log.clone())
-                .await?;
+        let reader = FollowedLog::open_needed(
+            self.log_registry.clone(),
+            who,
+            from,
+            self.link.clone(),
+            self.log.clone(),
+        )
+        .await?;
         self.marks.clear();
         Ok(Box::new(LogEventFeed {
             reader,
@@ -120,7 +125,7 @@ impl LogEventFeed {
         }
     }
 
-    /// Decodes records that wait, up to about so many bytes of rows or a statement that defines.
+    /// Decodes records that wait, up to about so many bytes of rows or a DDL statement.
     fn decode(&mut self, events: &mut Vec<LogEvent>, max_bytes: usize) -> Result<(), Failure> {
         let mut bytes = 0;
         while let Some(logged) = self.waiting.front_mut() {

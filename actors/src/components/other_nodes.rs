@@ -12,7 +12,7 @@ use super::store::CONSUMER;
 /// Where a project's Store is assigned to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreSite {
-    /// To this node: its log comes on this node's shelf.
+    /// To this node: its log comes on this node's registry.
     Here,
     /// To another node, under this epoch.
     On {

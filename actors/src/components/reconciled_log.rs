@@ -81,7 +81,7 @@ impl ReconciledLog {
         let mut feed = self.log.open(&now).await?;
         let (at, source_time_us, rest) = next_border(&mut *feed).await?;
         self.log.log.warn(format!(
-            "the source has lost the changes behind {from}: all rows are compared with those it had at {at}"
+            "the source has lost the changes after {from}: all rows are compared with those it had at {at}"
         ));
         let sides = SourceAndSink {
             source: (how.as_of)(&at)?,
@@ -127,7 +127,7 @@ async fn next_border(feed: &mut dyn EventFeed) -> Result<(Position, i64, Vec<Log
     Err(Failure::new(codes::apply::INTERNAL, "the change log has ended"))
 }
 
-/// What another attempt mends: the log was begun anew, or the source has meanwhile lost what it was to be compared as of.
+/// What another attempt fixes: the log was begun anew, or the source has meanwhile lost what it was to be compared as of.
 fn again(failure: Failure) -> Failure {
     let passes = [
         codes::apply::POSITION_BEHIND_STORE,

@@ -8,7 +8,7 @@ use oms_types::ProjectId;
 
 use super::{
     followed_log::FollowedLog,
-    shelf::Shelf,
+    log_registry::LogRegistry,
     store::{Store, StoreSettings},
 };
 use crate::{Behavior, Completion, Context, Facts, Live};
@@ -21,7 +21,7 @@ use crate::{Behavior, Completion, Context, Facts, Live};
 pub struct SharedStore {
     own: Store,
     source: Arc<dyn Source>,
-    shelf: Arc<Shelf>,
+    log_registry: Arc<LogRegistry>,
     log_project: ProjectId,
     start_at_us: Option<i64>,
     /// What is recorded: whether the start lies in the shared log; `None` while there is no start.
@@ -32,18 +32,18 @@ impl SharedStore {
     /// Over the log of a project. `decided` tells whether the recorded start lies in it; `None` while there is no start.
     pub fn new(
         source: Arc<dyn Source>,
-        shelf: Arc<Shelf>,
+        log_registry: Arc<LogRegistry>,
         log_project: ProjectId,
         settings: StoreSettings,
         decided: Live<Option<bool>>,
     ) -> Self {
         Self {
             source: source.clone(),
-            shelf: shelf.clone(),
+            log_registry: log_registry.clone(),
             log_project,
             start_at_us: settings.start_at_us,
             decided,
-            own: Store::new(source, shelf, settings),
+            own: Store::new(source, log_registry, settings),
         }
     }
 
@@ -55,7 +55,7 @@ impl SharedStore {
         };
         let who = (self.log_project.clone(), context.id.project());
         let link = Arc::default();
-        match FollowedLog::open(self.shelf.clone(), who, &start, link, context.log.clone()).await {
+        match FollowedLog::open(self.log_registry.clone(), who, &start, link, context.log.clone()).await {
             Ok(_) => Ok(Some(start)),
             Err(failure) if failure.code() == codes::apply::POSITION_BEHIND_STORE => Ok(None),
             Err(failure) => Err(failure),

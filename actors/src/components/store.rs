@@ -18,8 +18,8 @@ use tokio::{
 };
 
 use super::{
+    log_registry::{LogRegistry, OpenLog},
     recorder::{Captured, Recorder},
-    shelf::{Shelf, ShelvedLog},
     store_log,
 };
 use crate::{Behavior, Completion, Context, Facts, Live};
@@ -40,7 +40,7 @@ const PREVIEW: Duration = Duration::from_millis(20);
 /// How a Store works.
 #[derive(Clone, Debug)]
 pub struct StoreSettings {
-    /// Folder of the change log.
+    /// Directory of the change log.
     pub dir: PathBuf,
     /// First half of the identity of the project's change logs; the other half is made with each.
     pub log_family: [u8; 8],
@@ -109,38 +109,38 @@ impl LogReaders {
 /// successor.
 pub struct Store {
     source: Arc<dyn Source>,
-    shelf: Arc<Shelf>,
+    log_registry: Arc<LogRegistry>,
     settings: StoreSettings,
     /// Found once: later runs must not report a later position as the start.
     start: OnceLock<Position>,
-    begins_anew: Option<Live<bool>>,
+    recreates_log: Option<Live<bool>>,
 }
 
 impl Store {
-    /// A Store of a source; readers find its log on the shelf.
-    pub fn new(source: Arc<dyn Source>, shelf: Arc<Shelf>, settings: StoreSettings) -> Self {
+    /// A Store of a source; readers find its log in the registry.
+    pub fn new(source: Arc<dyn Source>, log_registry: Arc<LogRegistry>, settings: StoreSettings) -> Self {
         Self {
             source,
-            shelf,
+            log_registry,
             settings,
             start: OnceLock::new(),
-            begins_anew: None,
+            recreates_log: None,
         }
     }
 
     /// The same, which begins a log at the present when the source has lost what follows the one there is, while that is wanted:
     /// incremental synchronization then makes up for what is missing. Otherwise it stops.
     #[must_use]
-    pub fn beginning_anew(mut self, wanted: Live<bool>) -> Self {
-        self.begins_anew = Some(wanted);
+    pub fn recreating_log(mut self, wanted: Live<bool>) -> Self {
+        self.recreates_log = Some(wanted);
         self
     }
 
-    fn begins_anew(&self) -> bool {
-        self.begins_anew.as_ref().is_some_and(Live::now)
+    fn recreates_log(&self) -> bool {
+        self.recreates_log.as_ref().is_some_and(Live::now)
     }
 
-    /// Removes the folder of a change log that no Store will use again, with everything in it. Idempotent.
+    /// Removes the directory of a change log that no Store will use again, with everything in it. Idempotent.
     ///
     /// # Errors
     /// `OMS-STORE-0003` when the log is open, `OMS-STORE-0006` when the disk refuses.
@@ -148,10 +148,10 @@ impl Store {
         store_log::discard_unused(dir).await
     }
 
-    async fn capture(&self, context: &Context, shelved: &ShelvedLog) -> Result<(), Failure> {
+    async fn capture(&self, context: &Context, open_log: &OpenLog) -> Result<(), Failure> {
         // A source that is idle sends heartbeats, so there always is work.
         context.progress.advance();
-        let log = &shelved.log;
+        let log = &open_log.log;
         let mut writer = log.writer().await.map_err(failure_of)?;
         if writer.open_transaction().is_some() {
             writer
@@ -167,7 +167,7 @@ impl Store {
 
         // A reader ahead of a shared log would have it begun anew for all others, too.
         let previewed = capture.is_repeatable() && self.settings.readers.is_none();
-        let preview = previewed.then_some(&shelved.preview);
+        let preview = previewed.then_some(&open_log.preview);
 
         let (sender, mut receiver) = mpsc::channel::<Captured>(BATCH);
         let (acknowledge, mut acknowledged) = mpsc::channel::<Position>(1);
@@ -195,7 +195,7 @@ impl Store {
         // The writer goes first when both are ready: what was read is made durable before the end.
         let ended = tokio::select! {
             biased;
-            written = self.write(context, shelved, &mut recorder, &mut receiver) => written,
+            written = self.write(context, open_log, &mut recorder, &mut receiver) => written,
             read = reading => read,
         };
         ended.and(recorder.finish().await)
@@ -204,7 +204,7 @@ impl Store {
     async fn write(
         &self,
         context: &Context,
-        shelved: &ShelvedLog,
+        open_log: &OpenLog,
         recorder: &mut Recorder<'_>,
         receiver: &mut mpsc::Receiver<Captured>,
     ) -> Result<(), Failure> {
@@ -219,13 +219,13 @@ impl Store {
             tokio::select! {
                 () = context.cancel.cancelled() => return Ok(()),
                 _ = look.tick(), if self.settings.readers.is_some() => {
-                    self.serve(context, shelved, &mut served).await?;
+                    self.serve(context, open_log, &mut served).await?;
                 }
                 _ = sweep.tick() => {
                     // The source may take seconds to answer.
                     recorder.commit().await?;
-                    self.sweep(context, shelved).await?;
-                    self.tell_kept(context, shelved).await?;
+                    self.sweep(context, open_log).await?;
+                    self.tell_kept(context, open_log).await?;
                 }
                 () = &mut due, if waiting => recorder.commit().await?,
                 got = receiver.recv_many(&mut batch, BATCH) => {
@@ -248,13 +248,13 @@ impl Store {
     async fn serve(
         &self,
         context: &Context,
-        shelved: &ShelvedLog,
+        open_log: &OpenLog,
         served: &mut BTreeSet<String>,
     ) -> Result<(), Failure> {
         let Some(readers) = self.settings.readers.as_ref().map(Live::now) else {
             return Ok(());
         };
-        let log = &shelved.log;
+        let log = &open_log.log;
         let known = log.consumers();
         for gone in known.keys().filter(|name| !readers.needs.contains_key(*name)) {
             log.remove_consumer(gone).await.map_err(failure_of)?;
@@ -273,7 +273,7 @@ impl Store {
                 match self.source.check_position(position).await {
                     Ok(()) => {
                         let what = format!(
-                            "{name} needs the changes behind {position}, which this log does not hold"
+                            "{name} needs the changes after {position}, which this log does not hold"
                         );
                         return Err(Failure::new(codes::src::TRANSIENT, what));
                     }
@@ -288,8 +288,8 @@ impl Store {
     }
 
     /// Shows for how long the source could go unread. It stops nothing that this cannot be told.
-    async fn tell_kept(&self, context: &Context, shelved: &ShelvedLog) -> Result<(), Failure> {
-        let resume = shelved.log.resume_position().map_err(failure_of)?;
+    async fn tell_kept(&self, context: &Context, open_log: &OpenLog) -> Result<(), Failure> {
+        let resume = open_log.log.resume_position().map_err(failure_of)?;
         let kept = match timeout(TELL, self.source.kept_for(&resume)).await {
             Ok(Ok(kept)) => kept,
             Ok(Err(failure)) => {
@@ -303,7 +303,7 @@ impl Store {
         Ok(())
     }
 
-    async fn sweep(&self, context: &Context, shelved: &ShelvedLog) -> Result<(), Failure> {
+    async fn sweep(&self, context: &Context, open_log: &OpenLog) -> Result<(), Failure> {
         let retention = match &self.settings.readers {
             Some(readers) => readers.now().retention,
             None => self.settings.retention,
@@ -313,7 +313,7 @@ impl Store {
             max_bytes: u64::MAX,
         };
         let now_us = context.clock.now_ms().saturating_mul(1_000);
-        let retained = shelved.log.retain(now_us, policy).await.map_err(failure_of)?;
+        let retained = open_log.log.retain(now_us, policy).await.map_err(failure_of)?;
         if retained.segments > 0 {
             context.log.info(format!(
                 "removed {} applied segments, {} bytes",
@@ -340,21 +340,21 @@ impl Behavior for Store {
             None => settings.applied.as_ref().or(start).cloned().into_iter().collect(),
         };
         let (mut log, mut log_id) = store_log::open(settings, &needed, &*self.source, &context.log).await?;
-        if self.begins_anew() {
+        if self.recreates_log() {
             let resume = log.resume_position().map_err(failure_of)?;
             match self.source.check_position(&resume).await {
                 Ok(()) => {}
                 Err(failure) if store_log::is_lost(&failure) => {
                     context
                         .log
-                        .warn(format!("the change log is begun anew: {failure}"));
-                    (log, log_id) = store_log::begin_anew(settings, log, &*self.source).await?;
+                        .warn(format!("the change log is recreated: {failure}"));
+                    (log, log_id) = store_log::recreate(settings, log, &*self.source).await?;
                 }
                 Err(failure) => return Err(failure),
             }
         }
         let log: Arc<dyn ChangeLog> = Arc::new(log);
-        let shelved = ShelvedLog::new(log.clone(), log_id);
+        let open_log = OpenLog::new(log.clone(), log_id);
         let start = match &settings.start {
             Some(start) => start.clone(),
             // Durable in the log since it was opened; an earlier run may have made it.
@@ -364,13 +364,15 @@ impl Behavior for Store {
             }
         };
         context.reporter.facts(Facts::StoreStart(start)).await?;
-        let guard = self.shelf.put(context.id.project().clone(), shelved.clone());
-        let result = self.capture(context, &shelved).await;
+        let guard = self
+            .log_registry
+            .put(context.id.project().clone(), open_log.clone());
+        let result = self.capture(context, &open_log).await;
         drop(guard);
         log.close().await.map_err(failure_of)?;
         match result {
             // The next run finds that, too, and begins a log.
-            Err(failure) if store_log::is_lost(&failure) && self.begins_anew() => {
+            Err(failure) if store_log::is_lost(&failure) && self.recreates_log() => {
                 return Err(Failure::new(codes::src::TRANSIENT, failure.to_string()));
             }
             result => result?,

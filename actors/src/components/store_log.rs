@@ -13,7 +13,7 @@ use oms_core::{Failure, Position, Source, codes};
 use super::store::{CONSUMER, StoreSettings, failure_of};
 use crate::ComponentLog;
 
-/// Opens the log in the Store's folder if it holds what is needed, otherwise begins one there.
+/// Opens the log in the Store's directory if it holds what is needed, otherwise begins one there.
 ///
 /// Needed is every transaction behind each of the positions, the least of which comes first; without one, as before the Store
 /// has a start, nothing. A log that an earlier life of the Store left here and that does not hold this is discarded,
@@ -85,7 +85,7 @@ async fn begin(settings: &StoreSettings, start: Position) -> Result<(SegmentLog,
 }
 
 /// Begins a log at the present in place of one whose continuation the source has lost.
-pub(crate) async fn begin_anew(
+pub(crate) async fn recreate(
     settings: &StoreSettings,
     segments: SegmentLog,
     source: &dyn Source,
@@ -204,7 +204,7 @@ fn doomed(dir: &Path) -> PathBuf {
     dir.with_file_name(name)
 }
 
-/// Takes a folder away as a whole first: what a crash leaves of it is never taken for a log.
+/// Takes a directory away as a whole first: what a crash leaves of it is never taken for a log.
 async fn discard(dir: &Path, doomed: &Path) -> Result<(), Failure> {
     let (from, to) = (dir.to_owned(), doomed.to_owned());
     let moved = tokio::task::spawn_blocking(move || {
@@ -239,7 +239,7 @@ pub(crate) async fn discard_unused(dir: &Path) -> Result<(), Failure> {
     discard(dir, &doomed).await
 }
 
-/// Removes the Store's folder and what was left of an earlier one. Idempotent.
+/// Removes the Store's directory and what was left of an earlier one. Idempotent.
 pub(crate) async fn remove_all(dir: &Path) -> Result<(), Failure> {
     remove(&doomed(dir)).await?;
     remove(dir).await

@@ -7,7 +7,9 @@ use std::{
 
 use oms_connector::DataSource;
 use oms_core::{Failure, Source, TableName, codes};
-use oms_plan::{NewTables, choices, options::schema::convert_options, position, server_charsets, table_name};
+use oms_plan::{
+    NewTables, options::schema::convert_options, position, server_charsets, table_name, transforms,
+};
 use oms_proto::{
     meta::{ProjectRecord, QualifiedName},
     v1::{ObjectKind, ObjectState, ProjectSpec},
@@ -16,7 +18,7 @@ use oms_transform::TableChoices;
 
 use crate::{DdlDecision, FollowSettings, FollowedSelection};
 
-/// How definitions of a project are followed.
+/// How the DDL of a project is replicated.
 pub(super) fn follow_settings(
     project: &ProjectRecord,
     spec: &ProjectSpec,
@@ -91,7 +93,7 @@ pub(super) fn follow_settings(
             joined,
             new_tables: Arc::new(move |table| new.destination(table).filter(|_| !is_sub_project)),
             databases,
-            choices: TableChoices::new(choices(spec, &project.selection), server_charsets()),
+            choices: TableChoices::new(transforms(spec, &project.selection), server_charsets()),
         },
         decisions: decisions.collect(),
     })

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use oms_apply::ImportConfig;
 use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Failure};
-use oms_plan::{chosen, facts, followed, mappings, options::full, position, steps_include};
+use oms_plan::{captured_tables, facts, mappings, options::full, position, steps_include, transformed};
 use oms_proto::v1::StepKind;
 
 use super::Assignment;
@@ -32,13 +32,13 @@ impl Assignment<'_> {
         };
         let store = facts(project, ComponentKind::Store).unwrap_or_default();
         let source = self.source.as_source()?.source(SourceOptions {
-            tables: followed(project),
+            tables: captured_tables(project),
             // Rows as of the start of capture, where the source has them: then no change is in both.
             as_of: position(Some(&store.store_start))?,
             lock_tables: full::resolved(spec).lock_keyless_tables,
             ..self.source_options(&self.id.to_string())
         })?;
-        let (source, left_out) = chosen(source, project);
+        let (source, left_out) = transformed(source, project);
         let sink = self.sink(&source)?;
         let import =
             FullImport::new(source, sink, settings).cascading(cascade_scope(spec, &project.selection));

@@ -5,9 +5,9 @@ use std::{sync::Arc, time::Duration};
 use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, TableName, codes};
 use oms_plan::{
-    choices, chosen, facts, mappings,
+    facts, mappings,
     options::{conflicts::conflict_rule, incremental},
-    position, table_name,
+    position, table_name, transformed, transforms,
 };
 use oms_proto::meta::{ComponentFacts, ProjectRecord};
 
@@ -23,17 +23,17 @@ impl Assignment<'_> {
             loop_filter: has_markers.then(|| filter.clone()),
             ..self.source_options(id.as_str())
         })?;
-        let (log, left_out) = chosen(log, project);
+        let (log, left_out) = transformed(log, project);
         let sync = IncrSync::new(
             log.clone(),
             self.sink(&log)?,
-            self.factory.shelf.clone(),
+            self.factory.log_registry.clone(),
             self.sync_settings()?,
         )
         .leaving_out(left_out)
         .cascading(cascade_scope(spec, &project.selection))
         .reconciling(reconciling::how(self.metadata(), id, source, project))
-        .counting_echoes(Arc::new(move || filter.transactions()));
+        .counting_loops(Arc::new(move || filter.transactions()));
         Ok(Arc::new(match spec.replicates_ddl() {
             true => sync.following(ddl::follow_settings(
                 project,
@@ -79,7 +79,7 @@ impl Assignment<'_> {
                 // A row that both directions wrote between two snapshots comes as it is, whether the other end has it or not.
                 mappings(project).into_iter().map(|m| m.source).collect()
             } else {
-                let filtered = choices(spec, &project.selection).into_iter();
+                let filtered = transforms(spec, &project.selection).into_iter();
                 let filtered = filtered.filter(|(_, choice)| !choice.changes.is_all());
                 filtered.map(|(name, _)| name).collect()
             },

@@ -20,7 +20,7 @@ use oms_proto::{
 };
 
 use crate::{
-    Behavior, Metadata, Shelf,
+    Behavior, LogRegistry, Metadata,
     components::{Phase, Precheck, SchemaMigration, Switchover, TopicCreation},
 };
 
@@ -29,7 +29,7 @@ pub struct ComponentFactory {
     /// The metadata.
     pub metadata: Metadata,
     /// Where change logs are found.
-    pub shelf: Arc<Shelf>,
+    pub log_registry: Arc<LogRegistry>,
     /// The directory that has a directory for each change log of this node.
     pub logs_dir: PathBuf,
     /// Free bytes that change logs leave to others on their disk.

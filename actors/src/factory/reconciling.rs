@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oms_connector::{DataSource, SourceOptions};
 use oms_core::{ComponentKind, Position};
-use oms_plan::{chosen, facts, followed, server_charsets};
+use oms_plan::{captured_tables, facts, server_charsets, transformed};
 use oms_proto::{meta::ProjectRecord, v1::LostChanges};
 use oms_types::ProjectId;
 
@@ -40,11 +40,11 @@ pub(super) fn how(
     let (source, record) = (source.clone(), record.clone());
     let as_of = move |position: &Position| {
         let rows = source.as_source()?.source(SourceOptions {
-            tables: followed(&record),
+            tables: captured_tables(&record),
             as_of: Some(position.clone()),
             ..SourceOptions::default()
         })?;
-        Ok(chosen(rows, &record).0)
+        Ok(transformed(rows, &record).0)
     };
     Some(Reconciling {
         wanted: is_wanted(metadata, project),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention};
-use oms_plan::{facts, followed, log_family, options::incremental, position};
+use oms_plan::{captured_tables, facts, log_family, options::incremental, position};
 
 use super::{Assignment, reconciling, shared_log};
 use crate::{Behavior, SharedStore, Store, StoreSettings};
@@ -31,26 +31,32 @@ impl Assignment<'_> {
         let reads_journal =
             spec.is_bidirectional() && capabilities.loop_prevention == LoopPrevention::Journal;
         let source = self.source.as_source()?.source(SourceOptions {
-            tables: followed(project),
+            tables: captured_tables(project),
             loop_filter: reads_journal.then(|| LoopFilter::of(id)),
             ..self.source_options(id.as_str())
         })?;
-        let shelf = self.factory.shelf.clone();
+        let log_registry = self.factory.log_registry.clone();
         if project.keeps_log {
             let settings = StoreSettings {
                 readers: Some(shared_log::readers(self.metadata(), id)),
                 start_at_us: shared_log::earliest(&self.factory.metadata, id),
                 ..settings
             };
-            return Ok(Arc::new(Store::new(source, shelf, settings)));
+            return Ok(Arc::new(Store::new(source, log_registry, settings)));
         }
         if let Ok(log) = project.log_project.parse() {
             let decided = shared_log::decided(self.metadata(), id);
-            return Ok(Arc::new(SharedStore::new(source, shelf, log, settings, decided)));
+            return Ok(Arc::new(SharedStore::new(
+                source,
+                log_registry,
+                log,
+                settings,
+                decided,
+            )));
         }
-        let store = Store::new(source, shelf, settings);
+        let store = Store::new(source, log_registry, settings);
         Ok(Arc::new(match capabilities.as_of_reads {
-            true => store.beginning_anew(reconciling::is_wanted(self.metadata(), id)),
+            true => store.recreating_log(reconciling::is_wanted(self.metadata(), id)),
             false => store,
         }))
     }

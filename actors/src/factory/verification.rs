@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oms_core::Failure;
-use oms_plan::{chosen, mappings, merged, options::verify, server_charsets, steps_include};
+use oms_plan::{mappings, merged, options::verify, server_charsets, steps_include, transformed};
 use oms_proto::v1::{StepKind, VerifyScope};
 use oms_verify::Scope;
 
@@ -43,7 +43,7 @@ impl Assignment<'_> {
             .source
             .as_source()?
             .source(self.source_options(&self.id.to_string()))?;
-        let (source, _) = chosen(source, project);
+        let (source, _) = transformed(source, project);
         Ok(Arc::new(FullVerification::new(
             source,
             self.destination.sink()?,

@@ -149,7 +149,7 @@ impl ComponentHost {
     }
 
     /// The same, but a worker that has not ended after `grace` is ended where it stands: its future is
-    /// dropped, which closes its connections, and a run that comes later mends what it left.
+    /// dropped, which closes its connections, and a run that comes later fixes what it left.
     pub async fn stop_within(&self, id: &ComponentId, grace: Duration) -> Result<(), HostError> {
         let actor = self.entries.lock().get(id).map(|e| e.actor.clone());
         let Some(actor) = actor else { return Ok(()) };

@@ -13,8 +13,8 @@ use std::{
 
 use async_trait::async_trait;
 use oms_actors::{
-    Behavior, ComponentHost, Facts, IncrSync, IncrSyncSettings, LogConsumer, LogStart, LogStream, OtherNodes,
-    Reporter, RestartPolicy, RunState, Shelf, Store, StoreSettings, StoreSite, SystemClock,
+    Behavior, ComponentHost, Facts, IncrSync, IncrSyncSettings, LogConsumer, LogRegistry, LogStart,
+    LogStream, OtherNodes, Reporter, RestartPolicy, RunState, Store, StoreSettings, StoreSite, SystemClock,
 };
 use oms_apply::{
     SyncConfig,
@@ -104,7 +104,7 @@ pub struct Meta {
     pub store: watch::Sender<Option<(u64, u64)>>,
     pub facts: Mutex<Vec<Facts>>,
     pub states: Mutex<Vec<(ComponentId, RunState)>>,
-    shelves: Mutex<BTreeMap<u64, Arc<Shelf>>>,
+    shelves: Mutex<BTreeMap<u64, Arc<LogRegistry>>>,
     /// Records that remote streams may still hand out before they break.
     pub break_after: AtomicI64,
     /// Remote streams that were opened.
@@ -210,16 +210,18 @@ impl OtherNodes for View {
         let StoreSite::On { node, .. } = site else {
             panic!("only logs of other nodes are asked for: {site:?}");
         };
-        let shelf = self.meta.shelves.lock().get(&node).cloned();
+        let log_registry = self.meta.shelves.lock().get(&node).cloned();
         let unreachable = || Failure::new(codes::api::UNAVAILABLE, "the node does not answer");
-        let shelved = shelf.and_then(|s| s.get(project)).ok_or_else(unreachable)?;
-        let reader = shelved.open_reader(from).await.map_err(|e| failure(&e))?;
+        let open_log = log_registry
+            .and_then(|s| s.get(project))
+            .ok_or_else(unreachable)?;
+        let reader = open_log.open_reader(from).await.map_err(|e| failure(&e))?;
         self.meta.opened.fetch_add(1, Ordering::SeqCst);
         Ok(Box::new(Wire {
             meta: self.meta.clone(),
-            log_id: shelved.log_id,
+            log_id: open_log.log_id,
             reader,
-            shelved,
+            open_log,
         }))
     }
 }
@@ -233,7 +235,7 @@ struct Wire {
     meta: Arc<Meta>,
     log_id: LogId,
     reader: Box<dyn LogReader>,
-    shelved: oms_actors::ShelvedLog,
+    open_log: oms_actors::OpenLog,
 }
 
 #[async_trait]
@@ -253,11 +255,11 @@ impl LogStream for Wire {
     }
 
     fn consumer(&self) -> Arc<dyn LogConsumer> {
-        Arc::new(Consumer(self.shelved.clone()))
+        Arc::new(Consumer(self.open_log.clone()))
     }
 }
 
-struct Consumer(oms_actors::ShelvedLog);
+struct Consumer(oms_actors::OpenLog);
 
 #[async_trait]
 impl LogConsumer for Consumer {
@@ -266,29 +268,29 @@ impl LogConsumer for Consumer {
     }
 }
 
-/// A node: its components, its shelf, its disk.
+/// A node: its components, its registry, its disk.
 pub struct Node {
     pub number: u64,
     pub meta: Arc<Meta>,
     pub host: ComponentHost,
-    pub shelf: Arc<Shelf>,
+    pub log_registry: Arc<LogRegistry>,
     pub disk: tempfile::TempDir,
 }
 
 impl Node {
     pub async fn new(number: u64, meta: &Arc<Meta>) -> Self {
-        let shelf = Arc::new(Shelf::new(Arc::new(View {
+        let log_registry = Arc::new(LogRegistry::new(Arc::new(View {
             me: number,
             meta: meta.clone(),
         })));
-        meta.shelves.lock().insert(number, shelf.clone());
+        meta.shelves.lock().insert(number, log_registry.clone());
         Self {
             number,
             meta: meta.clone(),
             host: ComponentHost::start(Arc::new(SystemClock), RestartPolicy::default())
                 .await
                 .unwrap(),
-            shelf,
+            log_registry,
             disk: tempfile::tempdir().unwrap(),
         }
     }
@@ -326,7 +328,7 @@ impl Node {
             applied: self.meta.applied(),
         };
         self.meta.store.send_replace(Some((self.number, epoch)));
-        let store = Store::new(source, self.shelf.clone(), settings);
+        let store = Store::new(source, self.log_registry.clone(), settings);
         self.run("store", epoch, Arc::new(store)).await;
     }
 
@@ -356,13 +358,14 @@ impl Node {
             conflicts: None,
         };
         let (source, sink) = (Arc::new(source.clone()), Arc::new(sink.clone()));
-        let sync = IncrSync::new(source, sink, self.shelf.clone(), settings);
+        let sync = IncrSync::new(source, sink, self.log_registry.clone(), settings);
         self.run("incr-sync", epoch, Arc::new(sync)).await;
     }
 
     /// The identity of the log that is up here, once one is.
     pub async fn log_id(&self) -> LogId {
-        let waited = tokio::time::timeout(Duration::from_secs(60), self.shelf.wait_for(&project())).await;
+        let waited =
+            tokio::time::timeout(Duration::from_secs(60), self.log_registry.wait_for(&project())).await;
         waited.expect("a log on the shelf").log_id
     }
 

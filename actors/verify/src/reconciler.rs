@@ -242,7 +242,7 @@ impl Table<'_> {
         let wanted = |at: Side| -> Result<Vec<Wanted>, VerifyError> {
             let each = differing.iter().map(|key_of_side| match key_of_side {
                 DifferenceKey::Key { side, key: row } => Wanted::new(self.rule, key, *side, row, at),
-                DifferenceKey::Digest(_) => Err(VerifyError::Internal("a digest in a table with a key")),
+                DifferenceKey::Digest(_) => Err(VerifyError::Internal("a checksum in a table with a key")),
             });
             each.collect()
         };

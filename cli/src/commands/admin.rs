@@ -19,7 +19,7 @@ use crate::confirm::confirm;
 pub(crate) enum AdminCommand {
     /// Save the cluster's metadata (data sources, projects, states) to a file
     #[command(
-        after_help = "Passwords in the file are sealed. To restore them too, keep the file `secret.key` of any node's data folder, in another place."
+        after_help = "Passwords in the file are sealed. To restore them too, keep the file `secret.key` of any node's data directory, in another place."
     )]
     Backup {
         /// The file; it must not exist
@@ -28,18 +28,18 @@ pub(crate) enum AdminCommand {
     /// Begin a new cluster on this machine from a backup file. Works without a running node
     #[cfg(feature = "daemon")]
     #[command(
-        after_help = "The data folder must be empty. Start the node afterwards with the same settings. Projects that ran go on by themselves; nodes of the former cluster must not."
+        after_help = "The data directory must be empty. Start the node afterwards with the same settings. Projects that ran go on by themselves; nodes of the former cluster must not."
     )]
     Restore {
         /// The backup file
         file: PathBuf,
-        /// The file `secret.key` of a node of the former cluster; without it passwords must be set anew
+        /// The file `secret.key` of a node of the former cluster; without it passwords must be set again
         #[arg(long, value_name = "FILE")]
         key: Option<PathBuf>,
         #[command(flatten)]
         config: ConfigArgs,
     },
-    /// Print credentials for a client on another machine, made from the data folder of this machine's node
+    /// Print credentials for a client on another machine, made from the data directory of this machine's node
     #[cfg(feature = "daemon")]
     #[command(
         after_help = "Whoever has them can do everything that the command line can. They cannot be taken back before they expire.\nUse them with --credentials or OMSNODE_CREDENTIALS.\n\n  omsnode admin credentials alice --data-dir /var/lib/omsnode >alice.pem"
@@ -168,7 +168,7 @@ fn report(context: &Context, recovered: &oms_node::Recovered, verb: &str) -> Res
         text.push_str(&format!("\nthe metadata of before is kept in {kept}"));
     }
     if !recovered.has_key {
-        text.push_str("\nthe key is missing: set the passwords anew with `omsnode datasource update`");
+        text.push_str("\nthe key is missing: set the passwords again with `omsnode datasource update`");
     }
     text.push_str("\nnow run `omsnode start` with the same settings");
     context.out.done(

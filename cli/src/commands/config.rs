@@ -22,7 +22,7 @@ pub(crate) struct ConfigArgs {
     /// Configuration file (TOML)
     #[arg(short, long, env = "OMSNODE_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Folder that holds everything the node keeps
+    /// Directory that holds everything the node keeps
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
     /// Address of the gRPC port

@@ -14,7 +14,7 @@ const MAX_BYTES: u64 = 4 << 10;
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "The data folder must be empty, or that of a node that has joined this cluster before: then the node just starts,\nand needs no token. It works until SIGINT or SIGTERM, as with `omsnode start`.\nMake a token with `omsnode token create` on a node of the cluster."
+    after_help = "The data directory must be empty, or that of a node that has joined this cluster before: then the node just starts,\nand needs no token. It works until SIGINT or SIGTERM, as with `omsnode start`.\nMake a token with `omsnode token create` on a node of the cluster."
 )]
 pub(crate) struct JoinArgs {
     /// Nodes of the cluster. One that answers is enough

@@ -63,7 +63,7 @@ pub(crate) enum NodeCommand {
     Remove {
         /// The node's number
         id: u64,
-        /// Although it is neither down nor drained: its components start anew elsewhere
+        /// Although it is neither down nor drained: its components restart elsewhere
         #[arg(long)]
         force: bool,
     },
@@ -144,7 +144,7 @@ pub(crate) async fn run(command: NodeCommand, context: &Context) -> Result<Exit,
             let what = if force {
                 format!(
                     "node {id} will be taken out of the cluster for good, although it may be running components: they \
-                     start anew elsewhere, and it cannot come back under this number"
+                     restart elsewhere, and it cannot come back under this number"
                 )
             } else {
                 format!(
@@ -216,7 +216,7 @@ pub(crate) async fn leave(arguments: LeaveArgs, context: &Context) -> Result<Exi
     let done = serde_json::json!({ "left": id });
     context.out.done(
         &done,
-        &format!("node {id} has left the cluster; its data folder can be deleted"),
+        &format!("node {id} has left the cluster; its data directory can be deleted"),
     )?;
     Ok(Exit::Ok)
 }

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 use async_trait::async_trait;
 use oms_actors::{
-    Behavior, ComponentLog, Context, Facts, Reporter, RunState, Shelf, Store, StoreSettings, SystemClock,
+    Behavior, ComponentLog, Context, Facts, LogRegistry, Reporter, RunState, Store, StoreSettings,
+    SystemClock,
 };
 use oms_core::{
     BinlogPosition, ComponentId, Epoch, Failure, GtidState, MariaDbGtidPosition, Position, Source,
@@ -126,8 +127,8 @@ async fn ours(server: &Server, log: &LoggedFile) -> anyhow::Result<f64> {
         applied: None,
     };
     let id: ComponentId = "p_bench.store".parse()?;
-    let shelf = Arc::new(Shelf::default());
-    let store = Store::new(Arc::new(source), shelf.clone(), settings);
+    let log_registry = Arc::new(LogRegistry::default());
+    let store = Store::new(Arc::new(source), log_registry.clone(), settings);
     let clock = Arc::new(SystemClock);
     let context = Context {
         id: id.clone(),
@@ -142,8 +143,8 @@ async fn ours(server: &Server, log: &LoggedFile) -> anyhow::Result<f64> {
     let cancel = context.cancel.clone();
     let mut running = tokio::spawn(async move { store.run(&context).await });
     let reached = async {
-        let shelved = shelf.wait_for(id.project()).await;
-        while shelved.log.resume_position()? < end {
+        let open_log = log_registry.wait_for(id.project()).await;
+        while open_log.log.resume_position()? < end {
             sleep(LOOK).await;
         }
         anyhow::Ok(begun.elapsed().as_secs_f64())

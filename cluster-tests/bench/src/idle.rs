@@ -14,12 +14,12 @@ const MEMORY_GOAL: f64 = 60.0;
 const CORE_GOAL: f64 = 1.0;
 /// How long a node has been up before it counts as idle: elections and joins are over.
 const SETTLING: Duration = Duration::from_secs(5);
-const NEW: &str = "start with an empty folder to the first answer";
-const AGAIN: &str = "start with its folder to the first answer";
+const NEW: &str = "start with an empty directory to the first answer";
+const AGAIN: &str = "start with its directory to the first answer";
 const ALONE: &str = "a node alone";
 const OF_THREE: &str = "the busiest node of three";
 
-/// A node alone is started with a new folder and again with the same one; measured is the time from the start of the
+/// A node alone is started with a new directory and again with the same one; measured is the time from the start of the
 /// process to the first answer of the API, asked for every 20 ms. Then it idles for `rows` seconds, and so do three nodes of
 /// a cluster: resident memory at the end, and processor time.
 pub async fn idle(

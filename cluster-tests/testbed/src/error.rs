@@ -39,10 +39,10 @@ pub enum TestbedError {
     /// No port of the testbed's range is free.
     #[error("no free port between {0} and {1}")]
     NoPort(u16, u16),
-    /// A file or folder could not be used.
+    /// A file or directory could not be used.
     #[error("{path}: {source}")]
     File {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The system's error.
         source: std::io::Error,

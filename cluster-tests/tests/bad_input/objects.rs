@@ -106,7 +106,7 @@ async fn objects_that_cannot_move() {
     let items = project.precheck_items(node).await.unwrap();
     let engine = items.iter().find(|i| i.key == "DB_ENGINE").unwrap();
     assert_eq!(engine.status(), PrecheckStatus::Skipped, "{engine:?}");
-    // Mended at the source, the same project goes on.
+    // Fixed at the source, the same project goes on.
     root.query_drop("ALTER TABLE shop.floating MODIFY f INT NOT NULL")
         .await
         .unwrap();

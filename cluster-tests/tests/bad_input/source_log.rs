@@ -5,7 +5,7 @@ use oms_testbed::{LOAD_TABLES, Load, LoadOptions, OmsNode, Scenario, ServerKind,
 
 use crate::bad_input::words::{item, mentions};
 
-/// The source's log is wrong in every way in turn; each is named by variable, and mended the project goes on.
+/// The source's log is wrong in every way in turn; each is named by variable, and fixed the project goes on.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_source_does_not_log_as_it_must() {
     let mut scenario = Scenario::start_with(

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeConfig {
-    /// Folder that holds everything the node keeps: metadata, change logs, results.
+    /// Directory that holds everything the node keeps: metadata, change logs, results.
     pub data_dir: PathBuf,
     /// Address of the gRPC port.
     pub listen: String,

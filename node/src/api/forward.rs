@@ -36,7 +36,7 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    /// The node behind an id. Nothing is sent: whether it answers, the call tells.
+    /// The node after an id. Nothing is sent: whether it answers, the call tells.
     ///
     /// # Errors
     /// `OMS-API-0009` when the state does not know the node, or no address that could be used.

@@ -17,7 +17,7 @@ use component::Components;
 use data_source::DataSources;
 use forward::Peer;
 use node::Nodes;
-use oms_actors::{ComponentHost, MetadataStore as _, Shelf};
+use oms_actors::{ComponentHost, LogRegistry, MetadataStore as _};
 use oms_connector::DataSource;
 use oms_core::Failure;
 use oms_meta::MetaState;
@@ -57,7 +57,7 @@ pub(crate) struct Backend {
     /// Connections for the calls of nodes among themselves.
     pub(crate) peers: Arc<PeerChannels>,
     /// The change logs of Stores that run here.
-    pub(crate) shelf: Arc<Shelf>,
+    pub(crate) log_registry: Arc<LogRegistry>,
 }
 
 impl Backend {

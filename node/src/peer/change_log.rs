@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
-use oms_actors::{LogStart, Shelf, ShelvedLog};
+use oms_actors::{LogRegistry, LogStart, OpenLog};
 use oms_changelog::{ChangeLogError, LogId, LogReader, LogRecord, LogSeq};
 use oms_core::{Failure, Position, codes};
 use oms_proto::{
@@ -48,7 +48,12 @@ pub(crate) async fn read(
     backend: &Backend,
     request: Request<Streaming<ReadChangeLogRequest>>,
 ) -> Result<Response<<Peer as PeerService>::ReadChangeLogStream>, Status> {
-    let stream = serve(backend.shelf.clone(), &backend.cluster_id, request.into_inner()).await?;
+    let stream = serve(
+        backend.log_registry.clone(),
+        &backend.cluster_id,
+        request.into_inner(),
+    )
+    .await?;
     Ok(Response::new(Box::pin(stream)))
 }
 
@@ -56,10 +61,10 @@ pub(crate) async fn read(
 ///
 /// # Errors
 /// `OMS-CLUSTER-0004` for a reader of another cluster, `OMS-API-0001` for one that does not say what it
-/// wants; on the stream those of [`ShelvedLog::open_reader`], and `OMS-API-0009` while no Store of the
+/// wants; on the stream those of [`OpenLog::open_reader`], and `OMS-API-0009` while no Store of the
 /// project is up here.
 pub(super) async fn serve<S>(
-    shelf: Arc<Shelf>,
+    log_registry: Arc<LogRegistry>,
     cluster_id: &str,
     mut requests: S,
 ) -> Result<impl Stream<Item = Result<ReadChangeLogResponse, Status>> + Send + use<S>, Status>
@@ -96,11 +101,11 @@ where
         out: out.clone(),
         credit: credit(open.credit_bytes),
         alive,
-        shelved: None,
+        open_log: None,
         consumer: from.consumer.clone(),
     };
     tokio::spawn(async move {
-        if let Err(Ended::Refused(status)) = sending.run(&shelf, &project, &from).await {
+        if let Err(Ended::Refused(status)) = sending.run(&log_registry, &project, &from).await {
             // Nobody may be listening any more.
             let _ = out.send(Err(status)).await;
         }
@@ -149,7 +154,7 @@ struct Sending<S> {
     out: mpsc::Sender<Result<ReadChangeLogResponse, Status>>,
     credit: i64,
     alive: Interval,
-    shelved: Option<ShelvedLog>,
+    open_log: Option<OpenLog>,
     consumer: String,
 }
 
@@ -157,15 +162,22 @@ impl<S> Sending<S>
 where
     S: Stream<Item = Result<ReadChangeLogRequest, Status>> + Unpin + Send,
 {
-    async fn run(mut self, shelf: &Shelf, project: &ProjectId, from: &LogStart) -> Result<(), Ended> {
-        let shelved = timeout(OPENING, shelf.wait_for(project)).await.map_err(|_| {
-            let words = format!("no Store of project {project} is up on this node");
-            Ended::Refused(status(Failure::new(codes::api::UNAVAILABLE, words)))
-        })?;
-        let mut reader = self.open(&shelved, from).await?;
-        self.shelved = Some(shelved.clone());
+    async fn run(
+        mut self,
+        log_registry: &LogRegistry,
+        project: &ProjectId,
+        from: &LogStart,
+    ) -> Result<(), Ended> {
+        let open_log = timeout(OPENING, log_registry.wait_for(project))
+            .await
+            .map_err(|_| {
+                let words = format!("no Store of project {project} is up on this node");
+                Ended::Refused(status(Failure::new(codes::api::UNAVAILABLE, words)))
+            })?;
+        let mut reader = self.open(&open_log, from).await?;
+        self.open_log = Some(open_log.clone());
         self.send(ReadChangeLogResponse {
-            log_id: Bytes::copy_from_slice(&shelved.log_id.0),
+            log_id: Bytes::copy_from_slice(&open_log.log_id.0),
             ..Default::default()
         })
         .await?;
@@ -186,9 +198,9 @@ where
     }
 
     /// Opens the log, waiting until capture has come to the position.
-    async fn open(&mut self, shelved: &ShelvedLog, from: &LogStart) -> Result<Box<dyn LogReader>, Ended> {
+    async fn open(&mut self, open_log: &OpenLog, from: &LogStart) -> Result<Box<dyn LogReader>, Ended> {
         loop {
-            match shelved.open_reader(from).await {
+            match open_log.open_reader(from).await {
                 Ok(reader) => return Ok(reader),
                 Err(ChangeLogError::Closed) => {
                     let words = "the Store is being stopped";
@@ -216,13 +228,13 @@ where
                     self.credit = self.credit.saturating_add(credit(more.bytes)).min(MOST_CREDIT);
                 }
                 Body::Applied(applied) => {
-                    if let Some(shelved) = &self.shelved
-                        && let Err(failure) = shelved
+                    if let Some(open_log) = &self.open_log
+                        && let Err(failure) = open_log
                             .needs_from(&self.consumer, LogSeq(applied.needs_from))
                             .await
                     {
                         // Too much is kept then, never too little.
-                        tracing::warn!("the mark of a reader is not kept: {failure}");
+                        tracing::warn!("the watermark of a reader is not kept: {failure}");
                     }
                 }
                 Body::Open(_) => {

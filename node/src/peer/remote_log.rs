@@ -165,7 +165,7 @@ impl RemoteStream {
         let flags = u16::try_from(record.flags)
             .ok()
             .and_then(RecordFlags::from_bits)
-            .ok_or_else(|| malformed("a record has marks that this version does not know"))?;
+            .ok_or_else(|| malformed("a record has flags that this version does not know"))?;
         let position = (!record.position.is_empty()).then(|| EncodedPosition::from_bytes(record.position));
         Ok(LogRecord {
             seq,

@@ -13,7 +13,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use oms_actors::{LogStart, LogStream as _, Shelf, ShelfGuard, ShelvedLog};
+use oms_actors::{LogRegistry, LogStart, LogStream as _, OpenLog, Registration};
 use oms_changelog::{
     ChangeLog, ChangeLogError, LogConfig, LogId, LogOrigin, LogReader, LogRecord, LogSeq, LogStats,
     LogWriter, NewRecord, ReadFrom, RecordFlags, Retained, RetentionPolicy, SegmentLog,
@@ -48,8 +48,8 @@ fn project() -> ProjectId {
     "p_1".parse().unwrap()
 }
 
-/// The answering side with a shelf alone.
-struct LogsOnly(Arc<Shelf>);
+/// The answering side with a registry alone.
+struct LogsOnly(Arc<LogRegistry>);
 
 #[tonic::async_trait]
 impl PeerService for LogsOnly {
@@ -80,23 +80,23 @@ impl PeerService for LogsOnly {
 
 /// A node that serves logs, and the link to it.
 struct Bed {
-    shelf: Arc<Shelf>,
+    log_registry: Arc<LogRegistry>,
     link: Link,
     folder: tempfile::TempDir,
-    up: Mutex<Option<ShelfGuard>>,
+    up: Mutex<Option<Registration>>,
 }
 
 impl Bed {
     async fn new() -> Self {
-        let shelf = Arc::new(Shelf::default());
+        let log_registry = Arc::new(LogRegistry::default());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let service =
-            PeerServiceServer::new(LogsOnly(shelf.clone())).send_compressed(CompressionEncoding::Zstd);
+            PeerServiceServer::new(LogsOnly(log_registry.clone())).send_compressed(CompressionEncoding::Zstd);
         let server = Server::builder().add_service(service);
         tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
         Self {
-            shelf,
+            log_registry,
             link: Link::new(address).await,
             folder: tempfile::tempdir().unwrap(),
             up: Mutex::default(),
@@ -117,7 +117,9 @@ impl Bed {
         };
         let log = Arc::new(SegmentLog::open(config, origin).await.unwrap().0);
         drop(self.up.lock().unwrap().take());
-        let guard = self.shelf.put(project(), ShelvedLog::new(log.clone(), log_id));
+        let guard = self
+            .log_registry
+            .put(project(), OpenLog::new(log.clone(), log_id));
         *self.up.lock().unwrap() = Some(guard);
         log
     }

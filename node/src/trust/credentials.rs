@@ -13,11 +13,11 @@ const DAY: Duration = Duration::from_secs(86_400);
 const LENIENCE: Duration = Duration::from_secs(3_600);
 
 /// Makes credentials for a client: one text with its certificate, its private key and the certificate by which it knows
-/// the cluster's nodes, all as PEM. Reads the node's data folder; the node may run. They are valid for so many days and
+/// the cluster's nodes, all as PEM. Reads the node's data directory; the node may run. They are valid for so many days and
 /// cannot be taken back before that.
 ///
 /// # Errors
-/// `OMS-CLUSTER-0051` when the folder is not that of a member, and what reading its key fails with.
+/// `OMS-CLUSTER-0051` when the directory is not that of a member, and what reading its key fails with.
 pub fn issue_credentials(config: &NodeConfig, client: &str, days: u32) -> Result<String, DaemonError> {
     Ok(issue(config, client, days)?)
 }
@@ -25,7 +25,7 @@ pub fn issue_credentials(config: &NodeConfig, client: &str, days: u32) -> Result
 fn issue(config: &NodeConfig, client: &str, days: u32) -> Result<String, Failure> {
     let dir = &config.data_dir;
     let identity = Identity::read(dir)?.filter(Identity::is_member).ok_or_else(|| {
-        let words = format!("{} is not the data folder of a node", dir.display());
+        let words = format!("{} is not the data directory of a node", dir.display());
         Failure::new(codes::cluster::RECOVERY_IMPOSSIBLE, words)
     })?;
     let vault = Vault::open(dir, false)?;

@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 const LEASE_MS: u64 = 1_000;
 
-/// A node with its folder.
+/// A node with its directory.
 pub(crate) struct Node {
     pub(crate) dir: TempDir,
     running: Option<(Runtime, Daemon)>,
@@ -92,7 +92,7 @@ impl Node {
         Self::new(region, None).await
     }
 
-    /// The node of a folder.
+    /// The node of a directory.
     pub(crate) async fn on(dir: TempDir, region: &str) -> Self {
         let config = NodeConfig {
             region: region.to_owned(),
@@ -154,7 +154,7 @@ impl Node {
                     self.running = Some(running);
                     return Ok(());
                 }
-                // Threads of the crashed node may still hold the folder for a moment.
+                // Threads of the crashed node may still hold the directory for a moment.
                 Err(error) if is_busy(&error) && tokio::time::Instant::now() < deadline => {
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
@@ -264,7 +264,7 @@ impl Drop for Node {
 
 fn is_busy(error: &DaemonError) -> bool {
     let code = error.code().as_str();
-    // The lock of the folder, that of the metadata in it, or the port.
+    // The lock of the directory, that of the metadata in it, or the port.
     [
         "OMS-CLUSTER-0003",
         "OMS-CLUSTER-0007",

@@ -7,7 +7,7 @@ use oms_types::codes::cluster as codes;
 
 use crate::cluster::bed::{Node, PATIENCE, config, launch, options};
 
-/// The code that a join ends with; the folder stays empty.
+/// The code that a join ends with; the directory stays empty.
 async fn refused(options: JoinOptions) -> &'static str {
     let dir = tempfile::tempdir().unwrap();
     refused_at(&config(dir.path()), options).await
@@ -104,7 +104,7 @@ async fn seeds_that_do_not_answer_are_named() {
     assert_eq!(error.code(), codes::SEED_UNREACHABLE);
     assert!(error.to_string().contains("127.0.0.1:1"), "{error}");
 
-    // One good seed is enough, and the folder is still good for a join.
+    // One good seed is enough, and the directory is still good for a join.
     let both = JoinOptions {
         seeds: vec!["127.0.0.1:1".to_owned(), first.address().to_owned()],
         ..options("", &good)
@@ -152,7 +152,7 @@ async fn an_interrupted_join_goes_on_as_the_same_node() {
     runtime.shutdown_background();
     drop(daemon);
 
-    // As if the answer had been lost: the folder knows only its own id.
+    // As if the answer had been lost: the directory knows only its own id.
     let path = dir.path().join("identity");
     let text = std::fs::read_to_string(&path).unwrap();
     let mut identity: serde_json::Value = serde_json::from_str(&text).unwrap();

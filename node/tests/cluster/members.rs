@@ -189,7 +189,7 @@ async fn an_old_folder_becomes_the_first_node() {
     let mut first = Node::first().await;
     let cluster = first.cluster().await.id;
     first.stop().await;
-    // Folders from before there were clusters hold only the cluster's id.
+    // Directories from before there were clusters hold only the cluster's id.
     std::fs::remove_file(first.dir.path().join("identity")).unwrap();
     std::fs::write(first.dir.path().join("cluster-id"), &cluster).unwrap();
     first.restart().await;

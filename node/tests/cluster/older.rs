@@ -1,7 +1,7 @@
 //! What older versions wrote is taken over.
 //!
 //! `fixtures/level2` was written by a version of feature level 2: a cluster of one with two data sources, a project that
-//! follows its source, and a token, as the node's folder with its log and as a backup. It is never changed.
+//! follows its source, and a token, as the node's directory with its log and as a backup. It is never changed.
 
 use std::{fs, path::Path, path::PathBuf};
 

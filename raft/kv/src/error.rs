@@ -17,30 +17,30 @@ pub enum KvError {
     Io {
         /// What was attempted, as a verb phrase.
         action: &'static str,
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The operating system's answer.
         source: io::Error,
     },
-    /// Another process (or another engine in this one) has the folder open.
-    #[error("data folder {path} is in use by another process")]
+    /// Another process (or another engine in this one) has the directory open.
+    #[error("data directory {path} is in use by another process")]
     Locked {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
-    /// What is on disk is not what was acknowledged. The folder is left for inspection and must not be
+    /// What is on disk is not what was acknowledged. The directory is left for inspection and must not be
     /// used to run a node: restore it from a backup, or remove it and let the node join again.
-    #[error("data folder {path} is damaged: {detail}")]
+    #[error("data directory {path} is damaged: {detail}")]
     Damaged {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// What does not match, without any stored value.
         detail: String,
     },
-    /// The folder was written by a version of the program this one does not know.
-    #[error("data folder {path} has format {found}, this program reads format {supported}")]
+    /// The directory was written by a version of the program this one does not know.
+    #[error("data directory {path} has format {found}, this program reads format {supported}")]
     UnknownFormat {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// Format found on disk.
         found: u32,

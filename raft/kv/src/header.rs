@@ -1,6 +1,6 @@
-//! What a data folder says about itself.
+//! What a data directory says about itself.
 
-/// Written when a folder is created and checked whenever it is opened.
+/// Written when a directory is created and checked whenever it is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DataHeader {
     /// Version of everything the engine itself stores (record framing, key prefixes, totals).

@@ -6,7 +6,7 @@
 //! [`KvEngine::sync`]). Callers declare a [`KeySpace`] per kind of record and use the typed methods of
 //! [`TypedKv`] and [`WriteBatch`], so that keys and values are encoded in one place.
 //!
-//! Two engines implement it: [`SledEngine`] for a node's data folder and `MemoryEngine` for tests and
+//! Two engines implement it: [`SledEngine`] for a node's data directory and `MemoryEngine` for tests and
 //! simulation, where it also plays power cuts. Both pass the one contract suite in `testing` (both behind the feature of that name).
 //!
 //! This is the only crate that names sled.

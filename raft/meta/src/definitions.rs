@@ -1,4 +1,4 @@
-//! Commands about statements of the source that define tables.
+//! Commands about DDL statements of the source.
 
 use oms_proto::{
     meta::{DdlDecisionRecord, DecideDdl, ProjectRecord, QualifiedName, SelectedObject, SetFollowedTables},
@@ -34,7 +34,7 @@ impl MetaState {
         if incremental.is_none_or(|i| i.ddl() != DdlSynchronization::Follow) {
             return refuse(
                 codes::api::WRONG_STATE,
-                "the project does not follow statements that define tables (incremental.ddl)",
+                "the project does not replicate DDL (incremental.ddl)",
             );
         }
         if c.number == 0 {

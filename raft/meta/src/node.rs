@@ -37,7 +37,7 @@ impl MetaState {
         if node.folder_id.is_empty() || node.address.is_empty() {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
-                "a node needs an address and the id of its data folder",
+                "a node needs an address and the id of its data directory",
             );
         }
         bounded(node)?;
@@ -50,7 +50,7 @@ impl MetaState {
             if is_removed(known) {
                 return refuse(
                     codes::cluster::NODE_REMOVED,
-                    format!("node {id} was removed from the cluster; its data folder cannot join again"),
+                    format!("node {id} was removed from the cluster; its data directory cannot join again"),
                 );
             }
             self.address_is_free(&node.address, id)?;
@@ -253,7 +253,9 @@ fn bounded(node: &NodeRecord) -> Outcome {
     if texts.iter().any(|t| t.chars().count() > MAX_TEXT) {
         return refuse(
             codes::api::INVALID_ARGUMENT,
-            format!("address, region, zone, version and folder of a node have at most {MAX_TEXT} characters"),
+            format!(
+                "address, region, zone, version and directory of a node have at most {MAX_TEXT} characters"
+            ),
         );
     }
     Ok(0)

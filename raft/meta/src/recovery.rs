@@ -17,7 +17,7 @@ impl MetaState {
     /// Makes the state that of a new cluster with one node: `survivor`, which is one of its nodes or, with id
     /// 0, a new one. Gives the node's id.
     ///
-    /// All other nodes are removed: they cannot come back, only join anew with an empty folder. Every component
+    /// All other nodes are removed: they cannot come back, only join anew with an empty directory. Every component
     /// gets an epoch above all that may have been given out, so that no former owner can write to a
     /// destination once the new one has claimed it. Join tokens and freezes end, because both were
     /// decided about nodes that are no more.

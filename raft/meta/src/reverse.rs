@@ -81,7 +81,8 @@ impl MetaState {
             .all(|o| turned(o, &forward.selection, may_fold))
         {
             return invalid(
-                "a reverse project moves its project's tables, turned round, and no others".to_owned(),
+                "a reverse project moves its project's tables in the opposite direction, and no others"
+                    .to_owned(),
             );
         }
         let alone = project.spec.as_ref().is_some_and(|spec| {

@@ -7,7 +7,7 @@ use oms_proto::{
 use oms_types::{ComponentKind, codes};
 
 use crate::{
-    changes::begin_anew,
+    changes::restart_component,
     check_full, check_incremental,
     component::is_live,
     project::bump,
@@ -21,7 +21,7 @@ pub enum SettingEffect {
     AtOnce,
     /// At any time: what begins later begins with it.
     Later,
-    /// At any time: this component begins anew where it stands.
+    /// At any time: this component restarts where it stands.
     Restarts(ComponentKind),
     /// While the project is not started, paused or failed: what begins afterwards works with it.
     AtRest,
@@ -154,7 +154,7 @@ impl MetaState {
         project.spec = Some(spec.clone());
         for component in &mut record.components {
             if c.restart.contains(&component.kind) && is_live(component) {
-                begin_anew(component, now);
+                restart_component(component, now);
             }
         }
         bump(record, now)

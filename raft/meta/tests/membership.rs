@@ -27,7 +27,7 @@ fn a_token_lets_in_as_many_as_it_says_and_not_after_it_expired() {
     );
     assert_eq!(c.propose(admit("two", record("a", "r", "z"))), Ok(2));
     assert_eq!(c.propose(admit("two", record("b", "r", "z"))), Ok(3));
-    // An answer that was lost: the same folder gets the same id, and takes no use.
+    // An answer that was lost: the same directory gets the same id, and takes no use.
     assert_eq!(c.propose(admit("two", record("b", "r", "y"))), Ok(3));
     assert_eq!(c.state.node(3).unwrap().zone, "y");
     assert_eq!(
@@ -201,7 +201,7 @@ fn a_removed_node_never_comes_back_and_its_id_is_never_used_again() {
 
 #[test]
 fn a_state_from_before_membership_works() {
-    // What the first release wrote: one node, without state, level or folder.
+    // What the first release wrote: one node, without state, level or directory.
     let old = State {
         version: 1,
         nodes: vec![NodeRecord {

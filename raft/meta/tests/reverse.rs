@@ -169,8 +169,8 @@ fn what_is_no_way_back_is_refused() {
         ("exchanged", &|r| {
             (r.source_id, r.destination_id) = ("e_a".into(), "e_b".into());
         }),
-        ("turned round", &|r| r.selection = vec![object("y", "t")]),
-        ("turned round", &|r| r.selection[0].view = true),
+        ("opposite direction", &|r| r.selection = vec![object("y", "t")]),
+        ("opposite direction", &|r| r.selection[0].view = true),
         ("`incremental` alone", &|r| {
             public(r).spec.as_mut().unwrap().steps = None;
         }),

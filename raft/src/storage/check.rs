@@ -1,4 +1,4 @@
-//! Is this folder whole, and is it ours?
+//! Is this directory whole, and is it ours?
 
 use oms_kv::{Durability, KvEngine, ScanLimit, TypedKv, WriteBatch};
 use oms_proto::raft as pb;
@@ -11,7 +11,7 @@ use crate::error::{RaftError, RaftResult};
 /// Version of everything consensus stores.
 pub(super) const FORMAT: u32 = 1;
 
-/// Claims an empty folder for this node, or checks that a used one is this node's and holds together:
+/// Claims an empty directory for this node, or checks that a used one is this node's and holds together:
 /// the log has no hole, begins where the purge mark says, and a snapshot covers what was purged. openraft
 /// takes all of this for granted.
 pub(crate) fn check_folder(engine: &dyn KvEngine, config: &RaftConfig) -> RaftResult<()> {

@@ -1,4 +1,4 @@
-//! What a folder knows when the cluster it belonged to is gone.
+//! What a directory knows when the cluster it belonged to is gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use crate::types::{LogId, Membership, SnapshotMeta, StoredMembership, Vote};
 /// What [`salvage`] found.
 #[derive(Debug)]
 pub struct Salvaged<S> {
-    /// The state after everything that the folder holds.
+    /// The state after everything that the directory holds.
     pub machine: S,
-    /// Cluster that the folder belongs to.
+    /// Cluster that the directory belongs to.
     pub cluster_id: String,
-    /// Node that the folder belongs to.
+    /// Node that the directory belongs to.
     pub node_id: u64,
     /// The last entry that was applied to `machine`.
     pub last_index: u64,
@@ -30,18 +30,18 @@ pub struct Salvaged<S> {
     pub committed_index: u64,
 }
 
-/// Reads a folder without taking part in anything: the snapshot, and *every* entry of the log behind it.
+/// Reads a directory without taking part in anything: the snapshot, and *every* entry of the log behind it.
 ///
 /// Entries that this node did not know to be committed are included: one of them may have been
 /// acknowledged by a majority that is gone, and what was acknowledged must not be lost, while a command
 /// that was never acknowledged has an unknown outcome for whoever proposed it in any case. Writes nothing.
 ///
 /// # Errors
-/// [`RaftError::Damaged`] for a folder that does not hold together or was never used.
+/// [`RaftError::Damaged`] for a directory that does not hold together or was never used.
 pub fn salvage<S: StateMachine>(engine: &Arc<dyn KvEngine>, mut machine: S) -> RaftResult<Salvaged<S>> {
     let Some(identity) = engine.read::<IdentitySpace>(&())? else {
         return Err(RaftError::Damaged(
-            "the folder was never part of a cluster".to_owned(),
+            "the directory was never part of a cluster".to_owned(),
         ));
     };
     // Checks the log for holes, as at every start.
@@ -89,18 +89,18 @@ pub fn salvage<S: StateMachine>(engine: &Arc<dyn KvEngine>, mut machine: S) -> R
     })
 }
 
-/// Makes an empty folder that of a cluster of one voter, this node, whose state is `state`: as if it had
+/// Makes an empty directory that of a cluster of one voter, this node, whose state is `state`: as if it had
 /// applied commands, taken a snapshot and purged its log. Opened, it elects itself. Durable on return.
 ///
 /// # Errors
-/// [`RaftError::Config`] when the folder is not empty.
+/// [`RaftError::Config`] when the directory is not empty.
 pub fn seed(engine: &Arc<dyn KvEngine>, config: &RaftConfig, state: &[u8]) -> RaftResult<()> {
     config.to_openraft()?;
     let used = engine.read::<IdentitySpace>(&())?.is_some()
         || engine.read::<SnapshotSpace>(&())?.is_some()
         || engine.first::<LogSpace>()?.is_some();
     if used {
-        return Err(RaftError::Config("the folder is not empty".to_owned()));
+        return Err(RaftError::Config("the directory is not empty".to_owned()));
     }
     let leader = openraft::CommittedLeaderId::new(1, config.node_id);
     let last = LogId::new(leader, 1);
@@ -112,7 +112,7 @@ pub fn seed(engine: &Arc<dyn KvEngine>, config: &RaftConfig, state: &[u8]) -> Ra
         snapshot_id: "seed".to_owned(),
     };
     // The vote and the marks only count together with the snapshot, which is written last but for the
-    // identity: an interrupted seed leaves a folder that is neither a node's nor empty.
+    // identity: an interrupted seed leaves a directory that is neither a node's nor empty.
     let mut batch = WriteBatch::new();
     batch
         .put::<VoteSpace>(&(), &Vote::new(1, config.node_id))

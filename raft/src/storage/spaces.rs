@@ -27,7 +27,7 @@ macro_rules! message_space {
 }
 
 message_space!(
-    /// Whose folder this is.
+    /// Whose directory this is.
     IdentitySpace, 1, "raft-identity", () => pb::Identity
 );
 message_space!(

@@ -47,7 +47,7 @@ impl Pass {
         };
         retries.reset();
         loop {
-            self.brake.released().await;
+            self.back_pressure.released().await;
             match self.copy_range(table, pair, number, &range, connections).await {
                 Ok(copied) => return self.note(table, pair, &range, &copied).await,
                 Err(failure) => {

@@ -137,7 +137,7 @@ impl Pass {
             // The rows are still in memory, so a failure to write them does not cost the snapshot.
             let mut retries = Retries::new(&self.config.retry);
             loop {
-                self.brake.released().await;
+                self.back_pressure.released().await;
                 let (_, writer) = connections.both(self).await?;
                 let begun = Instant::now();
                 match write(&mut **writer, table, &batch, &receipt).await {

@@ -8,14 +8,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     ImportConfig, ImportProgress, ImportReport, ImportTuning,
-    brake::Brake,
-    crew::Crew,
+    back_pressure::BackPressure,
     groups::snapshot_groups,
     load::Load,
     pass::{Pass, ROOM},
     retries::Retries,
     throttle::Throttle,
     work::Work,
+    worker_pool::WorkerPool,
 };
 
 /// How an import ended.
@@ -38,7 +38,7 @@ pub struct Importer {
     tables: Arc<Vec<TablePair>>,
     config: ImportConfig,
     tuning: watch::Sender<ImportTuning>,
-    brake: Arc<Brake>,
+    back_pressure: Arc<BackPressure>,
     counters: Arc<Counters>,
     progress: Arc<ImportProgress>,
 }
@@ -55,7 +55,7 @@ impl Importer {
         Self {
             progress: Arc::new(ImportProgress::new(&tables)),
             tuning: watch::Sender::new(config.tuning),
-            brake: Arc::default(),
+            back_pressure: Arc::default(),
             counters: Arc::default(),
             source,
             sink,
@@ -77,7 +77,7 @@ impl Importer {
 
     /// Why no chunk begins now, if the destination's own signals hold the import back; for people.
     pub fn held_back(&self) -> Option<String> {
-        self.brake.reason()
+        self.back_pressure.reason()
     }
 
     /// Changes workers and limits, also while it runs: the new ones hold at once, workers that are too many leave
@@ -173,7 +173,7 @@ impl Importer {
             config: self.config.clone(),
             work: work.clone(),
             throttle: throttle.clone(),
-            brake: self.brake.clone(),
+            back_pressure: self.back_pressure.clone(),
             tuning: self.tuning.subscribe(),
             load: Load::default(),
             room: Arc::new(Semaphore::new(ROOM as usize)),
@@ -182,8 +182,8 @@ impl Importer {
         });
         tokio::select! {
             biased;
-            never = self.brake.operate(self.sink.pressure_gauge(), self.tuning.subscribe()) => match never {},
-            ended = Crew::new(pass, self.tuning.subscribe()).work(cancel) => ended,
+            never = self.back_pressure.operate(self.sink.pressure_gauge(), self.tuning.subscribe()) => match never {},
+            ended = WorkerPool::new(pass, self.tuning.subscribe()).work(cancel) => ended,
         }
     }
 }

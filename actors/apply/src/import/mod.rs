@@ -1,10 +1,9 @@
 //! Full import: copying the rows that exist.
 
-mod brake;
+mod back_pressure;
 mod config;
 mod copy_keyed;
 mod copy_snapshot;
-mod crew;
 mod groups;
 mod importer;
 mod load;
@@ -16,6 +15,7 @@ mod retries;
 mod throttle;
 mod tuning;
 mod work;
+mod worker_pool;
 
 pub use config::{ExistingPolicy, ImportConfig, RetryPolicy};
 pub use importer::{ImportEnd, Importer};

@@ -6,8 +6,8 @@ use oms_core::{ChunkWriter, Claim, Counters, Failure, Sink, SnapshotReader, Sour
 use tokio::sync::{Semaphore, watch};
 
 use super::{
-    ImportConfig, ImportProgress, ImportTuning, TableState, brake::Brake, groups::SnapshotGroup, load::Load,
-    throttle::Throttle, work::Work,
+    ImportConfig, ImportProgress, ImportTuning, TableState, back_pressure::BackPressure,
+    groups::SnapshotGroup, load::Load, throttle::Throttle, work::Work,
 };
 
 /// What the workers of a pass share.
@@ -20,7 +20,7 @@ pub(super) struct Pass {
     pub(super) config: ImportConfig,
     pub(super) work: Arc<Work>,
     pub(super) throttle: Arc<Throttle>,
-    pub(super) brake: Arc<Brake>,
+    pub(super) back_pressure: Arc<BackPressure>,
     pub(super) tuning: watch::Receiver<ImportTuning>,
     pub(super) load: Load,
     /// What large rows on the way may take, a permit per KiB.

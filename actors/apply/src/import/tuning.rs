@@ -7,7 +7,7 @@ use std::time::Duration;
 pub enum Workers {
     /// So many; at least one.
     Fixed(usize),
-    /// As many as make it faster, at most this many, and fewer when a database suffers ([`crate::Climber`]).
+    /// As many as make it faster, at most this many, and fewer when a database suffers ([`crate::AdaptiveConcurrency`]).
     Auto(usize),
 }
 

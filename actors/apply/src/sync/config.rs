@@ -8,7 +8,7 @@ use std::{
 
 use oms_core::{Position, TablePair};
 
-use crate::{ClimbConfig, ForeignKeyEdge};
+use crate::{AdaptiveConfig, ForeignKeyEdge};
 
 /// What is applied. Fixed for a run.
 #[derive(Clone, Debug)]
@@ -46,9 +46,9 @@ pub struct SyncConfig {
     /// Number of lanes; at least 1. Where the number is found out, the most there may be.
     pub lanes: u32,
     /// Finds the number of lanes out while running, between 1 and `lanes`. `None`: all of them work.
-    pub climb: Option<ClimbConfig>,
+    pub adaptive: Option<AdaptiveConfig>,
     /// Time between two looks at the throughput.
-    pub climb_interval: Duration,
+    pub adapt_interval: Duration,
     /// In which order transactions become visible.
     pub commit_order: CommitOrder,
     /// In strict order: how long a destination transaction may hold its locks while it waits for its turn. Then it is
@@ -112,8 +112,8 @@ impl Default for SyncConfig {
     fn default() -> Self {
         Self {
             lanes: 8,
-            climb: None,
-            climb_interval: Duration::from_millis(500),
+            adaptive: None,
+            adapt_interval: Duration::from_millis(500),
             commit_order: CommitOrder::Relaxed,
             turn_patience: Duration::from_secs(1),
             batch_rows: 1_000,

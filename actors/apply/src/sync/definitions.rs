@@ -12,9 +12,9 @@ pub enum AfterDdl {
     Redefined,
 }
 
-/// Carries statements that define over to the destination.
+/// Carries DDL statements over to the destination.
 #[async_trait]
-pub trait DefinitionHandler: Send + Sync {
+pub trait DdlHandler: Send + Sync {
     /// Whether the statement matters at all. Those that do not cost nothing: they are passed like a heartbeat.
     /// Called once for each statement in the order of the log; the answer must depend on the statement and on those
     /// before it alone.

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ApplyProgress, DefinitionHandler, EventSource, Setback, SyncConfig, SyncPlan,
+    ApplyProgress, DdlHandler, EventSource, FailureMemory, SyncConfig, SyncPlan,
     intake::Intake,
     running::{Environment, Halt, Running},
     window::Window,
@@ -56,8 +56,8 @@ pub struct Synchronizer {
     config: SyncConfig,
     counters: Arc<Counters>,
     progress: Arc<watch::Sender<ApplyProgress>>,
-    definitions: Option<Arc<dyn DefinitionHandler>>,
-    setback: Setback,
+    definitions: Option<Arc<dyn DdlHandler>>,
+    failure_memory: FailureMemory,
 }
 
 impl std::fmt::Debug for Synchronizer {
@@ -78,21 +78,24 @@ impl Synchronizer {
             counters: Arc::default(),
             progress: Arc::new(watch::Sender::new(ApplyProgress::default())),
             definitions: None,
-            setback: Setback::default(),
+            failure_memory: FailureMemory::default(),
         }
     }
 
-    /// The same with statements that define carried over by the handler. Without one they stop the run.
+    /// The same with DDL statements carried over by the handler. Without one they stop the run.
     #[must_use]
-    pub fn following(mut self, definitions: Arc<dyn DefinitionHandler>) -> Self {
+    pub fn following(mut self, definitions: Arc<dyn DdlHandler>) -> Self {
         self.definitions = Some(definitions);
         self
     }
 
     /// The same, which knows how earlier engines failed and tells later ones.
     #[must_use]
-    pub fn mindful_of(self, setback: Setback) -> Self {
-        Self { setback, ..self }
+    pub fn remembering(self, failure_memory: FailureMemory) -> Self {
+        Self {
+            failure_memory,
+            ..self
+        }
     }
 
     /// An engine for another plan that goes on with the same counters, progress and handler.
@@ -104,7 +107,7 @@ impl Synchronizer {
             counters: self.counters.clone(),
             progress: self.progress.clone(),
             definitions: self.definitions.clone(),
-            setback: self.setback.clone(),
+            failure_memory: self.failure_memory.clone(),
         }
     }
 
@@ -145,7 +148,7 @@ impl Synchronizer {
             counters: &self.counters,
             progress: &self.progress,
             cancel,
-            setback: &self.setback,
+            failure_memory: &self.failure_memory,
         };
         let mut running = Running::start(claim, environment, watermark, &above).await?;
         let window = Window::new(&self.plan);

@@ -9,7 +9,7 @@ use oms_core::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    AfterDdl, DefinitionHandler, EventFeed, EventSource, SyncConfig, SyncEnd,
+    AfterDdl, DdlHandler, EventFeed, EventSource, SyncConfig, SyncEnd,
     lane::Transaction,
     running::{Halt, Running},
     stream::Streaming,
@@ -80,10 +80,10 @@ pub(super) struct Intake<'a> {
     /// Where a large transaction ends that was read once for this, and which one: its number, and
     /// the aborted ones directly before it.
     measured: Option<(u64, u32, Position)>,
-    /// The feed, while a statement that defines is dealt with: what follows it is not read ahead.
+    /// The feed, while a DDL statement is dealt with: what follows it is not read ahead.
     held: Option<Box<dyn EventFeed>>,
     pub(super) generated: Option<super::generated::WrittenGenerated>,
-    pub(super) definitions: Option<&'a dyn DefinitionHandler>,
+    pub(super) definitions: Option<&'a dyn DdlHandler>,
     pub(super) cascades: Option<CascadeActions>,
 }
 
@@ -503,7 +503,7 @@ impl<'a> Intake<'a> {
     }
 }
 
-/// How reading goes on behind a statement that defines.
+/// How reading goes on behind a DDL statement.
 enum Behind {
     Go,
     Stop,

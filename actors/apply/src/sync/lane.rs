@@ -9,7 +9,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{MemoryGauge, SyncConfig, batch_size::BatchSize, pace::Effort, reason::Reason, seats::Seats};
+use super::{MemoryGauge, SyncConfig, batch_size::BatchSize, pace::Effort, permits::Permits, reason::Reason};
 
 /// Up to so many rows a batch is offered to the destination as a whole.
 const AT_ONCE_ROWS: usize = 64;
@@ -117,7 +117,7 @@ pub(super) struct Lane {
     pub(super) gauge: Arc<MemoryGauge>,
     pub(super) config: SyncConfig,
     pub(super) size: BatchSize,
-    pub(super) seats: Arc<Seats>,
+    pub(super) permits: Arc<Permits>,
     /// In strict order: the last transaction that any lane has committed.
     pub(super) turn: Option<Arc<watch::Sender<u64>>>,
 }
@@ -182,8 +182,8 @@ impl Lane {
     /// from the queue and did not do.
     async fn apply(&mut self, first: Transaction) -> Result<Option<LaneWork>, Leave> {
         let taken_up = Instant::now();
-        let seats = self.seats.clone();
-        let seat = seats.take(self.number).await;
+        let permits = self.permits.clone();
+        let permit = permits.take(self.number).await;
         let begun = Instant::now();
         let mut batch = Batch {
             previous: first.previous,
@@ -238,8 +238,8 @@ impl Lane {
         }
         let writing = begun.elapsed();
         self.size.written(batch.rows, batch.bytes, writing);
-        // In strict order the lane whose turn it is may need the seat.
-        let _seat = self.turn.is_none().then_some(seat);
+        // In strict order the lane whose turn it is may need the permit.
+        let _permit = self.turn.is_none().then_some(permit);
         if committed.is_none() {
             self.take_turn(&batch).await?;
         }

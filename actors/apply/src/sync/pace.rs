@@ -5,8 +5,8 @@ use std::time::Duration;
 use oms_core::Failure;
 use tokio::time::Instant;
 
-use super::{Setback, SyncConfig};
-use crate::{ClimbConfig, Climber, Sample, Strain};
+use super::{FailureMemory, SyncConfig};
+use crate::{AdaptiveConcurrency, AdaptiveConfig, Sample, Strain};
 
 /// A batch that takes no longer than this is mostly its round trips and its sync.
 const BRISK: Duration = Duration::from_millis(5);
@@ -23,8 +23,8 @@ pub(super) struct Effort {
 #[derive(Debug)]
 pub(super) struct Pace<'a> {
     config: &'a SyncConfig,
-    setback: &'a Setback,
-    climber: Option<Climber>,
+    failure_memory: &'a FailureMemory,
+    controller: Option<AdaptiveConcurrency>,
     /// How many lanes have work, and since when that is not counted.
     busy: (usize, Instant),
     stretch: Stretch,
@@ -47,23 +47,23 @@ struct Stretch {
 }
 
 impl<'a> Pace<'a> {
-    pub(super) fn new(config: &'a SyncConfig, setback: &'a Setback) -> Self {
-        let climber = config.climb.as_ref().map(|climb| {
-            let failed = setback.lanes();
-            let mut climber = Climber::new(ClimbConfig {
-                most: climb.most.min(config.lanes as usize),
-                start: failed.unwrap_or(climb.start),
-                ..climb.clone()
+    pub(super) fn new(config: &'a SyncConfig, failure_memory: &'a FailureMemory) -> Self {
+        let controller = config.adaptive.as_ref().map(|adaptive| {
+            let failed = failure_memory.lanes();
+            let mut controller = AdaptiveConcurrency::new(AdaptiveConfig {
+                most: adaptive.most.min(config.lanes as usize),
+                start: failed.unwrap_or(adaptive.start),
+                ..adaptive.clone()
             });
             if failed.is_some() {
-                climber.ease();
+                controller.ease();
             }
-            climber
+            controller
         });
         Self {
             config,
-            setback,
-            climber,
+            failure_memory,
+            controller,
             busy: (0, Instant::now()),
             stretch: Stretch::default(),
             brisk: None,
@@ -78,15 +78,15 @@ impl<'a> Pace<'a> {
 
     /// How many lanes are to be given work; at least 1.
     pub(super) fn lanes(&self) -> usize {
-        self.climber
+        self.controller
             .as_ref()
-            .map_or(self.config.lanes.max(1) as usize, Climber::level)
+            .map_or(self.config.lanes.max(1) as usize, AdaptiveConcurrency::level)
     }
 
     /// Passes a failure of the destination on.
     pub(super) fn failed(&self, failure: Failure) -> Failure {
         if failure.is_transient() {
-            self.setback.note(self.lanes());
+            self.failure_memory.note(self.lanes());
         }
         failure
     }
@@ -116,17 +116,19 @@ impl<'a> Pace<'a> {
     /// Called at intervals; `saturated`: the lanes have as much to do as they can take.
     pub(super) fn look(&mut self, saturated: bool) {
         self.count_time();
-        let Some(climber) = &mut self.climber else { return };
+        let Some(controller) = &mut self.controller else {
+            return;
+        };
         let seen = &self.stretch;
         if seen.strain == Strain::Ease {
-            climber.ease();
+            controller.ease();
         } else if seen.saturated && saturated {
             // A batch may take longer than an interval. So the stretch goes on until most of its work is committed, and
             // throughput is that of a lane at work times the lanes that were at work.
             if seen.took <= seen.worked * 0.75 {
                 return;
             }
-            climber.observe(Sample {
+            controller.observe(Sample {
                 throughput: seen.rows as f64 / seen.took * seen.worked / seen.length,
                 strain: seen.strain,
             });

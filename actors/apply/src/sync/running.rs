@@ -11,12 +11,12 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ApplyProgress, CommitOrder, MemoryGauge, Setback, SyncConfig, SyncPlan, Tracker,
+    ApplyProgress, CommitOrder, FailureMemory, MemoryGauge, SyncConfig, SyncPlan, Tracker,
     batch_size::BatchSize,
     lane::{Lane, LaneReport, LaneWork, Mark, Transaction},
     pace::Pace,
+    permits::Permits,
     reason::Reason,
-    seats::Seats,
 };
 use crate::{ApplyError, ConflictGraph, KeyExtractor, Placement, TransactionKeys};
 
@@ -69,7 +69,7 @@ pub(super) struct Running<'a> {
     lanes: Vec<LaneHandle>,
     /// How many lanes are given work; those behind them finish what they have.
     pace: Pace<'a>,
-    seats: Arc<Seats>,
+    permits: Arc<Permits>,
     /// When the pace is looked at; `None`: it is fixed.
     looks: Option<Interval>,
     /// The lane that was given the last transaction, and that transaction.
@@ -101,7 +101,7 @@ pub(super) struct Environment<'a> {
     pub(super) counters: &'a Counters,
     pub(super) progress: &'a watch::Sender<ApplyProgress>,
     pub(super) cancel: &'a CancellationToken,
-    pub(super) setback: &'a Setback,
+    pub(super) failure_memory: &'a FailureMemory,
 }
 
 impl<'a> Running<'a> {
@@ -118,7 +118,7 @@ impl<'a> Running<'a> {
             counters,
             progress,
             cancel,
-            setback,
+            failure_memory,
         } = environment;
         let count = config.lanes.max(1);
         let gauge = Arc::new(MemoryGauge::default());
@@ -141,9 +141,9 @@ impl<'a> Running<'a> {
             graph: ConflictGraph::new(),
             claim,
             lanes: Vec::new(),
-            pace: Pace::new(config, setback),
-            seats: Arc::new(Seats::new(count as usize)),
-            looks: config.climb.as_ref().map(|_| every(config.climb_interval)),
+            pace: Pace::new(config, failure_memory),
+            permits: Arc::new(Permits::new(count as usize)),
+            looks: config.adaptive.as_ref().map(|_| every(config.adapt_interval)),
             latest: (0, 0),
             turn,
             above: above.clone(),
@@ -206,7 +206,7 @@ impl<'a> Running<'a> {
             gauge: self.gauge.clone(),
             config: self.config.clone(),
             size: BatchSize::new(self.config),
-            seats: self.seats.clone(),
+            permits: self.permits.clone(),
             turn: self.turn.clone(),
         };
         self.tasks.spawn(lane.run());
@@ -349,7 +349,7 @@ impl<'a> Running<'a> {
     fn on_look(&mut self) {
         let saturated = self.is_saturated();
         self.pace.look(saturated);
-        self.seats.leave_open(self.pace.lanes());
+        self.permits.leave_open(self.pace.lanes());
     }
 
     fn count_occupied(&mut self) {

@@ -6,7 +6,7 @@ use oms_core::Position;
 /// Where and how a log is kept. Sizes are in bytes.
 #[derive(Clone, Debug)]
 pub struct LogConfig {
-    /// The log's folder; created when missing. Nothing else may live in it.
+    /// The log's directory; created when missing. Nothing else may live in it.
     pub dir: PathBuf,
     /// A new segment begins before this size would be passed (a larger record gets a segment of its own).
     pub segment_bytes: u64,
@@ -22,7 +22,7 @@ pub struct LogConfig {
 }
 
 impl LogConfig {
-    /// The defaults for a folder: segments of 128 MiB, 1 MiB buffers, 256 KiB of zeros, 512 MiB in reserve.
+    /// The defaults for a directory: segments of 128 MiB, 1 MiB buffers, 256 KiB of zeros, 512 MiB in reserve.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self {
             dir: dir.into(),

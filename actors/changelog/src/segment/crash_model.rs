@@ -19,7 +19,7 @@ use super::disk::Disk;
 use super::header::segment_name;
 use super::open::open;
 
-/// A change of the log's folder, or the moment at which a commit was acknowledged.
+/// A change of the log's directory, or the moment at which a commit was acknowledged.
 #[derive(Clone, Debug)]
 pub(crate) enum Op {
     Create { first: LogSeq, bytes: Vec<u8> },
@@ -30,7 +30,7 @@ pub(crate) enum Op {
     Acknowledged(LogSeq),
 }
 
-/// Everything that happened to a folder, in order.
+/// Everything that happened to a directory, in order.
 #[derive(Debug, Default)]
 pub(crate) struct Journal(Mutex<Vec<Op>>);
 

@@ -7,7 +7,7 @@ use crate::LogSeq;
 
 use super::header::segment_name;
 
-/// Every change the log makes to its folder goes through here.
+/// Every change the log makes to its directory goes through here.
 #[derive(Debug)]
 pub(crate) struct Disk {
     dir: PathBuf,

@@ -117,7 +117,7 @@ impl Engine {
         self.tail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for everything under way, then gives the folder back. Blocking.
+    /// Waits for everything under way, then gives the directory back. Blocking.
     pub(crate) fn close(&self) -> Result<()> {
         self.published.send_modify(|published| published.closed = true);
         self.tail().shut(self);

@@ -29,7 +29,7 @@ pub struct Recovery {
     pub open_transaction: Option<LogSeq>,
 }
 
-/// Opens a log folder for good: locked, checked, its end whole and durable. Blocking.
+/// Opens a log directory for good: locked, checked, its end whole and durable. Blocking.
 pub(crate) fn open(config: LogConfig, origin: &LogOrigin, disk: Disk) -> Result<(Engine, Recovery)> {
     let dir = config.dir.clone();
     create_dir(&dir)?;
@@ -134,7 +134,7 @@ fn lock(dir: &Path) -> Result<File> {
     }
 }
 
-/// The identity of the log in a folder, from the header of its first segment.
+/// The identity of the log in a directory, from the header of its first segment.
 pub(crate) fn identity(dir: &Path) -> Result<Option<LogId>> {
     let io = |error| ChangeLogError::io(dir, error);
     let entries = match fs::read_dir(dir) {

@@ -22,25 +22,25 @@ use super::writer::SegmentWriter;
 
 /// The change log in segment files; see the page `change-log.md` for the format.
 ///
-/// Dropping it ends its readers as [`close`](ChangeLog::close) does; the folder stays locked until they, the
-/// writer and the last write are gone. After `close` the folder is free at once.
+/// Dropping it ends its readers as [`close`](ChangeLog::close) does; the directory stays locked until they, the
+/// writer and the last write are gone. After `close` the directory is free at once.
 #[derive(Debug)]
 pub struct SegmentLog {
     engine: Arc<Engine>,
 }
 
 impl SegmentLog {
-    /// Opens the log in `config.dir`, creating it when the folder is missing or holds no segment.
+    /// Opens the log in `config.dir`, creating it when the directory is missing or holds no segment.
     ///
     /// Checks the headers of all segments and every record of the last one. A torn end that was never
     /// acknowledged is cut off; anything else that does not fit is `Corrupt`, and the files are left as they
-    /// are. Fails with `InUse` while somebody else has the folder open.
+    /// are. Fails with `InUse` while somebody else has the directory open.
     pub async fn open(config: LogConfig, origin: LogOrigin) -> Result<(Self, Recovery)> {
         let disk = Disk::new(config.dir.clone());
         Self::open_on(config, origin, disk).await
     }
 
-    /// The identity of the log in a folder; `None` when the folder is missing or holds no segment. Reads
+    /// The identity of the log in a directory; `None` when the directory is missing or holds no segment. Reads
     /// one header and changes nothing.
     pub async fn identity(dir: impl Into<PathBuf>) -> Result<Option<LogId>> {
         let dir = dir.into();
@@ -180,7 +180,7 @@ impl ChangeLog for SegmentLog {
             let consumers = engine.state().pins.consumers.clone();
             if let Err(error) = consumers::save(&engine.disk, &consumers) {
                 // The marks on disk stay lower than needed: harmless, and a full disk must not stop retention.
-                tracing::warn!(%error, "cannot note the consumers' marks");
+                tracing::warn!(%error, "cannot record the consumers' watermarks");
             }
             Ok(retained)
         })

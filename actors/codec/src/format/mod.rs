@@ -11,7 +11,7 @@ pub(crate) mod upstream;
 use oms_core::Row;
 
 use crate::{
-    Change, CodecError, Moment, Settings, TablePlan, Written, json, number, temporal,
+    Change, ChangeMetadata, CodecError, Settings, TablePlan, Written, json, number, temporal,
     value::{Form, Manner, Style, sheet},
 };
 
@@ -25,7 +25,7 @@ pub(crate) use shareplex::shareplex;
 /// What an envelope needs.
 pub(crate) struct Input<'a> {
     pub(crate) settings: &'a Settings,
-    pub(crate) moment: &'a Moment<'a>,
+    pub(crate) moment: &'a ChangeMetadata<'a>,
     pub(crate) change: &'a Change<'a>,
 }
 
@@ -103,7 +103,7 @@ pub(crate) fn as_ms(seconds: i64, out: &mut Vec<u8>) {
 }
 
 /// The sequence as text; the word `null` in quotes where there is none.
-pub(crate) fn scn(moment: &Moment<'_>, out: &mut Vec<u8>) {
+pub(crate) fn scn(moment: &ChangeMetadata<'_>, out: &mut Vec<u8>) {
     out.push(b'"');
     match moment.sequence {
         Some(sequence) => number::unsigned(sequence.get(), out),

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     CodecError, TablePlan, binary,
-    connect::{Pen, is_point},
+    connect::{ValueWriter, is_point},
     json,
     number::Shortest,
     table_plan::ColumnPlan,
@@ -20,14 +20,14 @@ pub(crate) fn connect(
     plan: &TablePlan,
     column: &ColumnPlan,
     value: Value<'_>,
-    pen: &mut Pen<'_>,
+    value_writer: &mut ValueWriter<'_>,
 ) -> Result<(), CodecError> {
     let optional = column.column.nullable;
     let value = match value {
         Value::Date(date) if !date.exists() => None,
         Value::DateTime(at) if !at.date.exists() => None,
-        Value::Null | Value::Absent if optional || !pen.is_avro() => {
-            pen.null();
+        Value::Null | Value::Absent if optional || !value_writer.is_avro() => {
+            value_writer.null();
             return Ok(());
         }
         Value::Null | Value::Absent => {
@@ -39,13 +39,13 @@ pub(crate) fn connect(
         value => Some(value),
     };
     match value {
-        None if optional => pen.null(),
-        None => pen.integer(0),
+        None if optional => value_writer.null(),
+        None => value_writer.integer(0),
         Some(value) => {
             if optional {
-                pen.some();
+                value_writer.some();
             }
-            present(plan, column, value, pen)?;
+            present(plan, column, value, value_writer)?;
         }
     }
     Ok(())
@@ -55,7 +55,7 @@ fn present(
     plan: &TablePlan,
     column: &ColumnPlan,
     value: Value<'_>,
-    pen: &mut Pen<'_>,
+    value_writer: &mut ValueWriter<'_>,
 ) -> Result<(), CodecError> {
     let finite = |ok: bool| {
         if ok {
@@ -65,41 +65,43 @@ fn present(
         }
     };
     match value {
-        Value::Int(v) => pen.integer(v),
+        Value::Int(v) => value_writer.integer(v),
         // Debezium's connectors have no wider integer: the upper half of BIGINT UNSIGNED is negative.
-        Value::UInt(v) => pen.integer(v as i64),
-        Value::Year(v) => pen.integer(i64::from(v)),
-        Value::Float(v) => finite(pen.float(Shortest::Single(v)))?,
-        Value::Double(v) => finite(pen.float(Shortest::Double(v)))?,
+        Value::UInt(v) => value_writer.integer(v as i64),
+        Value::Year(v) => value_writer.integer(i64::from(v)),
+        Value::Float(v) => finite(value_writer.float(Shortest::Single(v)))?,
+        Value::Double(v) => finite(value_writer.float(Shortest::Double(v)))?,
         Value::Decimal(v) => {
             let (bytes, start) = binary::unscaled(v).ok_or_else(|| no_such_member(plan, column))?;
-            pen.bytes(bytes.get(start..).unwrap_or_default());
+            value_writer.bytes(bytes.get(start..).unwrap_or_default());
         }
         Value::Date(date) => {
             let days = temporal::epoch_days(date).ok_or_else(|| no_such_member(plan, column))?;
-            pen.integer(days);
+            value_writer.integer(days);
         }
-        Value::Time(span) => pen.integer(span.0),
+        Value::Time(span) => value_writer.integer(span.0),
         Value::DateTime(at) => {
             let micros = at.to_epoch_micros().ok_or_else(|| no_such_member(plan, column))?;
             let fine = declared_fraction(column) > 3;
-            pen.integer(if fine { micros } else { micros.div_euclid(1_000) });
+            value_writer.integer(if fine { micros } else { micros.div_euclid(1_000) });
         }
         Value::Timestamp(micros) => {
             let at = CivilDateTime::from_epoch_micros(micros).ok_or_else(|| no_such_member(plan, column))?;
             let fraction = Fraction::Digits(declared_fraction(column));
-            pen.text_by(|_, out| {
+            value_writer.text_by(|_, out| {
                 temporal::date_time(at, b'T', fraction, out);
                 out.push(b'Z');
                 Ok(())
             })?;
         }
-        Value::Text(bytes) => pen.text_by(|escaped, out| characters(plan, column, bytes, escaped, out))?,
-        Value::Json(text) => pen.text(&oms_core::json::unmarked(text)),
-        Value::Enum(number) => pen.text(enum_member(plan, column, number)?),
+        Value::Text(bytes) => {
+            value_writer.text_by(|escaped, out| characters(plan, column, bytes, escaped, out))?
+        }
+        Value::Json(text) => value_writer.text(&oms_core::json::unmarked(text)),
+        Value::Enum(number) => value_writer.text(enum_member(plan, column, number)?),
         Value::Set(bits) => {
             let members = set_members(plan, column, bits)?;
-            pen.text_by(|escaped, out| {
+            value_writer.text_by(|escaped, out| {
                 for (i, member) in members.enumerate() {
                     if i > 0 {
                         out.push(b',');
@@ -113,15 +115,15 @@ fn present(
                 Ok(())
             })?;
         }
-        Value::Bytes(bytes) => pen.bytes(bytes),
+        Value::Bytes(bytes) => value_writer.bytes(bytes),
         Value::Bit(bits) => match declared_bits(plan, column, value)? {
-            1 => pen.boolean(bits != 0),
+            1 => value_writer.boolean(bits != 0),
             declared => {
                 let width = usize::from(declared).div_ceil(8);
-                pen.bytes(bits.to_le_bytes().get(..width).unwrap_or_default());
+                value_writer.bytes(bits.to_le_bytes().get(..width).unwrap_or_default());
             }
         },
-        Value::Geometry(bytes) => geometry(plan, column, bytes, pen)?,
+        Value::Geometry(bytes) => geometry(plan, column, bytes, value_writer)?,
         // Written by the caller.
         Value::Null | Value::Absent => return Err(wrong_kind(plan, column, value)),
     }
@@ -132,36 +134,36 @@ fn geometry(
     plan: &TablePlan,
     column: &ColumnPlan,
     bytes: &[u8],
-    pen: &mut Pen<'_>,
+    value_writer: &mut ValueWriter<'_>,
 ) -> Result<(), CodecError> {
     let broken = || no_such_member(plan, column);
     let srid = bytes.first_chunk::<4>().ok_or_else(broken)?;
     let srid = i64::from(i32::from_le_bytes(*srid));
     let wkb = well_known(bytes);
     let point = matches!(&column.column.ty, ColumnType::Geometry { kind } if is_point(kind));
-    pen.open();
+    value_writer.open();
     if point {
         for (label, from) in [(b"\"x\":", 5), (b"\"y\":", 13)] {
             let number = wkb.get(from..).and_then(<[u8]>::first_chunk::<8>);
             let number = f64::from_le_bytes(*number.ok_or_else(broken)?);
-            pen.field(label);
-            if !pen.float(Shortest::Double(number)) {
+            value_writer.field(label);
+            if !value_writer.float(Shortest::Double(number)) {
                 return Err(broken());
             }
         }
     }
-    pen.field(b"\"wkb\":");
+    value_writer.field(b"\"wkb\":");
     if point {
-        pen.some();
+        value_writer.some();
     }
-    pen.bytes(wkb);
-    pen.field(b"\"srid\":");
+    value_writer.bytes(wkb);
+    value_writer.field(b"\"srid\":");
     if srid == 0 {
-        pen.null();
+        value_writer.null();
     } else {
-        pen.some();
-        pen.integer(srid);
+        value_writer.some();
+        value_writer.integer(srid);
     }
-    pen.close();
+    value_writer.close();
     Ok(())
 }

@@ -182,7 +182,7 @@ impl MessageSink for RocketmqSink {
             found = find(&self.cluster, component).await?;
         }
         let (journal, kept) = found.ok_or_else(|| {
-            let what = format!("topic `{}` was there a moment ago", topic_of(component));
+            let what = format!("topic `{}` existed just before", topic_of(component));
             Failure::new(codes::dst::TRANSIENT, what)
         })?;
         self.seen.lock().insert(component.clone());

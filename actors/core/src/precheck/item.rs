@@ -33,7 +33,7 @@ pub enum PrecheckStatus {
     Passed,
     /// Worth knowing; does not hold anything up.
     Warning,
-    /// Must be mended, or skipped where the item allows it.
+    /// Must be fixed, or skipped where the item allows it.
     Failed,
     /// Not checked, because it does not apply or something it needs failed.
     NotChecked,

@@ -13,7 +13,7 @@ pub struct PrecheckSteps {
     pub full: bool,
     /// Incremental synchronization.
     pub incr: bool,
-    /// Statements that define tables are followed.
+    /// DDL is replicated.
     pub follows_ddl: bool,
 }
 

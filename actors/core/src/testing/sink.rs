@@ -741,7 +741,7 @@ pub async fn forgetting_removes_everything(bed: &dyn SinkBed) {
     );
 }
 
-/// Statements that define run under the latest claim only, and under one definer at a time.
+/// DDL statements run under the latest claim only, and under one definer at a time.
 pub async fn definitions_are_kept_from_former_owners(bed: &dyn SinkBed) {
     let setup = Setup::new(bed, "definitions", TableShape::Keyed).await;
     let name = |table: &str| TableName::new(DATABASE, table);

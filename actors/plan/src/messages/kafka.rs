@@ -397,7 +397,7 @@ pub(crate) fn check_kafka(spec: &ProjectSpec, options: &KafkaOptions, problems: 
         match Rule::parse(&rule.tables) {
             Err(error) => problems.push(format!("kafka.topics[{i}].tables {:?}: {error}", rule.tables)),
             Ok(parsed) if parsed.target.is_some() => problems.push(format!(
-                "kafka.topics[{i}].tables {:?}: the topic stands in `topic`, not behind `=`",
+                "kafka.topics[{i}].tables {:?}: the topic stands in `topic`, not after `=`",
                 rule.tables
             )),
             Ok(_) if rule.topic.is_empty() && rule.key_columns.is_empty() => {

@@ -46,7 +46,7 @@ pub(crate) fn check_conflicts(spec: &ProjectSpec, rule: &ConflictOptions, proble
     let incremental = spec.incremental.unwrap_or_default();
     let tables = || spec.databases.iter().flat_map(|d| &d.tables);
     if incremental.dml.is_some() || tables().any(|t| t.dml.is_some()) {
-        problem(": not with a choice of changes (`dml`): rows differ then without a conflict");
+        problem(": not with a DML filter (`dml`): rows differ then without a conflict");
     }
     if incremental.partial_rows() == PartialRows::Apply {
         problem(": not with `incremental.partial_rows: apply`: whole rows are compared");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oms_apply::{ClimbConfig, SyncConfig};
+use oms_apply::{AdaptiveConfig, SyncConfig};
 use oms_core::Capabilities;
 use oms_meta::{MOST_WORKERS, check_incremental, has_step};
 use oms_proto::v1::{
@@ -52,7 +52,7 @@ pub fn config(spec: &ProjectSpec, source: &Capabilities) -> SyncConfig {
     let options = resolved(spec, source);
     SyncConfig {
         lanes: or(options.lanes, AUTO_LANES),
-        climb: (options.lanes == 0).then(ClimbConfig::default),
+        adaptive: (options.lanes == 0).then(AdaptiveConfig::default),
         commit_order: match options.commit_order() {
             CommitOrder::Strict => oms_apply::CommitOrder::Strict,
             CommitOrder::Relaxed | CommitOrder::Unspecified => oms_apply::CommitOrder::Relaxed,
@@ -97,13 +97,13 @@ pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {
     let tables = || spec.databases.iter().flat_map(|d| &d.tables);
     if follows && (spec.incremental.is_some_and(|i| i.dml.is_some()) || tables().any(|t| t.dml.is_some())) {
         problems.push(
-            "incremental.ddl: `follow` and a choice of changes (`dml`) do not go together: statements like TRUNCATE change \
+            "incremental.ddl: `follow` and a DML filter (`dml`) do not go together: statements like TRUNCATE change \
              rows, too"
                 .to_owned(),
         );
     } else if follows && spec.kafka.is_some() && oms_meta::chooses_rows_or_columns(spec) {
         problems.push(
-            "incremental.ddl: to Kafka `follow` and a choice of rows or columns do not go together: statements are sent as \
+            "incremental.ddl: to Kafka `follow` and row or column filters do not go together: statements are sent as \
              the source has them"
                 .to_owned(),
         );
@@ -167,7 +167,7 @@ fn check_lost_changes(spec: &ProjectSpec, problems: &mut Vec<String>) {
     }
     let tables = spec.databases.iter().flat_map(|d| &d.tables);
     if incremental.dml.is_some() || tables.into_iter().any(|t| t.dml.is_some()) {
-        problem("not with a choice of changes (`dml`): all differences would be taken back");
+        problem("not with a DML filter (`dml`): all differences would be taken back");
     }
 }
 

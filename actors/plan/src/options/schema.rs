@@ -14,7 +14,7 @@ use oms_schema::{
 use oms_transform::{TableShape, added_column_type};
 
 use super::or;
-use crate::choices;
+use crate::transforms;
 
 /// The section with its defaults.
 pub fn resolved(spec: &ProjectSpec) -> SchemaOptions {
@@ -71,7 +71,7 @@ pub fn convert_options(spec: &ProjectSpec, selection: &[SelectedObject]) -> Conv
             ConstraintMoment::Switchover => CheckPolicy::AtSwitchover,
             ConstraintMoment::Schema | ConstraintMoment::Unspecified => CheckPolicy::WithTable,
         },
-        columns: choices(spec, selection)
+        columns: transforms(spec, selection)
             .into_iter()
             .map(|(name, shape)| (name, column_choice(shape)))
             .collect(),

@@ -43,8 +43,8 @@ mod tests;
 
 /// Characters of a project's name.
 const NAME: usize = 128;
-/// What is put behind the project's name where none is wanted.
-const BEHIND_NAME: &str = " (reverse)";
+/// What is put after the project's name where none is wanted.
+const NAME_SUFFIX: &str = " (reverse)";
 
 /// Where the log of a reverse project begins.
 #[derive(Clone, Debug)]
@@ -52,17 +52,17 @@ pub enum ReverseStart {
     /// Where it ends when the Store begins: the forward direction may go on beside it. Only between servers whose logs show
     /// which transactions are ours.
     Now,
-    /// At this position of the forward destination, behind everything that the forward direction has ever written there.
+    /// At this position of the forward destination, after everything that the forward direction has ever written there.
     /// Only right when the forward direction has stopped for good before the position was taken.
     At(Position),
 }
 
 impl ReverseStart {
-    /// Behind a switchover, where the destination's log ended then.
+    /// After a switchover, where the destination's log ended then.
     ///
     /// # Errors
     /// When that is not known.
-    pub fn behind(switchover: &Switchover) -> Result<Self, Failure> {
+    pub fn after(switchover: &Switchover) -> Result<Self, Failure> {
         if switchover.reverse_from.is_empty() {
             return Err(Failure::new(
                 codes::api::WRONG_STATE,
@@ -85,7 +85,7 @@ pub struct WantedReverse {
     pub labels: Vec<String>,
     /// 1 to 7 lower-case letters and digits by which its id differs from those of other reverse projects of the same family.
     pub own: String,
-    /// Absent: those of its project, but statements that define tables are not followed.
+    /// Absent: those of its project, but DDL is not replicated.
     pub incremental: Option<IncrementalOptions>,
     /// Its precheck options.
     pub precheck: Option<PrecheckOptions>,
@@ -102,7 +102,7 @@ pub struct WantedReverse {
 /// about their definition.
 ///
 /// # Errors
-/// Everything that has no way back, all at once, each named.
+/// Everything that cannot be replicated back, all at once, each named.
 pub fn reverse_record(
     forward: &ProjectRecord,
     kinds: (&Capabilities, &Capabilities),
@@ -118,8 +118,8 @@ pub fn reverse_record(
     if let Err(e) = &id {
         problems.push(e.to_string());
     }
-    ways_back(&spec, kinds, &wanted, &mut problems);
-    let selection = turned(forward, wanted.lower_case);
+    check_reversible(&spec, kinds, &wanted, &mut problems);
+    let selection = mirrored(forward, wanted.lower_case);
     if selection.is_empty() {
         problems.push("the project has no table whose changes could come back".to_owned());
     }
@@ -127,8 +127,8 @@ pub fn reverse_record(
     let (databases, rules) = selected(&spec, &selection, &mut problems);
     let name = match wanted.name.is_empty() {
         true => {
-            let kept = NAME - BEHIND_NAME.len();
-            spec.name.chars().take(kept).collect::<String>() + BEHIND_NAME
+            let kept = NAME - NAME_SUFFIX.len();
+            spec.name.chars().take(kept).collect::<String>() + NAME_SUFFIX
         }
         false => wanted.name,
     };
@@ -170,7 +170,7 @@ pub fn reverse_record(
                 precheck: wanted.precheck,
                 incremental,
                 reverse_of: spec.name,
-                conflicts: spec.conflicts.map(turned_round),
+                conflicts: spec.conflicts.map(mirrored_rule),
                 ..Default::default()
             }),
             reverse_of: project.id,
@@ -189,7 +189,7 @@ pub fn reverse_record(
 }
 
 /// The rule by which the other direction decides the same.
-fn turned_round(rule: ConflictOptions) -> ConflictOptions {
+fn mirrored_rule(rule: ConflictOptions) -> ConflictOptions {
     let other = |winner: ConflictWinner| match winner {
         ConflictWinner::Source => ConflictWinner::Destination,
         ConflictWinner::Destination => ConflictWinner::Source,
@@ -206,8 +206,8 @@ fn turned_round(rule: ConflictOptions) -> ConflictOptions {
     }
 }
 
-/// What of the project as a whole has no way back.
-fn ways_back(
+/// What of the project as a whole cannot be replicated back.
+fn check_reversible(
     spec: &ProjectSpec,
     (source, destination): (&Capabilities, &Capabilities),
     wanted: &WantedReverse,
@@ -223,7 +223,7 @@ fn ways_back(
     let follows = |o: Option<IncrementalOptions>| o.is_some_and(|o| o.ddl() == DdlSynchronization::Follow);
     if follows(wanted.incremental) {
         problems.push(
-            "incremental.ddl: statements that define tables go in one direction only; `stop` in the reverse one".to_owned(),
+            "incremental.ddl: DDL is replicated in one direction only; `stop` in the reverse one".to_owned(),
         );
     }
     if matches!(wanted.start, ReverseStart::At(_)) {
@@ -231,7 +231,7 @@ fn ways_back(
     }
     if follows(spec.incremental) {
         problems.push(
-            "incremental.ddl: the project executes statements that define tables at its destination, where the reverse project \
+            "incremental.ddl: the project executes DDL at its destination, where the reverse project \
              would meet them; that goes together only when the project has stopped (a switchover)"
                 .to_owned(),
         );
@@ -252,7 +252,7 @@ fn ways_back(
 }
 
 /// The tables with their names exchanged.
-fn turned(forward: &ProjectRecord, lower_case: bool) -> Vec<SelectedObject> {
+fn mirrored(forward: &ProjectRecord, lower_case: bool) -> Vec<SelectedObject> {
     let stored = |name: &QualifiedName| match lower_case {
         true => QualifiedName {
             database: name.database.to_lowercase(),
@@ -334,8 +334,7 @@ fn selected(
     }
     if !plain {
         problems.push(
-            "tables of one database at the destination come from several databases, and columns or changes of some are chosen: \
-             such a choice cannot be said of tables that are selected one by one"
+            "tables of one database at the destination come from several databases, and some have column mappings or DML filters, which cannot be given for tables that are selected one by one"
                 .to_owned(),
         );
     }

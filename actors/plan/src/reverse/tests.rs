@@ -226,7 +226,7 @@ fn what_has_no_way_back_is_named_all_at_once() {
     for part in [
         "messages do not come back",
         "no step `incremental`",
-        "executes statements that define tables",
+        "executes DDL statements",
         "source is OceanBase",
         "destination is OceanBase",
         "`a`.`f` moves by a filter",
@@ -330,7 +330,7 @@ proptest! {
         again.own = "2".into();
         let there = match reverse_record(&back, (KINDS.1, KINDS.0), again) {
             Ok(there) => there,
-            // By name the way back can be said, and the way cannot: several databases come from one.
+            // By name the reverse project can be said, and the way cannot: several databases come from one.
             Err(problems) => {
                 prop_assert!(!renamed.is_empty() && problems[0].contains("selected one by one"), "{problems:?}");
                 return Ok(());
@@ -380,17 +380,17 @@ fn conflicts_are_decided_alike_in_both_directions() {
         (W::Newest, W::Source, W::Newest, W::Destination),
         (W::Newest, W::Destination, W::Newest, W::Source),
     ] {
-        let turned = turned_round(ConflictOptions {
+        let mirrored = mirrored_rule(ConflictOptions {
             winner: rule as i32,
             column: "at".into(),
             ties: ties as i32,
         });
         assert_eq!(
-            (turned.winner(), turned.ties()),
+            (mirrored.winner(), mirrored.ties()),
             (other, other_ties),
             "{rule:?}, {ties:?}"
         );
-        assert_eq!(turned.column, "at");
+        assert_eq!(mirrored.column, "at");
     }
 }
 

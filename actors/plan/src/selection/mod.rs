@@ -9,5 +9,5 @@ mod transforms;
 pub use new_tables::NewTables;
 pub use resolve::{Resolved, databases, resolve};
 pub(crate) use rule::Rule;
-pub(crate) use transforms::check_choices;
-pub use transforms::{check_against, choices};
+pub(crate) use transforms::check_transforms;
+pub use transforms::{check_against, transforms};

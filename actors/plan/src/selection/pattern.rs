@@ -126,7 +126,7 @@ impl Pattern {
     }
 }
 
-/// The set behind a `[`, and how many characters it takes with its `]`.
+/// The set after a `[`, and how many characters it takes with its `]`.
 fn parse_set(text: &[char]) -> Result<(Part, usize), PatternError> {
     let error = |at, what| Err(PatternError { at, what });
     let negated = text.first() == Some(&'!');

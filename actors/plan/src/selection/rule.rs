@@ -48,7 +48,7 @@ impl Rule {
             let column = if edge(chars.first()) { 1 } else { chars.len() };
             return Err(RuleError {
                 column,
-                what: "white space before or behind the rule".to_owned(),
+                what: "white space before or after the rule".to_owned(),
             });
         }
         let database = reader.name("the database")?;

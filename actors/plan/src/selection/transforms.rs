@@ -61,7 +61,7 @@ fn project_kinds(spec: &ProjectSpec) -> ChangeKinds {
 }
 
 /// What is chosen of the selected tables, by their names at the source. Tables that move as they are are not among them.
-pub fn choices(spec: &ProjectSpec, selection: &[SelectedObject]) -> BTreeMap<TableName, TableShape> {
+pub fn transforms(spec: &ProjectSpec, selection: &[SelectedObject]) -> BTreeMap<TableName, TableShape> {
     let changes = project_kinds(spec);
     let mut listed: BTreeMap<(&str, &str), &TableSelection> = BTreeMap::new();
     for database in &spec.databases {
@@ -90,7 +90,7 @@ pub fn choices(spec: &ProjectSpec, selection: &[SelectedObject]) -> BTreeMap<Tab
 }
 
 /// Checks what needs no database: syntax of conditions, types, what excludes each other.
-pub(crate) fn check_choices(spec: &ProjectSpec, problems: &mut Vec<String>) {
+pub(crate) fn check_transforms(spec: &ProjectSpec, problems: &mut Vec<String>) {
     let has = |kind: StepKind| has_step(spec, kind);
     let applies_partial = spec
         .incremental
@@ -166,7 +166,7 @@ pub(crate) fn check_choices(spec: &ProjectSpec, problems: &mut Vec<String>) {
     }
 }
 
-/// Checks filters and column mappings against the present definitions of the tables of [`choices`].
+/// Checks filters and column mappings against the present definitions of the tables of [`transforms`].
 ///
 /// # Errors
 /// `OMS-API-0001` with all mistakes of all tables.
@@ -193,7 +193,7 @@ pub fn check_against(
             }
         }
     }
-    let choices = choices(spec, selection);
+    let choices = transforms(spec, selection);
     let texts = &server_charsets();
     let mut shapes = BTreeMap::new();
     for table in tables {
@@ -245,7 +245,7 @@ mod tests {
 
     fn problems(spec: &ProjectSpec) -> String {
         let mut problems = Vec::new();
-        check_choices(spec, &mut problems);
+        check_transforms(spec, &mut problems);
         problems.join("\n")
     }
 
@@ -350,7 +350,7 @@ mod tests {
             gone: false,
         };
         let selection = [object("orders", false), object("items", false), object("v", true)];
-        let chosen = choices(&s, &selection);
+        let chosen = transforms(&s, &selection);
         assert_eq!(chosen.len(), 2);
         assert!(chosen[&TableName::new("shop", "orders")].changes.is_all());
         let items = &chosen[&TableName::new("shop", "items")];

@@ -43,7 +43,7 @@ impl SwitchoverScope {
     }
 
     /// Whether changes of the destination are to be replicated back afterwards.
-    pub fn has_way_back(&self) -> bool {
+    pub fn has_reverse(&self) -> bool {
         let made =
             |s: &SwitchStep| s.kind() == SwitchStepKind::WayBack && s.state() != SwitchStepState::Skipped;
         self.switchover().is_some_and(|s| s.steps.iter().any(made))

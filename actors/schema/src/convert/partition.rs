@@ -107,7 +107,7 @@ fn extras(new: &mut Partitioning, report: &mut Report) {
     }
 }
 
-/// Folders of the source's host mean nothing at the destination.
+/// Directories of the source's host mean nothing at the destination.
 fn directories(new: &mut Partitioning, report: &mut Report) {
     for options in all_options(new) {
         options.retain(|(name, value)| {

@@ -194,7 +194,7 @@ pub(super) fn said(r: &DdlRequest<'_>, table: &TableDefinition) -> TableDefiniti
 fn ignored(clause: &AlterClause) -> Option<&'static str> {
     Some(match clause {
         AlterClause::Algorithm(_) | AlterClause::Lock(_) => "how the source does it",
-        AlterClause::Force => "the source writes the table anew",
+        AlterClause::Force => "the source rebuilds the table",
         AlterClause::OrderBy(_) => "rows have an order on disk only at the source",
         AlterClause::Keys { .. } => "keys are always kept",
         AlterClause::Validation(_) => "rows are as they are",

@@ -22,7 +22,7 @@ pub(super) fn seen(
     for (old, new) in &renamed {
         if let Some(named) = [old, new].into_iter().find(|name| choice.names_column(name)) {
             return refuse(format!(
-                "column {old:?} becomes {new:?}, and the choice of rows and columns of {table} names {named:?}"
+                "column {old:?} becomes {new:?}, and the filter or column mapping of {table} names {named:?}"
             ));
         }
     }

@@ -198,7 +198,7 @@ fn convert(r: &DdlRequest<'_>) -> Part {
         DdlStatement::AlterDatabase { name, .. } => database(r, name, true),
         DdlStatement::DropDatabase { name, .. } => match r.selection.database(name) {
             Some(_) => refuse(format!("the database {name} is dropped with everything in it")),
-            None => Ok(ConvertedDdl::nothing("a database that is not followed")),
+            None => Ok(ConvertedDdl::nothing("a database that is not replicated")),
         },
         DdlStatement::CreateView(create) => match r.selection.destination(&create.name) {
             Some(_) => refuse(format!(
@@ -246,7 +246,7 @@ fn one(table: &TableName, clause: AlterClause) -> AlterTable {
 fn database(r: &DdlRequest<'_>, name: &str, alter: bool) -> Part {
     match r.selection.database(name) {
         Some(to) => database_as(r, name, &to, alter),
-        None => Ok(ConvertedDdl::nothing("a database that is not followed")),
+        None => Ok(ConvertedDdl::nothing("a database that is not replicated")),
     }
 }
 

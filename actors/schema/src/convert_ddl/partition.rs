@@ -41,7 +41,7 @@ pub(super) fn convert(
             "a partition is exchanged with {table}: rows move and the log does not say which"
         )),
         AlterClause::ConvertPartitionToTable { .. } | AlterClause::ConvertTableToPartition { .. } => {
-            refuse("a partition becomes a table or the other way round: the log does not say which rows move")
+            refuse("a partition becomes a table or the reverse: the log does not say which rows move")
         }
         AlterClause::Tablespace { import, .. } => refuse(format!(
             "{} TABLESPACE: rows change and the log does not say which",

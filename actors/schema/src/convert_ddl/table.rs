@@ -87,7 +87,7 @@ fn twice(table: &TableDefinition) -> Option<&str> {
     columns.find(|name| !names.insert(name.to_lowercase()))
 }
 
-/// Refuses to give a table the name of one of which other rows or columns are chosen.
+/// Refuses to give a table the name of one which has another filter or column mapping.
 pub(super) fn chosen_alike(
     r: &DdlRequest<'_>,
     from: &TableName,
@@ -97,7 +97,7 @@ pub(super) fn chosen_alike(
         return Ok(());
     }
     refuse(format!(
-        "{from} becomes {to}, of which other rows or columns are chosen"
+        "{from} becomes {to}, which has another filter or column mapping"
     ))
 }
 

@@ -1,4 +1,4 @@
-//! Statements that define neither tables nor databases nor views.
+//! statements that define neither tables nor databases nor views.
 
 use std::collections::BTreeSet;
 

@@ -16,7 +16,7 @@ pub(super) struct Cursor<'a> {
     tokens: Vec<Token>,
     at: usize,
     end: Token,
-    /// Texts of expressions are rendered anew instead of copied, because the dialect of the source
+    /// Texts of expressions are rendered again instead of copied, because the dialect of the source
     /// is not that of definitions.
     renders: bool,
 }
@@ -38,7 +38,7 @@ impl<'a> Cursor<'a> {
         })
     }
 
-    /// A cursor over a text of a dialect, and what is wrong behind its last token.
+    /// A cursor over a text of a dialect, and what is wrong after its last token.
     pub(super) fn of_dialect(source: &'a str, dialect: Dialect) -> (Self, Option<SchemaError>) {
         let (tokens, error) = tokenize_as(source, dialect);
         let offset = match &error {
@@ -66,12 +66,12 @@ impl<'a> Cursor<'a> {
         self.at
     }
 
-    /// Goes back to a mark.
+    /// Goes back to a marker.
     pub(super) fn back_to(&mut self, mark: usize) {
         self.at = mark;
     }
 
-    /// The text from a mark to this place.
+    /// The text from a marker to this place.
     pub(super) fn text_from(&self, mark: usize) -> String {
         let tokens = self.tokens.get(mark..self.at).unwrap_or_default();
         let tokens = match tokens {

@@ -33,7 +33,7 @@ pub(crate) fn unwrap_parentheses(expression: &str) -> String {
     }
 }
 
-/// Without `_charset` in front of texts. `None` if a text has an introducer that changes what it
+/// Without `_charset` before texts. `None` if a text has an introducer that changes what it
 /// means: `_binary`, or characters outside of ASCII in another character set than UTF-8.
 pub(crate) fn strip_introducers(expression: &str) -> Option<String> {
     let list = tokens(expression);
@@ -80,14 +80,14 @@ fn hex_text(literal: &str) -> Option<String> {
     String::from_utf8(bytes.collect::<Option<_>>()?).ok()
 }
 
-/// Words behind which an operand begins.
+/// Words after which an operand begins.
 const BEFORE_OPERANDS: &[&str] = &[
     "and", "or", "not", "xor", "div", "mod", "case", "when", "then", "else", "like", "rlike", "regexp",
     "between", "in", "interval", "binary", "from", "for", "escape",
 ];
 
 /// Whether the word at this place can be a column: servers show columns in backticks, people need not write them. A word
-/// that follows an operand is none (`interval 1 day`, `cast(a as date)`), nor is a unit in front of operands.
+/// that follows an operand is none (`interval 1 day`, `cast(a as date)`), nor is a unit before operands.
 fn is_operand(list: &[Token], at: usize) -> bool {
     let kind = |i: Option<usize>| i.and_then(|i| list.get(i)).map(|t| &t.kind);
     let word = |i: Option<usize>| match kind(i) {
@@ -134,7 +134,7 @@ pub(crate) fn replace_columns(expression: &str, replace: &dyn Fn(&str) -> Option
     out
 }
 
-/// With columns renamed, in backticks or without. A word in front of a parenthesis is a function.
+/// With columns renamed, in backticks or without. A word before a parenthesis is a function.
 pub(crate) fn rename_columns(expression: &str, new_name: &dyn Fn(&str) -> Option<String>) -> String {
     let list = tokens(expression);
     let mut out = String::with_capacity(expression.len());

@@ -23,7 +23,7 @@ pub(super) fn partitioning(c: &mut Cursor<'_>) -> Result<Option<Partitioning>> {
     let sub = if c.accept("SUBPARTITION BY") {
         let (method, linear, algorithm) = self::method(c)?;
         if !matches!(method, PartitionMethod::Hash(_) | PartitionMethod::Key(_)) {
-            return c.refuse("(behind subpartitions) HASH or KEY");
+            return c.refuse("(after subpartitions) HASH or KEY");
         }
         let count = if c.accept("SUBPARTITIONS") {
             Some(c.integer()?)

@@ -46,7 +46,7 @@ pub(super) fn tokenize(source: &str) -> Result<Vec<Token>, SchemaError> {
     error.map_or(Ok(tokens), Err)
 }
 
-/// Splits a text of a dialect into tokens: those in front of what is not understood, and the error.
+/// Splits a text of a dialect into tokens: those before what is not understood, and the error.
 pub(super) fn tokenize_as(source: &str, dialect: Dialect) -> (Vec<Token>, Option<SchemaError>) {
     let mut lexer = Tokenizer {
         lexer: Lexer::new(source, dialect),
@@ -97,7 +97,7 @@ impl Tokenizer<'_> {
         let end = self.lexer.offset();
         let mut comment_edges = self.lexer.take_comment_edges();
         if self.dialect.comments != Comments::Printed {
-            // Expressions are rendered anew, without their comments.
+            // Expressions are rendered again, without their comments.
             comment_edges = 0;
             let is_name = matches!(kind, TokenKind::Word(_) | TokenKind::Quoted(_));
             let is_dot = kind == TokenKind::Symbol(".") && self.name_ends == Some(start);

@@ -157,7 +157,7 @@ impl ViewDefinition {
 }
 
 /// Two tables of the same name in different databases, both without an alias, can no longer be
-/// told apart when the database is left out in front of their columns.
+/// told apart when the database is left out before their columns.
 fn check_ambiguity(found: &[TableReference], database: &str, renames: &Renames) -> Result<(), SchemaError> {
     for (i, a) in found.iter().enumerate() {
         for b in found.iter().skip(i + 1) {

@@ -1,6 +1,6 @@
 //! Which names in a query are tables.
 //!
-//! Servers print the query of a view in one canonical form, in which tables stand only behind FROM
+//! Servers print the query of a view in one canonical form, in which tables stand only after FROM
 //! and JOIN. This walks the parentheses of that form and keeps, for each, whether it is a query, a
 //! list of joined tables or anything else.
 
@@ -71,7 +71,7 @@ fn is_symbol(token: Option<&Token>, symbol: &str) -> bool {
     matches!(token.map(|t| &t.kind), Some(TokenKind::Symbol(s)) if *s == symbol)
 }
 
-/// Names that stand in front of `AS (SELECT` or `(columns) AS (SELECT` in a WITH clause.
+/// Names that stand before `AS (SELECT` or `(columns) AS (SELECT` in a WITH clause.
 pub(super) fn common_tables(tokens: &[Token]) -> Vec<String> {
     let mut names = Vec::new();
     if !tokens.iter().any(|t| word(Some(t)).as_deref() == Some("WITH")) {
@@ -189,7 +189,7 @@ impl Walk {
         i.checked_sub(1).and_then(|i| self.tokens.get(i))
     }
 
-    /// Notes the table whose name begins at a token; returns the token behind the name.
+    /// Notes the table whose name begins at a token; returns the token after the name.
     fn table(&self, i: usize, first: &str, scope: usize, found: &mut Vec<TableReference>) -> usize {
         let (mut database, mut table, mut last) = (None, first.to_owned(), i);
         if is_symbol(self.tokens.get(i + 1), ".")

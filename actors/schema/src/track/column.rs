@@ -113,10 +113,7 @@ pub(super) fn insert(
         ColumnPosition::After(other) => match position_of(table, other) {
             Some(at) => at + 1,
             None => {
-                return not_followed(
-                    name,
-                    format!("a column goes behind {other:?}, which is not known"),
-                );
+                return not_followed(name, format!("a column goes after {other:?}, which is not known"));
             }
         },
     };

@@ -110,7 +110,7 @@ impl SchemaTracker {
                 tracked.tables.insert(name, table);
                 Ok(())
             }
-            None => not_followed(TableName::new(database, name), "its database is not followed"),
+            None => not_followed(TableName::new(database, name), "its database is not replicated"),
         }
     }
 

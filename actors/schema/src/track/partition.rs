@@ -60,7 +60,7 @@ pub(super) fn alter(name: &TableName, table: &mut TableDefinition, clause: &Alte
         | AlterClause::CoalescePartition(_)
         | AlterClause::ReorganizePartitions { .. } => {}
         AlterClause::ConvertPartitionToTable { .. } | AlterClause::ConvertTableToPartition { .. } => {
-            return not_followed(name, "a partition becomes a table or the other way round");
+            return not_followed(name, "a partition becomes a table or the reverse");
         }
         _ => return Ok(false),
     }

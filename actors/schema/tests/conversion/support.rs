@@ -11,7 +11,7 @@ use oms_schema::{
     ConvertOptions, DestinationTraits, Flavor, MigrationPlan, PlanRequest, SourceObject, SourceTraits, plan,
 };
 
-/// Sources by folder name.
+/// Sources by directory name.
 pub(crate) const SOURCES: [(&str, Flavor); 3] = [
     ("mysql-5.6", Flavor::MySql),
     ("mysql-9.7", Flavor::MySql),

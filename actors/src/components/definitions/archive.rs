@@ -41,7 +41,7 @@ pub(super) struct Snapshot {
     pub(super) excluded: BTreeSet<TableName>,
     /// Columns that the destination lacks because statements were skipped.
     pub(super) left_out_columns: Vec<(TableName, String)>,
-    /// Tables that are no longer followed for the same reason.
+    /// Tables that are no longer replicated for the same reason.
     pub(super) left_out_tables: BTreeSet<TableName>,
     /// Tables that were added to the project while it ran and are taken up, with the position behind which they are followed.
     #[serde(default, with = "pairs")]

@@ -1,4 +1,4 @@
-//! Carries statements that define over to the destination, each once.
+//! Carries DDL statements over to the destination, each once.
 
 mod steps;
 
@@ -8,8 +8,8 @@ use std::{
 };
 
 use async_trait::async_trait;
-use oms_apply::{AfterDdl, DefinitionHandler, EventSource};
-use oms_connector::DefinitionPorts;
+use oms_apply::{AfterDdl, DdlHandler, EventSource};
+use oms_connector::DdlPorts;
 use oms_core::{
     Claim, Failure, LogEvent, LoggedDdl, Position, RecordReader, Sink, TableName, TablePair, TableSchema,
     Watermark, codes,
@@ -22,8 +22,8 @@ use super::{
     destination_tables::DestinationTables,
     entry::{DdlDecision, DdlEntry, EntryState, EntryStep},
     followed::{Followed, Place, is_before, is_under_way, without_phase},
-    judgement::{Judge, Judgement, Verdict, is_about, shortened, unusable_key},
     selection::FollowedSelection,
+    verdict::{DdlVerdict, Judge, Verdict, is_about, shortened, unusable_key},
 };
 use crate::{Clock, ComponentLog};
 
@@ -35,7 +35,7 @@ pub(crate) type Seen = Arc<dyn Fn(TableSchema) -> Result<TableSchema, Failure> +
 
 /// What a follower works with.
 pub(crate) struct Parts {
-    pub(crate) ports: Arc<dyn DefinitionPorts>,
+    pub(crate) ports: Arc<dyn DdlPorts>,
     /// How the source shows a table that its log defines.
     pub(crate) seen: Seen,
     pub(crate) sink: Arc<dyn Sink>,
@@ -92,7 +92,7 @@ impl Follower {
                 let snapshot = first(&parts, &judge, log, from).await?;
                 archive.save(&snapshot).await?;
                 parts.log.info(format!(
-                    "definitions of {} tables are followed from {from}",
+                    "DDL of {} tables is replicated from {from}",
                     snapshot.tracker.tables().count()
                 ));
                 snapshot
@@ -244,7 +244,7 @@ impl Follower {
             )?);
         }
         if !missing.is_empty() {
-            tracing::debug!(?missing, "selected tables that are gone or no longer followed");
+            tracing::debug!(?missing, "selected tables that are gone or no longer replicated");
         }
         *self.shapes.lock() = shapes;
         Ok(Arc::new(pairs))
@@ -322,7 +322,7 @@ impl Follower {
     }
 
     /// Goes on with an open entry: as the user decided, or with what is left of its steps.
-    async fn resolve(&self, mut entry: DdlEntry, judged: Option<Judgement>) -> Result<(), Failure> {
+    async fn resolve(&self, mut entry: DdlEntry, judged: Option<DdlVerdict>) -> Result<(), Failure> {
         let decision = self
             .parts
             .decisions
@@ -330,17 +330,17 @@ impl Follower {
             .filter(|d| d.number == entry.number && d.decided_at_ms > entry.decided_at_ms)
             .max_by_key(|d| d.decided_at_ms);
         if let Some(decision) = decision {
-            let judgement = match judged {
-                Some(judgement) => judgement,
+            let verdict = match judged {
+                Some(verdict) => verdict,
                 None => self.judge_entry(&entry),
             };
             entry.decided_at_ms = decision.decided_at_ms;
-            entry.forgotten = judgement.forgotten;
+            entry.forgotten = verdict.forgotten;
             // Their rows would go into another table.
             let colliding = self.judge.colliding(&self.state.lock(), &entry);
             entry.left_out = colliding.into_iter().map(|name| (name, Vec::new())).collect();
             if decision.statements.is_empty() {
-                let lacking = self.lacking(&entry, &judgement.concerned).await?;
+                let lacking = self.lacking(&entry, &verdict.concerned).await?;
                 entry.left_out.extend(lacking);
                 entry.outcome = left_out_words(&entry);
                 return self.close(entry, EntryState::Skipped).await;
@@ -352,10 +352,10 @@ impl Follower {
                 .collect();
             (entry.done, entry.begun) = (0, false);
             entry.outcome = "as the user wrote it".to_owned();
-        } else if let Some(judgement) = judged {
-            match judgement.verdict {
+        } else if let Some(verdict) = judged {
+            match verdict.verdict {
                 Verdict::Pass(why) => {
-                    entry.forgotten = judgement.forgotten;
+                    entry.forgotten = verdict.forgotten;
                     entry.outcome = why;
                     return self.close(entry, EntryState::Passed).await;
                 }
@@ -372,7 +372,7 @@ impl Follower {
         self.execute(entry).await
     }
 
-    fn judge_entry(&self, entry: &DdlEntry) -> Judgement {
+    fn judge_entry(&self, entry: &DdlEntry) -> DdlVerdict {
         let ddl = logged(entry);
         let state = self.state.lock().clone();
         self.judge.judge(&state, &ddl, &entry.context)
@@ -503,7 +503,7 @@ fn left_out_words(entry: &DdlEntry) -> String {
     for (table, columns) in &entry.left_out {
         words.push(if columns.is_empty() {
             format!(
-                "{table} is no longer followed: it is not at the destination, or its filter and columns do not fit it"
+                "{table} is no longer replicated: it is not at the destination, or its filter and columns do not fit it"
             )
         } else {
             format!(
@@ -514,7 +514,7 @@ fn left_out_words(entry: &DdlEntry) -> String {
     }
     for table in &entry.forgotten {
         words.push(format!(
-            "what {table} is like now is not known; it is no longer followed"
+            "what {table} is like now is not known; it is no longer replicated"
         ));
     }
     words.join("; ")
@@ -589,7 +589,7 @@ async fn first(
 }
 
 #[async_trait]
-impl DefinitionHandler for Follower {
+impl DdlHandler for Follower {
     fn concerns(&self, ddl: &LoggedDdl) -> bool {
         self.judge.concerns(self.state.lock().tracker(), ddl)
     }

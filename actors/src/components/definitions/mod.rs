@@ -5,11 +5,11 @@ mod destination_tables;
 mod entry;
 mod followed;
 mod follower;
-mod judgement;
 mod selection;
 mod table_list;
 #[cfg(test)]
 mod tests;
+mod verdict;
 
 pub use archive::History;
 pub use entry::{DdlDecision, DdlEntry, EntryState, EntryStep};

@@ -58,7 +58,7 @@ pub(super) struct SelectionNow<'a> {
     pub(super) selection: &'a FollowedSelection,
     /// Tables that existed when definitions were read first and that no selection names.
     pub(super) excluded: &'a BTreeSet<TableName>,
-    /// Tables that are no longer followed, because what a skipped statement left of them is not known.
+    /// Tables that are no longer replicated, because what a skipped statement left of them is not known.
     pub(super) left_out: &'a BTreeSet<TableName>,
     /// Tables that join behind the statement.
     pub(super) waiting: &'a BTreeMap<TableName, Position>,

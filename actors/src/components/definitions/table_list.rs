@@ -9,7 +9,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use oms_apply::{AfterDdl, DefinitionHandler};
+use oms_apply::{AfterDdl, DdlHandler};
 use oms_core::{Failure, LoggedDdl, Mapping, TableName, Watermark};
 use tokio::sync::Mutex;
 
@@ -74,7 +74,7 @@ impl TableList {
 }
 
 #[async_trait]
-impl DefinitionHandler for TableList {
+impl DdlHandler for TableList {
     fn concerns(&self, ddl: &LoggedDdl) -> bool {
         self.follower.concerns(ddl)
     }

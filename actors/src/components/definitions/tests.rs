@@ -7,8 +7,8 @@ use std::{
 };
 
 use async_trait::async_trait;
-use oms_apply::{AfterDdl, DefinitionHandler as _, EventFeed, EventSource};
-use oms_connector::{DefinitionPorts, SourceDefinitions, SourceFacts, ZoneFacts};
+use oms_apply::{AfterDdl, DdlHandler as _, EventFeed, EventSource};
+use oms_connector::{DdlPorts, SourceDefinitions, SourceFacts, ZoneFacts};
 use oms_core::{
     Applier, ApplyCheckpoint, BinlogPosition, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken,
     ComponentId, DdlContext, Definer, Failure, GtidState, LaneId, LaneState, LogEvent, LoggedDdl, Position,
@@ -231,7 +231,7 @@ fn interrupted() -> Failure {
 struct FakePorts(Arc<World>);
 
 #[async_trait]
-impl DefinitionPorts for FakePorts {
+impl DdlPorts for FakePorts {
     async fn facts(&self) -> Result<SourceFacts, Failure> {
         Ok(SourceFacts {
             flavor: Flavor::MariaDb,

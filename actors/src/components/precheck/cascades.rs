@@ -2,7 +2,7 @@
 
 use oms_apply::CascadeScope;
 use oms_core::{Failure, PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, codes, listed};
-use oms_plan::{choices, table_name};
+use oms_plan::{table_name, transforms};
 use oms_proto::{
     meta::SelectedObject,
     v1::{self, ProjectSpec},
@@ -36,7 +36,7 @@ pub(crate) fn scope(spec: &ProjectSpec, selection: &[SelectedObject]) -> Cascade
         None
     };
     CascadeScope {
-        choices: choices(spec, selection),
+        choices: transforms(spec, selection),
         merged: merged.iter().flat_map(|(_, all)| all.iter().cloned()).collect(),
         obstacle,
         accepted: spec.precheck.iter().flat_map(|p| &p.skip).any(|key| key == KEY),

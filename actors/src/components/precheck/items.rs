@@ -9,12 +9,12 @@ use oms_core::{
 };
 use oms_meta::has_step;
 use oms_plan::{
-    choices, label, losses, message_options,
+    label, losses, message_options,
     options::{
         incremental::{applies_partial_rows, start_at_us},
         schema::stops_at_losses,
     },
-    server_charsets, server_id, table_name,
+    server_charsets, server_id, table_name, transforms,
 };
 use oms_proto::{
     meta::SelectedObject,
@@ -113,7 +113,7 @@ fn plan(spec: &ProjectSpec, selection: &[SelectedObject], now_us: i64) -> Preche
 
 /// Tables with the columns that the spec chooses of them.
 fn projection(spec: &ProjectSpec, selection: &[SelectedObject]) -> Projection {
-    let (choices, texts) = (choices(spec, selection), server_charsets());
+    let (choices, texts) = (transforms(spec, selection), server_charsets());
     Arc::new(move |table: TableSchema| {
         let Some(choice) = choices.get(&table.name) else {
             return Ok(table);

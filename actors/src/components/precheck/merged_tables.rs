@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oms_connector::Catalog;
 use oms_core::{PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, TableSchema, codes, listed};
-use oms_plan::{choices, server_charsets};
+use oms_plan::{server_charsets, transforms};
 use oms_proto::{meta::SelectedObject, v1::ProjectSpec};
 use oms_transform::{MergedSource, MergedTables, ShapedSource};
 
@@ -31,7 +31,7 @@ pub(super) async fn items(
         action: action.to_owned(),
     };
     let looked = async {
-        let shaped = ShapedSource::new(source, choices(spec, selection), server_charsets());
+        let shaped = ShapedSource::new(source, transforms(spec, selection), server_charsets());
         let names: Vec<TableName> = merged.iter().map(|(first, _)| first.clone()).collect();
         MergedSource::new(Arc::new(shaped), merged.clone())
             .load_tables(&names)
@@ -48,7 +48,7 @@ pub(super) async fn items(
             } else {
                 format!("tables that become one fit each other: {}", listed(&words))
             };
-            let choices = choices(spec, selection);
+            let choices = transforms(spec, selection);
             let filtered = |name: &TableName| choices.get(name).is_some_and(|c| c.filter.is_some());
             vec![
                 item(PrecheckStatus::Passed, None, message, ""),

@@ -13,7 +13,7 @@ use crate::{
     ComponentLog, SystemClock,
     components::{
         followed_log::FollowedLog,
-        shelf::{Shelf, ShelvedLog},
+        log_registry::{LogRegistry, OpenLog},
     },
 };
 
@@ -27,7 +27,7 @@ fn position(n: usize) -> Position {
 
 /// An open log, written as a Store does it.
 struct Written {
-    shelved: ShelvedLog,
+    open_log: OpenLog,
     writer: Box<dyn LogWriter>,
 }
 
@@ -36,20 +36,20 @@ impl Written {
         let log = MemoryLog::new(&position(0), 1 << 20).unwrap();
         Self {
             writer: log.writer().await.unwrap(),
-            shelved: ShelvedLog::new(Arc::new(log), LOG),
+            open_log: OpenLog::new(Arc::new(log), LOG),
         }
     }
 
     async fn show(&mut self, record: NewRecord) {
         let shown = record.as_read(self.writer.next_seq()).unwrap();
         self.writer.append(vec![record]).await.unwrap();
-        self.shelved.preview.show(vec![shown]);
+        self.open_log.preview.show(vec![shown]);
     }
 
     async fn commit(&mut self, records: Vec<NewRecord>) {
         self.writer.append(records).await.unwrap();
         self.writer.commit().await.unwrap();
-        self.shelved.preview.clear();
+        self.open_log.preview.clear();
     }
 }
 
@@ -62,8 +62,8 @@ async fn each_record_comes_once_from_whichever_has_it() {
     for seed in 0..100 {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut log = Written::new().await;
-        let durable = log.shelved.log.open_reader(ReadFrom::Start).await.unwrap();
-        let mut reader = log.shelved.preview.ahead_of(durable);
+        let durable = log.open_log.log.open_reader(ReadFrom::Start).await.unwrap();
+        let mut reader = log.open_log.preview.ahead_of(durable);
         let (mut written, mut read) = (0, Vec::new());
         for _ in 0..60 {
             match rng.random_range(0..6) {
@@ -85,7 +85,7 @@ async fn each_record_comes_once_from_whichever_has_it() {
                     assert!(batch.len() == 1 || batch.iter().map(LogRecord::size).sum::<usize>() <= most);
                     read.extend(batch.into_iter().map(|record| record.payload));
                     let sure = reader.unconfirmed().map_or(read.len() as u64, |seq| seq.0 - 1);
-                    assert!(sure <= log.shelved.log.durable_seq().0, "seed {seed}");
+                    assert!(sure <= log.open_log.log.durable_seq().0, "seed {seed}");
                 }
             }
         }
@@ -97,13 +97,16 @@ async fn each_record_comes_once_from_whichever_has_it() {
 /// The log is opened again under its identity, lacks what was previewed, and captures that with other numbers.
 #[tokio::test(start_paused = true)]
 async fn a_preview_that_was_lost_is_continued_by_position() {
-    let (shelf, project) = (Arc::new(Shelf::default()), "p_1".parse::<ProjectId>().unwrap());
+    let (log_registry, project) = (
+        Arc::new(LogRegistry::default()),
+        "p_1".parse::<ProjectId>().unwrap(),
+    );
     let lines = ComponentLog::new("p_1.incr-sync".parse().unwrap(), Arc::new(SystemClock));
     let mut before = Written::new().await;
     before.commit(vec![whole(1)]).await;
-    let guard = shelf.put(project.clone(), before.shelved.clone());
+    let guard = log_registry.put(project.clone(), before.open_log.clone());
     let (who, from) = ((project.clone(), &project), position(0));
-    let opened = FollowedLog::open(shelf.clone(), who, &from, Arc::default(), Arc::new(lines));
+    let opened = FollowedLog::open(log_registry.clone(), who, &from, Arc::default(), Arc::new(lines));
     let mut followed = opened.await.unwrap();
     assert_eq!(followed.next_batch(1 << 20).await.unwrap().len(), 1);
 
@@ -119,10 +122,10 @@ async fn a_preview_that_was_lost_is_continued_by_position() {
     );
 
     drop(guard);
-    before.shelved.log.close().await.unwrap();
+    before.open_log.log.close().await.unwrap();
     let mut after = Written::new().await;
     after.commit(vec![whole(1)]).await;
-    let _guard = shelf.put(project.clone(), after.shelved.clone());
+    let _guard = log_registry.put(project.clone(), after.open_log.clone());
     let captured = async {
         tokio::time::sleep(Duration::from_secs(3)).await;
         let last = NewRecord::last(0, position(3), Bytes::from("3 ends"));

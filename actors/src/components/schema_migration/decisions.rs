@@ -54,7 +54,7 @@ pub(super) fn stop_at_losses(
         if named.is_empty() {
             continue;
         }
-        // A retried object keeps its error until it has been created, also when a run is cut off in front of it.
+        // A retried object keeps its error until it has been created, also when a run is cut off before it.
         let accepted = recorded
             .get(&key_of(object))
             .filter(|old| old.state() == ObjectState::Ready && old.conversions == object.conversions)

@@ -28,7 +28,7 @@ const RECORDS_CONVERSIONS: u32 = 4;
 
 /// Creates what the plan says.
 ///
-/// Each run plans anew from the definitions of both sides, so that a run that was cut off needs no
+/// Each run plans again from the definitions of both sides, so that a run that was cut off needs no
 /// memory of it: what was created is found to be there. What the user decided about an object is
 /// taken from the recorded objects.
 pub(crate) struct SchemaMigration {

@@ -9,8 +9,8 @@ use oms_core::{
 };
 use oms_meta::MetaState;
 use oms_plan::{
-    SwitchoverScope, chosen, followed, mappings, options::incremental::applies_partial_rows, server_id,
-    spec_of,
+    SwitchoverScope, captured_tables, mappings, options::incremental::applies_partial_rows, server_id,
+    spec_of, transformed,
 };
 use oms_proto::meta::ProjectRecord;
 
@@ -57,12 +57,12 @@ impl Ends {
         let has_markers = self.source.capabilities().loop_prevention == LoopPrevention::LogMarker;
         let source = self.source.as_source()?.source(SourceOptions {
             reader_id: server_id(&self.id.to_string()),
-            tables: followed(record),
+            tables: captured_tables(record),
             partial_rows: applies_partial_rows(&spec_of(record)),
             loop_filter: has_markers.then(|| LoopFilter::of(self.id.project())),
             ..SourceOptions::default()
         })?;
-        Ok(chosen(source, record).0)
+        Ok(transformed(source, record).0)
     }
 
     /// Where the destination's log ends, as its readers would begin there.

@@ -22,8 +22,8 @@ use oms_proto::{
 
 use crate::{Behavior, Completion, Context, Metadata};
 pub use ends::Ends;
-use reverse::WayBack;
-pub use reverse::missing as way_back_missing;
+use reverse::ReverseStep;
+pub use reverse::missing as reverse_missing;
 
 /// Between two looks at what is to be done, where nothing changes.
 const LOOK: Duration = Duration::from_secs(2);
@@ -33,7 +33,7 @@ const MOVED_ON: Duration = Duration::from_millis(200);
 /// Works for the switchover of a project until it is stopped.
 pub(crate) struct Switchover {
     metadata: Metadata,
-    /// The attempt in which the way back was last resumed.
+    /// The attempt in which the reverse project was last resumed.
     resumed: AtomicU32,
 }
 
@@ -109,7 +109,7 @@ impl Switchover {
                     ends.server_objects()?.pause_events().await?;
                     ends.source
                         .write_freeze()?
-                        .freeze(ends.scope.has_way_back())
+                        .freeze(ends.scope.has_reverse())
                         .await?;
                     context.log.info("the source is read-only");
                 }
@@ -128,7 +128,7 @@ impl Switchover {
                 if order.step != SwitchStepKind::Objects {
                     return Ok(Some(report));
                 }
-                // Nothing writes there on our behalf any more, and applications not yet: what comes behind it is theirs.
+                // Nothing writes there on our behalf any more, and applications not yet: what comes after it is theirs.
                 let destination_end = match ends.destination_end().await {
                     Ok(end) => end.encode(),
                     Err(failure) => {
@@ -149,13 +149,13 @@ impl Switchover {
                 Report::of(Said::ProgramsActivated, ends.server_objects()?.activate().await?)
             }
             SwitchoverWork::WayBack => {
-                let way_back = WayBack {
+                let reverse = ReverseStep {
                     metadata: &self.metadata,
                     ends,
                     attempt: order.attempt,
                     resumed: &self.resumed,
                 };
-                return Box::pin(way_back.go_on()).await;
+                return Box::pin(reverse.go_on()).await;
             }
             SwitchoverWork::Undo { before } => {
                 let set = ends.source.write_freeze()?.restore(before).await?;
@@ -168,18 +168,18 @@ impl Switchover {
         Ok(Some(report))
     }
 
-    /// Refuses a switchover whose way back would not start, while nothing has been stopped.
+    /// Refuses a switchover whose reverse project would not start, while nothing has been stopped.
     async fn can_come_back(&self, ends: &Ends) -> Result<(), Failure> {
-        if !ends.scope.has_way_back() {
+        if !ends.scope.has_reverse() {
             return Ok(());
         }
         let state = self.metadata.latest().await?;
         let now_us = self.metadata.now_ms().saturating_mul(1_000);
-        let missing = way_back_missing(&state, ends, now_us).await;
+        let missing = reverse_missing(&state, ends, now_us).await;
         if missing.is_empty() {
             return Ok(());
         }
-        Err(Failure::new(codes::switchover::NO_WAY_BACK, missing.join("; ")))
+        Err(Failure::new(codes::switchover::NO_REVERSE, missing.join("; ")))
     }
 
     async fn look(&self, context: &Context, ends: &Ends, stop: &Position) -> Result<Report, Failure> {

@@ -16,7 +16,7 @@ const ASK: Duration = Duration::from_millis(200);
 /// Waits for what the source's log holds now, for as long as the allowed lag.
 ///
 /// # Errors
-/// `OMS-SWITCH-0001` when it has not arrived by then; `OMS-SWITCH-0006` when programs may be hidden from an account.
+/// `OMS-SWITCH-0001` when it has not arrived by then; `OMS-SWITCH-0006` when routines may be hidden from an account.
 pub(super) async fn look(ends: &Ends) -> Result<Report, Failure> {
     let allowed = ends
         .scope

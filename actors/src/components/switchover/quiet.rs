@@ -9,7 +9,7 @@ const NAMED: usize = 10;
 /// Bytes of a record's rows that are looked at together.
 const PART: usize = 1 << 20;
 
-/// What the log holds behind a position.
+/// What the log holds after a position.
 #[derive(Debug)]
 pub(super) enum Seen {
     /// No change of the tables up to here, which was the end of the log when the look began.
@@ -40,10 +40,9 @@ impl Writes {
                     self.named.push(format!("{table} at {position}"));
                 }
             }
-            LogEvent::Ddl(ddl) => self.named.push(format!(
-                "a statement that defines a table, in database `{}` at {}",
-                ddl.database, ddl.position
-            )),
+            LogEvent::Ddl(ddl) => self
+                .named
+                .push(format!("DDL in database `{}` at {}", ddl.database, ddl.position)),
             LogEvent::Heartbeat { .. } => {}
         }
     }

@@ -1,4 +1,4 @@
-//! The way back of a switchover: the project that brings changes of the destination back to the source from then on.
+//! The reverse project of a switchover: the project that brings changes of the destination back to the source from then on.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -17,12 +17,12 @@ use crate::{Metadata, precheck_items};
 const TRIGGERS: &str = "DB_TRIGGER";
 /// Said of a server that is read-only and does not log what it replicates. One that a switchover has set read-only is no replica.
 const REPLICA: &str = "looks like a replica";
-/// Characters by which the id of a way back differs from those of its family.
+/// Characters by which the id of a reverse project differs from those of its family.
 const OWN: usize = 7;
-/// Characters of a project's name that its way back takes over.
+/// Characters of a project's name that its reverse project takes over.
 const NAME: usize = 100;
 
-/// What keeps a way back from being made or from running, as far as that can be seen while writes go on; empty: nothing.
+/// What keeps a reverse project from being made or from running, as far as that can be seen while writes go on; empty: nothing.
 pub async fn missing(state: &MetaState, ends: &Ends, now_us: i64) -> Vec<String> {
     let project = ends.scope.record.public.clone().unwrap_or_default();
     if state.way_back(&project).is_some() {
@@ -60,7 +60,7 @@ pub async fn missing(state: &MetaState, ends: &Ends, now_us: i64) -> Vec<String>
         .collect()
 }
 
-/// The record of the way back of a project's switchover.
+/// The record of the reverse project of a project's switchover.
 async fn made(
     state: &MetaState,
     ends: &Ends,
@@ -82,7 +82,7 @@ async fn made(
     };
     let kinds = (ends.source.capabilities(), ends.destination.capabilities());
     let mut record = reverse_record(&ends.scope.record, kinds, wanted)
-        .map_err(|problems| Failure::new(codes::switchover::NO_WAY_BACK, problems.join("; ")))?;
+        .map_err(|problems| Failure::new(codes::switchover::NO_REVERSE, problems.join("; ")))?;
     if let Some(spec) = record.public.as_mut().and_then(|p| p.spec.as_mut()) {
         // Data sources may have got other names since the project was made.
         spec.source.clone_from(&ends.destination.record.name);
@@ -109,8 +109,8 @@ fn free_name(of: &str, is_taken: impl Fn(&str) -> bool) -> String {
     name
 }
 
-/// Makes the way back and sees it run.
-pub(super) struct WayBack<'a> {
+/// Makes the reverse project and sees it run.
+pub(super) struct ReverseStep<'a> {
     pub(super) metadata: &'a Metadata,
     pub(super) ends: &'a Ends,
     pub(super) attempt: u32,
@@ -118,7 +118,7 @@ pub(super) struct WayBack<'a> {
     pub(super) resumed: &'a AtomicU32,
 }
 
-impl WayBack<'_> {
+impl ReverseStep<'_> {
     /// The next move; `None`: made, or nothing to say yet.
     ///
     /// # Errors
@@ -128,12 +128,12 @@ impl WayBack<'_> {
         let own = self.ends.scope.record.public.clone().unwrap_or_default();
         let before = writes_before(&state, &own);
         let Some(back) = state.way_back(&own).and_then(|r| r.public.as_ref()) else {
-            // Where the way back begins is noted: what applications write from here on is behind it.
+            // Where the reverse project begins is noted: what applications write from here on is behind it.
             if let Some(before) = &before {
                 self.ends.destination.write_freeze()?.restore(before).await?;
             }
             let switchover = self.ends.scope.switchover().cloned().unwrap_or_default();
-            let start = ReverseStart::behind(&switchover)?;
+            let start = ReverseStart::after(&switchover)?;
             let record = Some(made(&state, self.ends, switchover.number, start).await?);
             let create = MetaCommand::CreateProject(CreateProject { record });
             self.metadata.propose(create).await?;
@@ -163,7 +163,7 @@ impl WayBack<'_> {
                     code => format!(": {code} {}", error.message),
                 };
                 return Err(Failure::new(
-                    codes::switchover::NO_WAY_BACK,
+                    codes::switchover::NO_REVERSE,
                     format!("project {name:?} is {}{why}", other.name()),
                 ));
             }

@@ -95,7 +95,7 @@ impl Checker<'_> {
             NodeKind::Minus(inner) => {
                 let inner = self.expression(inner)?;
                 let inner = self.numeric(inner, "-")?;
-                // The smallest integer is written with a sign in front of a number that is too large by itself.
+                // The smallest integer is written with a sign before a number that is too large by itself.
                 if let (Ty::Decimal, Op::Constant(Val::Decimal(digits))) = (inner.ty, &inner.op)
                     && !digits.contains('.')
                     && let Ok(n) = format!("-{digits}").parse::<i64>()

@@ -1,8 +1,8 @@
-//! Exact decimal numbers as texts: an optional sign, digits, and maybe a point with digits behind it.
+//! Exact decimal numbers as texts: an optional sign, digits, and maybe a point with digits after it.
 
 use std::cmp::Ordering;
 
-/// Sign, digits before the point without leading zeros, digits behind it without trailing zeros. Zero has no sign.
+/// Sign, digits before the point without leading zeros, digits after it without trailing zeros. Zero has no sign.
 fn parts(text: &str) -> (bool, &str, &str) {
     let (negative, digits) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
@@ -39,7 +39,7 @@ pub(super) fn read(text: &str) -> Option<&str> {
     (some && is_digits(whole) && is_digits(fraction)).then_some(text)
 }
 
-/// The number with exactly `scale` digits behind the point, rounded half away from zero. `None`: it needs more than
+/// The number with exactly `scale` digits after the point, rounded half away from zero. `None`: it needs more than
 /// `precision` digits.
 pub(super) fn fit(text: &str, precision: u8, scale: u8) -> Option<String> {
     let (negative, whole, fraction) = parts(text);

@@ -6,8 +6,9 @@ use oms_charset::Charsets;
 use oms_core::{CivilDateTime, Duration, Row, Value};
 
 use super::{
-    decimal, moment,
+    decimal,
     syntax::{Comparison, Operator},
+    temporal,
     value::{Ty, Val},
 };
 
@@ -157,7 +158,7 @@ impl Expression {
             Op::Constant(value) => value.borrowed(),
             Op::Column(column) => self.read(column, r)?,
             Op::Not(inner) => Val::Truth(!inner.is_true(r)?),
-            // What comes behind the part that decides is not computed.
+            // What comes after the part that decides is not computed.
             Op::And(parts) => Val::Truth(decides(parts, r, false)?),
             Op::Or(parts) => Val::Truth(decides(parts, r, true)?),
             Op::Xor(left, right) => Val::Truth(left.is_true(r)? != right.is_true(r)?),
@@ -347,9 +348,9 @@ pub(super) fn convert(conversion: Conversion, value: Val<'_>) -> Result<Val<'_>,
                 Val::Text(text) => text,
                 Val::Integer(n) => Cow::Owned(n.to_string()),
                 Val::Decimal(n) => n,
-                Val::Date(date) => Cow::Owned(moment::show_date(date)),
-                Val::DateTime(at) => Cow::Owned(moment::show_date_time(at, digits)),
-                Val::Time(all) => Cow::Owned(moment::show_time(Duration(all), digits)),
+                Val::Date(date) => Cow::Owned(temporal::show_date(date)),
+                Val::DateTime(at) => Cow::Owned(temporal::show_date_time(at, digits)),
+                Val::Time(all) => Cow::Owned(temporal::show_time(Duration(all), digits)),
                 other => return Ok(other),
             };
             Val::Text(match most {
@@ -359,27 +360,29 @@ pub(super) fn convert(conversion: Conversion, value: Val<'_>) -> Result<Val<'_>,
         }
         (C::ToDate, Val::DateTime(at)) => Val::Date(at.date),
         (C::ToDate, Val::Text(text)) => {
-            Val::Date(moment::date_time(&text).ok_or("a text is not a date")?.0.date)
+            Val::Date(temporal::date_time(&text).ok_or("a text is not a date")?.0.date)
         }
         (C::ToDateTime, Val::Date(date)) => Val::DateTime(CivilDateTime {
             date,
             ..CivilDateTime::default()
         }),
-        (C::ToDateTime, Val::Text(text)) => {
-            Val::DateTime(moment::date_time(&text).ok_or("a text is not a date and time")?.0)
-        }
+        (C::ToDateTime, Val::Text(text)) => Val::DateTime(
+            temporal::date_time(&text)
+                .ok_or("a text is not a date and time")?
+                .0,
+        ),
         (C::ToTime, Val::DateTime(at)) => Val::Time(
             (i64::from(at.hour) * 3_600 + i64::from(at.minute) * 60 + i64::from(at.second)) * 1_000_000
                 + i64::from(at.micros),
         ),
-        (C::ToTime, Val::Text(text)) => Val::Time(moment::time(&text).ok_or("a text is not a time")?),
+        (C::ToTime, Val::Text(text)) => Val::Time(temporal::time(&text).ok_or("a text is not a time")?),
         (C::ToInstant, Val::Integer(seconds)) => {
             let micros = seconds.checked_mul(1_000_000).and_then(|m| i64::try_from(m).ok());
             Val::Instant(micros.ok_or(OUT_OF_RANGE)?)
         }
-        (C::ToInstant, Val::Text(text)) => {
-            Val::Instant(moment::instant(&text).ok_or("a text is not a date and time with an optional zone")?)
-        }
+        (C::ToInstant, Val::Text(text)) => Val::Instant(
+            temporal::instant(&text).ok_or("a text is not a date and time with an optional zone")?,
+        ),
         (C::TruthToInteger | C::ToSigned | C::ToUnsigned, value)
         | (C::ToDate | C::ToDateTime | C::ToTime | C::ToInstant, value) => value,
     })

@@ -8,10 +8,10 @@ mod check;
 mod decimal;
 mod expression;
 mod mistake;
-mod moment;
 mod parse;
 mod push_down;
 mod syntax;
+mod temporal;
 mod token;
 mod value;
 

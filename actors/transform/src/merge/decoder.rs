@@ -2,12 +2,12 @@
 
 use oms_core::{CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent};
 
-/// Gives changes of tables behind the first so many the number of the table that stands for them.
+/// Gives changes of tables after the first so many the number of the table that stands for them.
 pub(super) struct MergedDecoder {
     inner: Box<dyn LogDecoder>,
     /// How many tables are seen.
     seen: usize,
-    /// Of the tables behind those: which of them stands for it.
+    /// Of the tables after those: which of them stands for it.
     stands_for: Vec<u32>,
 }
 

@@ -50,7 +50,7 @@ impl ShapedDecoder {
         Ok(())
     }
 
-    /// Goes over the events behind the first `known`.
+    /// Goes over the events after the first `known`.
     fn see(&mut self, out: &mut Vec<LogEvent>, known: usize) -> Result<(), Failure> {
         if !self.any_shaped {
             return Ok(());

@@ -17,7 +17,7 @@ pub struct TableShape {
     pub added: Vec<AddedColumn>,
     /// Which changes are applied.
     pub changes: ChangeKinds,
-    /// Statements of the source are followed: columns that are named here may have been dropped since.
+    /// DDL of the source is replicated: columns that are named here may have been dropped since.
     pub follows: bool,
 }
 

@@ -107,7 +107,7 @@ impl Inspector {
                 let mut out = Vec::with_capacity(differences.len());
                 for difference in differences {
                     let DifferenceKey::Key { side, key: row } = &difference.key else {
-                        return Err(VerifyError::Internal("a digest in a table with a key").into());
+                        return Err(VerifyError::Internal("a checksum in a table with a key").into());
                     };
                     let at_source = one(&rule, key, source.as_mut(), Side::Source, *side, row).await?;
                     let at_destination =

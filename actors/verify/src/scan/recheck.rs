@@ -29,7 +29,7 @@ impl Rounds<'_> {
         match within(longest, barrier.settled()).await {
             Some(Ok(())) => Ok(true),
             Some(Err(failure)) if failure.is_transient() => {
-                tracing::debug!("a round proves nothing: {failure}");
+                tracing::debug!("a recheck proves nothing: {failure}");
                 Ok(false)
             }
             Some(Err(failure)) => Err(failure.into()),
@@ -128,7 +128,7 @@ impl Recheck<'_> {
 
     fn suspect(&self, key: DifferenceKey) -> Result<Suspect, VerifyError> {
         let DifferenceKey::Key { side, key: row } = &key else {
-            return Err(VerifyError::Internal("a digest where a key was expected"));
+            return Err(VerifyError::Internal("a checksum where a key was expected"));
         };
         Ok(Suspect {
             side: *side,

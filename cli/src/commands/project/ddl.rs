@@ -1,4 +1,4 @@
-//! Statements of the source that define tables.
+//! DDL statements of the source.
 
 use std::path::PathBuf;
 
@@ -122,7 +122,7 @@ async fn list(context: &Context, arguments: ListArgs) -> Result<Exit, CliError> 
     if context.out.is_json() {
         context.out.json(&all)?;
     } else if all.statements.is_empty() {
-        context.out.note("no statement that defines a table was met")?;
+        context.out.note("no DDL was met")?;
     } else if arguments.statements {
         for statement in &all.statements {
             context.out.line(&detail(statement))?;

@@ -104,7 +104,7 @@ pub(crate) enum ProjectCommand {
         /// Name or id
         name: String,
     },
-    /// Follow a project: bars on a terminal, lines in a pipe, one object per line with --output json
+    /// Watch a project: bars on a terminal, lines in a pipe, one object per line with --output json
     Watch {
         /// Name or id
         name: String,
@@ -165,7 +165,7 @@ pub(crate) enum ProjectCommand {
         #[command(subcommand)]
         command: objects::ObjectCommand,
     },
-    /// List and decide about statements of the source that define tables
+    /// List and decide about DDL statements of the source
     Ddl {
         #[command(subcommand)]
         command: ddl::DdlCommand,
@@ -211,10 +211,10 @@ pub(crate) enum ProjectCommand {
 /// Following what a command has set going.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Watching {
-    /// Follow the project, as `project watch` does
+    /// Watch the project, as `project watch` does
     #[arg(short, long)]
     watch: bool,
-    /// Follow the project until this point
+    /// Watch the project until this point
     #[arg(long, value_enum)]
     until: Option<Until>,
 }

@@ -82,7 +82,7 @@ pub(super) async fn preview(context: &Context, arguments: &PreviewArgs) -> Resul
         for table in spec.databases.iter().flat_map(|d| &d.tables) {
             if !table.add_columns.is_empty() || table.dml.is_some() {
                 context.out.note(&format!(
-                    "a list cannot hold the added columns and the choice of changes of {}",
+                    "a list cannot hold the added columns and the DML filter of {}",
                     table.name
                 ))?;
             }

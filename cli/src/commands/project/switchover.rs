@@ -22,7 +22,7 @@ use crate::{
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum SwitchoverCommand {
-    /// Begin the switchover of a project that follows its source
+    /// Begin the switchover of a project with incremental synchronization
     #[command(
         after_help = "Look first:   omsnode project switchover start shop --dry-run\nThen:         omsnode project switchover start shop --watch\nWhen the applications have stopped writing: omsnode project switchover confirm shop writes-stopped"
     )]
@@ -44,7 +44,7 @@ pub(crate) enum SwitchoverCommand {
         /// Only show what would be done, what is missing, and how long writes would be stopped
         #[arg(long)]
         dry_run: bool,
-        /// Follow it until it is done, or waits for you
+        /// Watch it until it is done, or waits for you
         #[arg(short, long, conflicts_with = "dry_run")]
         watch: bool,
     },
@@ -55,7 +55,7 @@ pub(crate) enum SwitchoverCommand {
         /// Show all switchovers of the project, the oldest first
         #[arg(long)]
         all: bool,
-        /// Follow it until it is done, or waits for you
+        /// Watch it until it is done, or waits for you
         #[arg(short, long, conflicts_with = "all")]
         watch: bool,
     },

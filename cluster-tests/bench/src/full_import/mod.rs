@@ -330,7 +330,7 @@ async fn fill(source: &Server, rows: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A folder that is not there yet.
+/// A directory that is not there yet.
 fn fresh(folder: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())
 }

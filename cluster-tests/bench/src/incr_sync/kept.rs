@@ -7,7 +7,7 @@ use anyhow::Context;
 use super::{DATABASE, TABLES, Tool};
 use oms_testbed::Server;
 
-/// A destination whose data folder can be set back.
+/// A destination whose data directory can be set back.
 #[derive(Debug)]
 pub(super) struct Kept {
     folder: tempfile::TempDir,
@@ -18,7 +18,7 @@ impl Kept {
     pub(super) async fn of(server: &mut Server) -> anyhow::Result<Self> {
         server.stop().await?;
         let kept = Self {
-            folder: tempfile::tempdir_in(server.data_folder().parent().context("a folder")?)?,
+            folder: tempfile::tempdir_in(server.data_folder().parent().context("a directory")?)?,
         };
         copy(&server.data_folder(), &kept.copy()).await?;
         Ok(kept)

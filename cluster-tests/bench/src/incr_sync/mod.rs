@@ -95,7 +95,7 @@ impl Workload {
 /// sysbench's `oltp_write_only` makes `rows` row changes while nothing is applied, on four tables of 50,000 rows, evenly or
 /// (hot rows) with its Pareto distribution; the change log, and the replica's relay log, have them. Measured is how long it
 /// takes until all of them are applied, from the project's `resume` until it says so, or from START SLAVE until the replica
-/// stands at the end. Every turn begins with the same data folder, and ends with a comparison of all rows.
+/// stands at the end. Every turn begins with the same data directory, and ends with a comparison of all rows.
 ///
 /// The peer is MariaDB's own replication on a server with the settings of the MariaDB destination, in the best of several modes,
 /// which are tried before the rounds. The limit are the same changes as ready statements: the columns that a thousand

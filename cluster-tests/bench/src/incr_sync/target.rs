@@ -24,7 +24,7 @@ pub(super) struct Target {
     kept: Kept,
     node: OmsNode,
     project: ProjectClient,
-    // Last, so that the node ends before its folder goes.
+    // Last, so that the node ends before its directory goes.
     _folder: TempDir,
 }
 

@@ -60,7 +60,7 @@ pub struct Deployment {
     pub destination: Server,
     /// The project.
     pub project: ProjectClient,
-    // Last, so that the processes end before their folder goes.
+    // Last, so that the processes end before their directory goes.
     _folder: TempDir,
 }
 

@@ -452,7 +452,7 @@ impl NodeCluster {
         }
     }
 
-    /// Copies all logs to the folder that `TESTBED_KEEP_LOGS` names, if it does.
+    /// Copies all logs to the directory that `TESTBED_KEEP_LOGS` names, if it does.
     fn keep_logs(&self) -> std::io::Result<()> {
         let Some(folder) = std::env::var_os("TESTBED_KEEP_LOGS").map(PathBuf::from) else {
             return Ok(());

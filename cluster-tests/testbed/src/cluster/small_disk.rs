@@ -22,7 +22,7 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Mounts one on a folder, which is made if it is missing. Needs root.
+    /// Mounts one on a directory, which is made if it is missing. Needs root.
     pub fn mount(path: &Path, megabytes: u32) -> anyhow::Result<Self> {
         sweep();
         create_dir_all(path)?;

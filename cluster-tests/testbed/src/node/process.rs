@@ -24,8 +24,8 @@ const START: Duration = Duration::from_secs(30);
 /// Names the binary: for this process all nodes', among the variables of one node its own.
 const BINARY: &str = "OMSNODE_BIN";
 
-/// An `omsnode` process with a data folder of its own. Dropping it kills the process, and so does the end of this
-/// process; the folder goes with its owner.
+/// An `omsnode` process with a data directory of its own. Dropping it kills the process, and so does the end of this
+/// process; the directory goes with its owner.
 #[derive(Debug)]
 pub struct OmsNode {
     child: Option<ServerProcess>,
@@ -49,7 +49,7 @@ pub struct Admission {
 }
 
 impl OmsNode {
-    /// Starts a node on a data folder and waits until its API answers.
+    /// Starts a node on a data directory and waits until its API answers.
     pub async fn start(data: &Path) -> anyhow::Result<Self> {
         Self::start_with(data, &[]).await
     }
@@ -130,7 +130,7 @@ impl OmsNode {
         (&self.region, &self.zone)
     }
 
-    /// The folder with everything the node keeps.
+    /// The directory with everything the node keeps.
     pub fn data(&self) -> &Path {
         &self.data
     }
@@ -313,7 +313,7 @@ impl OmsNode {
         }
     }
 
-    /// Starts another process with a data folder and an address that shall refuse to start, and waits for
+    /// Starts another process with a data directory and an address that shall refuse to start, and waits for
     /// its end: exit code and standard error.
     pub fn refused(data: &Path, listen: &str) -> anyhow::Result<(Option<i32>, String)> {
         let mut command = Command::new(binary()?);
@@ -327,7 +327,7 @@ impl OmsNode {
         Ok((output.status.code(), text))
     }
 
-    /// Runs a command of the binary that works on the data folder of this node, which must not run; its output.
+    /// Runs a command of the binary that works on the data directory of this node, which must not run; its output.
     pub fn offline(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let mut command = Command::new(binary()?);
         command.args(arguments).arg("--data-dir").arg(&self.data);
@@ -341,7 +341,7 @@ impl OmsNode {
         finish(command)
     }
 
-    /// Starts again on the same folder and port, and waits until the API answers.
+    /// Starts again on the same directory and port, and waits until the API answers.
     pub async fn restart(&mut self) -> anyhow::Result<()> {
         self.restart_unready()?;
         self.wait_ready().await
@@ -386,7 +386,7 @@ impl OmsNode {
     }
 }
 
-/// A failed test shows what its nodes said last: the folder goes with the test.
+/// A failed test shows what its nodes said last: the directory goes with the test.
 #[allow(clippy::print_stderr, reason = "what a test says when it fails")]
 impl Drop for OmsNode {
     fn drop(&mut self) {

@@ -62,7 +62,7 @@ pub struct Scenario {
     pub node: OmsNode,
     /// The project.
     pub project: ProjectClient,
-    // Last, so that the processes end before their folder goes.
+    // Last, so that the processes end before their directory goes.
     _folder: TempDir,
 }
 

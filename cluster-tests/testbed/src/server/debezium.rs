@@ -11,13 +11,13 @@ use crate::error::{Result, TestbedError};
 use crate::port::PortLease;
 
 const NAME: &str = "debezium";
-/// Where `deploy/servers debezium` puts the jars, below the folder of all servers.
+/// Where `deploy/servers debezium` puts the jars, below the directory of all servers.
 const JARS: &str = "debezium-3.5.0.Final/libs";
 /// As Kafka's own script starts a stand-alone Connect.
 const JAVA: [&str; 4] = ["-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"];
 
 /// A connector that writes the changes of one database to topics `<prefix>.<database>.<table>`, which must exist. It keeps
-/// offsets and definitions in files of its folder. Begins stopped. Dropping it ends it.
+/// offsets and definitions in files of its directory. Begins stopped. Dropping it ends it.
 #[derive(Debug)]
 pub struct Debezium {
     process: Option<ServerProcess>,

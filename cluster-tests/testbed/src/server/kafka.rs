@@ -17,7 +17,7 @@ use crate::error::{Result, TestbedError};
 use crate::port::PortLease;
 
 const NAME: &str = "kafka";
-/// Where `deploy/servers kafka` puts the jars, below the folder of all servers.
+/// Where `deploy/servers kafka` puts the jars, below the directory of all servers.
 const JARS: &str = "kafka-3.9.1/libs";
 /// Small heaps and the quick compiler: a broker is ready in about three seconds.
 const SMALL: &[&str] = &[
@@ -74,7 +74,7 @@ impl Listener {
 /// A cluster of brokers, each of which is a controller, too. Topics are not created by writing to them.
 ///
 /// Accounts of the SASL listeners: `oms` may do everything, `guest` nothing that nobody granted; both with
-/// [`KafkaCluster::password`]. Dropping the cluster ends it and removes its folders, as does the end of the owning process.
+/// [`KafkaCluster::password`]. Dropping the cluster ends it and removes its directories, as does the end of the owning process.
 #[derive(Debug)]
 pub struct KafkaCluster {
     brokers: Vec<Broker>,
@@ -157,10 +157,10 @@ impl KafkaCluster {
                     command.args(["-S", &entry]);
                 }
             }
-            formats.spawn_blocking(move || run("formatting a broker's folder", command));
+            formats.spawn_blocking(move || run("formatting a broker's directory", command));
         }
         while let Some(done) = formats.join_next().await {
-            done.map_err(|e| TestbedError::program("formatting a broker's folder", e))??;
+            done.map_err(|e| TestbedError::program("formatting a broker's directory", e))??;
         }
         for number in 0..cluster.brokers.len() {
             cluster.spawn(number)?;

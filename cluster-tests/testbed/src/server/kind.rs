@@ -124,7 +124,7 @@ impl std::fmt::Display for ServerKind {
     }
 }
 
-/// Where `deploy/servers` puts what it installs: `$OMSNODE_SERVERS`, else a folder in the user's cache.
+/// Where `deploy/servers` puts what it installs: `$OMSNODE_SERVERS`, else a directory in the user's cache.
 pub fn servers_folder() -> PathBuf {
     match std::env::var_os("OMSNODE_SERVERS") {
         Some(folder) => folder.into(),

@@ -90,7 +90,7 @@ pub(crate) fn privileges(role: Role) -> &'static str {
     }
 }
 
-/// Where a server that prepares `data` keeps temporary tables. Not the machine's folder: a server that starts deletes those that it finds.
+/// Where a server that prepares `data` keeps temporary tables. Not the machine's directory: a server that starts deletes those that it finds.
 pub(crate) fn own_tmpdir(data: &Path) -> String {
     format!("--tmpdir={}", data.parent().unwrap_or(data).display())
 }

@@ -7,7 +7,7 @@ use super::launch::{Accounts, Launch, mysqld_arguments, own_tmpdir, privileges, 
 use super::{ServerKind, unpacked};
 use crate::error::{Result, TestbedError};
 
-/// Makes a fresh data folder.
+/// Makes a fresh data directory.
 pub(crate) fn prepare(data: &Path) -> Result<()> {
     let mut command = Command::new("mariadb-install-db");
     command
@@ -23,10 +23,10 @@ pub(crate) fn prepare(data: &Path) -> Result<()> {
     if rustix::process::geteuid().is_root() {
         command.arg("--user=root");
     }
-    run("preparing a MariaDB data folder", &mut command, None)
+    run("preparing a MariaDB data directory", &mut command, None)
 }
 
-/// Makes a fresh data folder for an unpacked release, whose `mariadb-install-db` does not find its files.
+/// Makes a fresh data directory for an unpacked release, whose `mariadb-install-db` does not find its files.
 pub(crate) fn prepare_unpacked(program: &Path, data: &Path) -> Result<()> {
     std::fs::create_dir_all(data).map_err(TestbedError::file(data))?;
     let share = unpacked::share(program);
@@ -46,7 +46,7 @@ pub(crate) fn prepare_unpacked(program: &Path, data: &Path) -> Result<()> {
     if rustix::process::geteuid().is_root() {
         command.arg("--user=root");
     }
-    run("preparing a MariaDB data folder", &mut command, Some(script))
+    run("preparing a MariaDB data directory", &mut command, Some(script))
 }
 
 /// Statements that create the accounts, one a line.

@@ -41,14 +41,14 @@ use process::{ServerProcess, log_end};
 const START_BOUND: Duration = Duration::from_secs(120);
 const STOP_BOUND: Duration = Duration::from_secs(60);
 
-/// A real server with a data folder, a port and passwords of its own.
+/// A real server with a data directory, a port and passwords of its own.
 ///
 /// Accounts: `root` may do everything; `oms` (see [`Server::oms_user`]) has the privileges the project asks for in the
-/// server's role and no more. Both have the same random password. Dropping the server kills it and removes its folder;
+/// server's role and no more. Both have the same random password. Dropping the server kills it and removes its directory;
 /// the same happens when the owning process ends in any way.
 #[derive(Debug)]
 pub struct Server {
-    // Ended before the folder and the port are given back: fields drop in this order.
+    // Ended before the directory and the port are given back: fields drop in this order.
     process: Option<ServerProcess>,
     kind: ServerKind,
     options: ServerOptions,
@@ -57,7 +57,7 @@ pub struct Server {
     port: PortLease,
     password: String,
     server_id: u32,
-    /// Of a seekdb whose data folder began as a copy.
+    /// Of a seekdb whose data directory began as a copy.
     template: Option<seekdb_template::TemplateLease>,
 }
 
@@ -109,7 +109,7 @@ impl Server {
         }
         tokio::task::spawn_blocking(move || template::copy(kind, &program, &data))
             .await
-            .map_err(|e| TestbedError::program("copying a data folder", e))?
+            .map_err(|e| TestbedError::program("copying a data directory", e))?
     }
 
     async fn first_start(&mut self) -> Result<()> {
@@ -275,7 +275,7 @@ impl Server {
         self.server_id
     }
 
-    /// The data folder, for tests that look at or damage files.
+    /// The data directory, for tests that look at or damage files.
     pub fn data_folder(&self) -> PathBuf {
         self.folder.path().join("data")
     }

@@ -15,7 +15,7 @@ fn redo_log(kind: ServerKind) -> (&'static str, &'static str) {
     }
 }
 
-/// Makes a fresh data folder.
+/// Makes a fresh data directory.
 pub(crate) fn prepare(kind: ServerKind, program: &Path, data: &Path) -> Result<()> {
     let mut command = unpacked::command(program);
     command
@@ -27,7 +27,7 @@ pub(crate) fn prepare(kind: ServerKind, program: &Path, data: &Path) -> Result<(
     if rustix::process::geteuid().is_root() {
         command.arg("--user=root");
     }
-    run("preparing a MySQL data folder", &mut command, None)
+    run("preparing a MySQL data directory", &mut command, None)
 }
 
 /// Statements that create the accounts, one a line.

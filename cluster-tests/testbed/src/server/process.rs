@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::error::{Result, TestbedError};
 
 /// Runs in the background of the shell that becomes the server: when the owner's end of standard input closes without
-/// the word `release`, the owner is gone, so the server is ended and its folder removed.
+/// the word `release`, the owner is gone, so the server is ended and its directory removed.
 const WATCHED: &str = r#"exec 3<&0
 ( while read -r word; do [ "$word" = release ] && exit 0; done <&3
   kill -KILL $$; sleep 0.2; [ -z "$0" ] || rm -rf -- "$0" ) >/dev/null 2>&1 &
@@ -34,7 +34,7 @@ pub(crate) struct ServerProcess {
 }
 
 impl ServerProcess {
-    /// Starts `command` with its output appended to `log`. `remove` is the folder to remove if this process dies.
+    /// Starts `command` with its output appended to `log`. `remove` is the directory to remove if this process dies.
     pub(crate) fn spawn(name: &'static str, command: &Command, remove: &Path, log: &Path) -> Result<Self> {
         use std::os::unix::process::CommandExt;
         let output = OpenOptions::new()

@@ -14,7 +14,7 @@ use crate::error::{Result, TestbedError};
 use crate::port::PortLease;
 
 const NAME: &str = "registry";
-/// Where `deploy/servers registry` puts it, below the folder of all servers.
+/// Where `deploy/servers registry` puts it, below the directory of all servers.
 const HOME: &str = "registry-2.3.1.Final";
 /// Where it answers as Confluent's registry does.
 const API: &str = "/apis/ccompat/v6";

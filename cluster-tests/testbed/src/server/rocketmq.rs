@@ -54,7 +54,7 @@ impl RocketmqRelease {
     /// Both.
     pub const ALL: [Self; 2] = [Self::V4, Self::V5];
 
-    /// Where `deploy/servers rocketmq` puts the jars, below the folder of all servers.
+    /// Where `deploy/servers rocketmq` puts the jars, below the directory of all servers.
     fn jars(self) -> Result<PathBuf> {
         let folder = servers_folder().join(match self {
             Self::V4 => "rocketmq-4.9.7/libs",
@@ -74,7 +74,7 @@ impl RocketmqRelease {
 /// A cluster. Topics are not created by writing to them.
 ///
 /// With accounts, brokers ask who comes: `omsnode` may do everything, and in release 4 `visitor` nothing that nobody granted; both have
-/// [`RocketmqCluster::secret`]. Dropping the cluster ends it and removes its folders, as does the end of the owning process.
+/// [`RocketmqCluster::secret`]. Dropping the cluster ends it and removes its directories, as does the end of the owning process.
 #[derive(Debug)]
 pub struct RocketmqCluster {
     brokers: Vec<Server>,

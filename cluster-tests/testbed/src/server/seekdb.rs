@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::launch::{Accounts, Launch, privileges};
 
-/// What is in the data folder at a start.
+/// What is in the data directory at a start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Start {
     /// Nothing.
@@ -21,7 +21,7 @@ pub(crate) enum Start {
     Prepared,
 }
 
-/// The start command. Parameters are stored by the server, so a restart needs only port and folder.
+/// The start command. Parameters are stored by the server, so a restart needs only port and directory.
 pub(crate) fn command(launch: &Launch<'_>, start: Start) -> Command {
     let mut command = Command::new(launch.program);
     command.env("TELEMETRY_ENABLED", "false");

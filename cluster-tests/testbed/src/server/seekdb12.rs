@@ -18,7 +18,7 @@ signal.pause()
 pub(crate) fn command(launch: &Launch<'_>) -> Command {
     let mut command = Command::new("python3");
     command.env("TELEMETRY_ENABLED", "false");
-    // The program is the module's own file; it is imported by the name of its folder.
+    // The program is the module's own file; it is imported by the name of its directory.
     let home = launch.program.parent().and_then(|module| module.parent());
     command.arg("-c").arg(RUN).args(home);
     command

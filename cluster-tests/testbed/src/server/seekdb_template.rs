@@ -1,4 +1,4 @@
-//! Data folders of seekdb that are prepared once and copied. A start from a copy takes 2 s of processor time, a bootstrap with
+//! Data directories of seekdb that are prepared once and copied. A start from a copy takes 2 s of processor time, a bootstrap with
 //! the loading of system packages 7 s.
 
 use std::fs::{File, OpenOptions};
@@ -10,7 +10,7 @@ use super::process::{ServerProcess, log_end};
 use super::{START_BOUND, STOP_BOUND, seekdb, servers_folder, template};
 use crate::error::{Result, TestbedError};
 
-/// A server that starts from an older folder would first catch up on its scheduled jobs.
+/// A server that starts from an older directory would first catch up on its scheduled jobs.
 const LIFETIME_SECONDS: u64 = 3600;
 
 /// The sole use of one template. Copies of it have the same `server_uuid`, so only one of them may run at a time.
@@ -19,7 +19,7 @@ pub(super) struct TemplateLease {
     _lock: File,
 }
 
-/// Puts a prepared data folder where `launch` expects it. Keep the lease as long as the folder.
+/// Puts a prepared data directory where `launch` expects it. Keep the lease as long as the directory.
 pub(super) async fn copy(launch: &Launch<'_>) -> Result<TemplateLease> {
     let mut number = 0_u32;
     let (folder, lock) = loop {
@@ -53,7 +53,7 @@ pub(super) async fn copy(launch: &Launch<'_>) -> Result<TemplateLease> {
     let data = launch.folder.join("data");
     tokio::task::spawn_blocking(move || template::copy_folder(&ready, &data))
         .await
-        .map_err(|e| TestbedError::program("copying a data folder", e))??;
+        .map_err(|e| TestbedError::program("copying a data directory", e))??;
     Ok(TemplateLease { _lock: lock })
 }
 

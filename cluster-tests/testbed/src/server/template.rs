@@ -1,4 +1,4 @@
-//! Data folders that are prepared once and copied for every start.
+//! Data directories that are prepared once and copied for every start.
 
 use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use super::launch::run;
 use super::{mariadb, mysql};
 use crate::error::{Result, TestbedError};
 
-/// Copies a prepared data folder of MySQL or MariaDB to `data`, preparing it first when this program has none yet.
+/// Copies a prepared data directory of MySQL or MariaDB to `data`, preparing it first when this program has none yet.
 pub(crate) fn copy(kind: ServerKind, program: &Path, data: &Path) -> Result<()> {
     copy_folder(&template(kind, program)?, data)
 }
@@ -21,7 +21,7 @@ pub(super) fn copy_folder(template: &Path, data: &Path) -> Result<()> {
         .args(["-a", "--reflink=auto", "--sparse=always"])
         .arg(template)
         .arg(data);
-    run("copying a data folder", &mut command, None)
+    run("copying a data directory", &mut command, None)
 }
 
 fn template(kind: ServerKind, program: &Path) -> Result<PathBuf> {

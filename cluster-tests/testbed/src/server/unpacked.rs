@@ -1,14 +1,14 @@
-//! Servers that are unpacked into a folder, not installed.
+//! Servers that are unpacked into a directory, not installed.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The folder above that of the program: `usr` of a Debian package, the root of a conda package.
+/// The directory above that of the program: `usr` of a Debian package, the root of a conda package.
 pub(super) fn prefix(program: &Path) -> &Path {
     program.parent().and_then(Path::parent).unwrap_or(Path::new("/"))
 }
 
-/// The folder with the server's messages, character sets and SQL scripts.
+/// The directory with the server's messages, character sets and SQL scripts.
 pub(super) fn share(program: &Path) -> PathBuf {
     let mariadb = prefix(program).join("share/mariadb");
     if mariadb.is_dir() {

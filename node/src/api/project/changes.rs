@@ -16,7 +16,7 @@ use oms_types::ProjectId;
 
 use super::{
     Projects,
-    create::{Selecting, capabilities, check_choice},
+    create::{Selecting, capabilities, check_transforms},
     find, public,
 };
 
@@ -69,7 +69,7 @@ impl Projects {
         let moved: BTreeSet<(&str, &str)> = record.selection.iter().filter_map(|o| key(&o.source)).collect();
         selection
             .retain(|o| key(&o.source).is_some_and(|(d, t)| !(whole.contains(d) && moved.contains(&(d, t)))));
-        check_choice(&spec, &source, &selection).await?;
+        check_transforms(&spec, &source, &selection).await?;
         let random = uuid::Uuid::now_v7().simple().to_string();
         let id =
             ProjectId::from_suffix(&random).map_err(|e| Failure::new(codes::api::INTERNAL, e.to_string()))?;

@@ -8,8 +8,8 @@ use oms_core::{Capabilities, CatalogObject, ComponentKind, Failure, LoopPreventi
 use oms_meta::{MetaCommand, MetaState, switched_over};
 use oms_plan::{
     Resolved, ReverseStart, WantedReverse, add_message_section, check_against, check_ends, check_spec,
-    choices, databases, effective_spec, named_besides, published, published_to_rocketmq, resolve,
-    reverse_record, table_name,
+    databases, effective_spec, named_besides, published, published_to_rocketmq, resolve, reverse_record,
+    table_name, transforms,
 };
 use oms_proto::{
     meta::{CreateProject, ProjectRecord, SelectedObject},
@@ -39,7 +39,7 @@ impl Projects {
             });
         }
         let selection = Selecting::of(spec, &source).await?.resolved.selected;
-        check_choice(spec, &source, &selection).await?;
+        check_transforms(spec, &source, &selection).await?;
         let views = selection.iter().filter(|o| o.view).count() as u64;
         let now_us = self.0.metadata.now_ms().saturating_mul(1_000);
         let mut items = precheck_items(spec, &source, &destination, &selection, now_us).await?;
@@ -66,7 +66,7 @@ impl Projects {
         }
         let (source, destination) = self.ends(&state, &spec)?;
         let selection = Selecting::of(&spec, &source).await?.resolved.selected;
-        check_choice(&spec, &source, &selection).await?;
+        check_transforms(&spec, &source, &selection).await?;
         spec.source.clone_from(&source.record.name);
         spec.destination.clone_from(&destination.record.name);
         let (id, reverse_of, log_start) = match reverse {
@@ -145,7 +145,7 @@ impl Projects {
         offline: bool,
     ) -> Result<Completed, Failure> {
         if !spec.reverse_of.is_empty() {
-            // What has no way back is said without asking a server.
+            // What cannot be replicated back is said without asking a server.
             let mut reverse = self.reverse(state, spec.clone(), false)?;
             if !offline
                 && self
@@ -199,7 +199,7 @@ impl Projects {
         }
         let start = match forward.public.as_ref().and_then(switched_over) {
             None => ReverseStart::Now,
-            Some(switchover) => ReverseStart::behind(switchover).map_err(|f| f.context("reverse_of"))?,
+            Some(switchover) => ReverseStart::after(switchover).map_err(|f| f.context("reverse_of"))?,
         };
         let random = uuid::Uuid::now_v7().simple().to_string();
         let wanted = WantedReverse {
@@ -255,7 +255,7 @@ pub(super) struct Completed {
 }
 
 /// What is chosen of the selected tables, checked against them as they are.
-pub(super) async fn check_choice(
+pub(super) async fn check_transforms(
     spec: &ProjectSpec,
     source: &DataSource,
     selection: &[SelectedObject],
@@ -272,7 +272,7 @@ pub(super) async fn check_choice(
     } else if let Some(options) = &spec.rocketmq {
         published_to_rocketmq(options, tables)?;
     }
-    let names: Vec<TableName> = choices(spec, selection).into_keys().collect();
+    let names: Vec<TableName> = transforms(spec, selection).into_keys().collect();
     let definitions = match names.is_empty() {
         true => Vec::new(),
         false => source.reader()?.load_tables(&names).await?,

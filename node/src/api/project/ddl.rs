@@ -1,4 +1,4 @@
-//! Statements of the source that define tables, and decisions about them.
+//! DDL statements of the source, and decisions about them.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ impl Projects {
         if incremental.is_none_or(|i| i.ddl() != DdlSynchronization::Follow) {
             return Err(Failure::new(
                 codes::api::WRONG_STATE,
-                format!("project {name:?} does not follow statements that define tables (incremental.ddl)"),
+                format!("project {name:?} does not replicate DDL (incremental.ddl)"),
             ));
         }
         let id: ProjectId = project

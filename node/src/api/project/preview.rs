@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use futures::{StreamExt as _, stream};
 use oms_connector::DataSource;
 use oms_core::{CatalogObject, Failure, SqlDialect, TableName};
-use oms_plan::{check_spec, choices, summary};
+use oms_plan::{check_spec, summary, transforms};
 use oms_proto::v1::{ChosenRows, ObjectKind, PreviewItem, ProjectSpec, UnselectedObject};
 use oms_transform::{Shape, TableShape};
 
 use super::{
     Projects, Streaming,
-    create::{Selecting, capabilities, check_choice},
+    create::{Selecting, capabilities, check_transforms},
 };
 
 impl Projects {
     /// Plans a spec. Everything is known before the first item is sent, so that an error comes instead of items and
-    /// not behind them.
+    /// not after them.
     pub(super) async fn preview(&self, spec: ProjectSpec) -> Result<Streaming<PreviewItem>, Failure> {
         let state = self.0.metadata.latest().await?;
         let spec = self.completed(&state, spec, false).await?.spec;
@@ -27,8 +27,8 @@ impl Projects {
         }
         let (source, destination) = self.ends(&state, &spec)?;
         let Selecting { resolved, existing } = Selecting::of(&spec, &source).await?;
-        let shapes = check_choice(&spec, &source, &resolved.selected).await?;
-        let listed = choices(&spec, &resolved.selected);
+        let shapes = check_transforms(&spec, &source, &resolved.selected).await?;
+        let listed = transforms(&spec, &resolved.selected);
         let steps = spec.steps.unwrap_or_default();
         let creates = steps.schema || !(steps.full || steps.incremental || steps.verification);
         let mut unselected = resolved.unselected;
@@ -165,7 +165,7 @@ pub(super) fn stays(kind: &str, database: &str, name: &str, reason: &str) -> Uns
     }
 }
 
-/// The programs of the databases that move: none of them does before the switchover.
+/// The routines of the databases that move: none of them does before the switchover.
 pub(super) async fn programs(
     source: &DataSource,
     databases: impl Iterator<Item = &String>,

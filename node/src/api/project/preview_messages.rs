@@ -6,7 +6,7 @@ use oms_codec::Encoder;
 use oms_connector::DataSource;
 use oms_core::{Failure, Mapping, TableName, TableSchema};
 use oms_meta::{MetaState, steps_of};
-use oms_plan::{choices, creates_topics, message_options, publication, topic_plan};
+use oms_plan::{creates_topics, message_options, publication, topic_plan, transforms};
 use oms_proto::v1::{
     ChosenRows, DdlSynchronization, ErrorInfo, KafkaOptions, MessageFormat, MessagePartition, MessagePreview,
     ObjectKind, ObjectName, ObjectState, PreviewItem, ProjectSpec, SchemaObject, StepKind, TopicPreview,
@@ -15,7 +15,7 @@ use oms_publish::{Publication, PublishedTable, example};
 
 use super::{
     Projects,
-    create::{Selecting, check_choice},
+    create::{Selecting, check_transforms},
     preview::{chosen, programs, stays},
 };
 
@@ -30,8 +30,8 @@ impl Projects {
         let options = message_options(spec).unwrap_or_default();
         let (source, destination) = self.ends(state, spec)?;
         let Selecting { resolved, existing } = Selecting::of(spec, &source).await?;
-        let shapes = check_choice(spec, &source, &resolved.selected).await?;
-        let listed = choices(spec, &resolved.selected);
+        let shapes = check_transforms(spec, &source, &resolved.selected).await?;
+        let listed = transforms(spec, &resolved.selected);
         let mut unselected = resolved.unselected;
         let mut mappings = Vec::new();
         for object in &resolved.selected {
@@ -147,7 +147,7 @@ fn missing(spec: &ProjectSpec, publication: &Publication) -> Vec<String> {
     if follows && !told {
         let format = publication.settings.format.name();
         all.push(format!(
-            "statements that define it are followed and not sent: {format} has no message for them"
+            "its DDL is tracked and not sent: {format} has no message for it"
         ));
     }
     all

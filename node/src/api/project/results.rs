@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use oms_actors::load_pairs_each;
 use oms_core::{ComponentId, ComponentKind, Failure, Mapping, TablePair, codes};
-use oms_plan::{chosen, mappings, server_charsets};
+use oms_plan::{mappings, server_charsets, transformed};
 use oms_proto::v1::{ColumnDifference, ColumnValue, Difference, DifferenceKind, ListDifferencesRequest};
 use oms_types::ProjectId;
 use oms_verify::{
@@ -42,7 +42,7 @@ impl Projects {
         let record = find(&state, &request.project)?;
         let project = public(record)?;
         let source = self.0.data_source(&state, &record.source_id)?.reader()?;
-        let (source, _) = chosen(source, record);
+        let (source, _) = transformed(source, record);
         let destination = self.0.data_source(&state, &record.destination_id)?;
         let (sink, dialect) = (destination.sink()?, destination.as_destination()?.dialect());
         let id: ProjectId = project

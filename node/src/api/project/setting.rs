@@ -61,7 +61,7 @@ impl Projects {
 
 type Changed = (ProjectSpec, Vec<SettingChange>, Vec<ComponentKind>);
 
-/// The spec with the settings, what they change, and what begins anew. All problems are reported at once.
+/// The spec with the settings, what they change, and what begins again. All problems are reported at once.
 fn changed(old: &ProjectSpec, state: ProjectState, settings: &[Setting]) -> Result<Changed, Failure> {
     let internal = |e: serde_json::Error| Failure::new(codes::api::INTERNAL, e.to_string());
     let before = serde_json::to_value(old).map_err(internal)?;
@@ -136,7 +136,7 @@ fn takes(effect: SettingEffect, state: ProjectState) -> String {
     match (effect, state) {
         (_, ProjectState::Init) => "when the project starts".to_owned(),
         (_, ProjectState::Suspend | ProjectState::Failed) => "when the project goes on".to_owned(),
-        (SettingEffect::Restarts(kind), _) => format!("at once: {kind} begins anew where it stands"),
+        (SettingEffect::Restarts(kind), _) => format!("at once: {kind} restarts from its checkpoint"),
         (SettingEffect::Later, _) => "with the next verification".to_owned(),
         _ => "at once".to_owned(),
     }

@@ -70,7 +70,7 @@ fn unfit(project: &Project, operation: BatchOperation) -> Option<String> {
 impl Projects {
     pub(super) async fn listed(&self, r: &ListProjectsRequest) -> Result<ListProjectsResponse, Failure> {
         let state = self.0.metadata.latest().await?;
-        // Beside its project a reverse project is a part of it; behind a switchover it is all that still moves.
+        // Beside its project a reverse project is a part of it; after a switchover it is all that still moves.
         let stands_alone = |p: &Project| {
             let forward = state.project(&p.reverse_of).and_then(|r| r.public.as_ref());
             p.reverse_of.is_empty() || forward.is_none_or(|f| switched_over(f).is_some())

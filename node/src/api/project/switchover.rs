@@ -1,6 +1,6 @@
 //! Switchovers.
 
-use oms_actors::{Ends, sub_step, way_back_missing};
+use oms_actors::{Ends, reverse_missing, sub_step};
 use oms_core::Failure;
 use oms_meta::{MetaCommand, planned_switchover, switchover_missing};
 use oms_plan::deferred;
@@ -16,7 +16,7 @@ use super::{Projects, find, public};
 
 /// What a restart of incremental synchronization takes.
 const RESTART_MS: u64 = 1_000;
-/// From this feature level on, a switchover raises counters and moves programs.
+/// From this feature level on, a switchover raises counters and moves routines.
 const MOVES_PROGRAMS: u32 = 7;
 
 impl Projects {
@@ -35,7 +35,7 @@ impl Projects {
             way_back: Some(WantedWayBack {
                 left_out: request.without_way_back.trim().to_owned(),
             }),
-            // While older nodes are in the cluster, programs are items for the user.
+            // While older nodes are in the cluster, routines are items for the user.
             moves_programs: state.feature_level() >= MOVES_PROGRAMS || request.move_accounts,
             move_accounts: request.move_accounts,
         };
@@ -52,8 +52,12 @@ impl Projects {
             if can_begin && wanted.way_back.as_ref().is_some_and(|w| w.left_out.is_empty()) {
                 let ends = Ends::of(&*self.0.wiring, &state, record)?;
                 let now_us = self.0.metadata.now_ms().saturating_mul(1_000);
-                let of_way_back = way_back_missing(&state, &ends, now_us).await;
-                missing.extend(of_way_back.into_iter().map(|m| format!("for the way back: {m}")));
+                let of_reverse = reverse_missing(&state, &ends, now_us).await;
+                missing.extend(
+                    of_reverse
+                        .into_iter()
+                        .map(|m| format!("for reverse replication: {m}")),
+                );
             }
             return Ok(self.planned(record, &project, &wanted, missing).await);
         }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use crate::error::{KvError, KvResult};
 
-/// How files and folders are made durable. Production uses [`OsFileSync`]; a test puts its own in the
+/// How files and directories are made durable. Production uses [`OsFileSync`]; a test puts its own in the
 /// same place to count, to fail, or to keep what a disk would hold after a power cut.
 pub trait FileSync: Send + Sync + 'static {
     /// Returns once the content, the size and everything needed to find them survive loss of power.
     fn sync_file(&self, file: &File, path: &Path) -> io::Result<()>;
-    /// Returns once the names in a folder survive loss of power.
+    /// Returns once the names in a directory survive loss of power.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
 }
 
@@ -34,7 +34,7 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> KvErro
     move |source| KvError::Io { action, path, source }
 }
 
-/// Creates the folder and makes its name durable.
+/// Creates the directory and makes its name durable.
 pub(super) fn create_folder(path: &Path, sync: &dyn FileSync) -> KvResult<()> {
     if path.is_dir() {
         return Ok(());
@@ -48,7 +48,7 @@ pub(super) fn create_folder(path: &Path, sync: &dyn FileSync) -> KvResult<()> {
     }
 }
 
-/// The files of one folder.
+/// The files of one directory.
 pub(super) struct DataFiles {
     folder: PathBuf,
     blobs: PathBuf,
@@ -105,7 +105,7 @@ impl DataFiles {
         })
     }
 
-    /// Syncs every file and folder: after opening, when anything may be new.
+    /// Syncs every file and directory: after opening, when anything may be new.
     pub(super) fn sync_everything(&self) -> KvResult<()> {
         self.sync_files_of(&self.folder)?;
         self.sync_changed()

@@ -1,4 +1,4 @@
-//! The engine of a node's data folder.
+//! The engine of a node's data directory.
 
 mod durable;
 mod files;
@@ -26,7 +26,7 @@ use witness::Witness;
 pub struct SledOptions {
     /// Memory for sled's page cache, in bytes.
     pub cache_bytes: u64,
-    /// How long to wait for another holder of the folder to let go.
+    /// How long to wait for another holder of the directory to let go.
     pub lock_wait: Duration,
     /// How files reach the disk; anything but [`OsFileSync`] is for tests.
     pub sync: Arc<dyn FileSync>,
@@ -42,7 +42,7 @@ impl Default for SledOptions {
     }
 }
 
-/// [`KvEngine`] over a sled database in one folder.
+/// [`KvEngine`] over a sled database in one directory.
 ///
 /// sled's own `flush` ends in `sync_file_range` on Linux, which neither writes file metadata nor
 /// flushes the disk's cache. A durable write here therefore flushes sled and then syncs sled's files
@@ -67,7 +67,7 @@ struct Shared {
 }
 
 impl SledEngine {
-    /// Opens the folder, creating it when it does not exist or holds nothing acknowledged.
+    /// Opens the directory, creating it when it does not exist or holds nothing acknowledged.
     ///
     /// # Errors
     /// [`KvError::Locked`], [`KvError::Damaged`], [`KvError::UnknownFormat`] or [`KvError::Io`].
@@ -123,7 +123,7 @@ impl SledEngine {
             }
             (None, Some(_)) => {
                 return Err(damaged(
-                    "the header is gone although the folder was in use before".to_owned(),
+                    "the header is gone although the directory was in use before".to_owned(),
                 ));
             }
             (Some(bytes), acknowledged) => {

@@ -19,7 +19,7 @@ pub(super) struct Witness {
 }
 
 impl Witness {
-    /// The noted number; `None` when the folder has no witness yet.
+    /// The noted number; `None` when the directory has no witness yet.
     pub(super) fn read(folder: &Path) -> KvResult<Option<u64>> {
         let path = folder.join(NAME);
         let bytes = match fs::read(&path) {
@@ -43,7 +43,7 @@ impl Witness {
         })
     }
 
-    /// Opens the witness for writing and sets it to `sequence`; the caller syncs the folder's files.
+    /// Opens the witness for writing and sets it to `sequence`; the caller syncs the directory's files.
     pub(super) fn create(folder: &Path, sequence: u64) -> KvResult<Self> {
         let path = folder.join(NAME);
         let file = OpenOptions::new()

@@ -10,7 +10,7 @@ use std::time::Duration;
 use oms_kv::FileSync;
 
 /// Stands in for `fsync`: at each sync of a file the disk gets the file's content of that moment, at
-/// each sync of a folder it forgets the files that were removed. What was never synced is not there.
+/// each sync of a directory it forgets the files that were removed. What was never synced is not there.
 pub(crate) struct ShadowDisk {
     live: PathBuf,
     disk: Mutex<tempfile::TempDir>,

@@ -6,7 +6,7 @@ use oms_proto::{
 };
 use oms_types::{ComponentKind, codes};
 
-use super::{begin_anew, end, is_under_way, public, spec};
+use super::{end, is_under_way, public, restart_component, spec};
 use crate::{
     MetaCommand,
     project::{bump, release, running_state},
@@ -96,13 +96,13 @@ pub(crate) fn next_join(state: &MetaState, record: &ProjectRecord, project: &Pro
     }))
 }
 
-/// Incremental synchronization begins anew, to settle or to go on; what it said before no longer counts.
+/// Incremental synchronization restarts, to settle or to go on; what it said before no longer counts.
 pub(crate) fn restart(record: &mut ProjectRecord, now: i64, settle: bool, behind: &str) {
     record.settle = settle;
     behind.clone_into(&mut record.settle_behind);
     for component in &mut record.components {
         if component.kind == ComponentKind::IncrSync.as_str() {
-            begin_anew(component, now);
+            restart_component(component, now);
             if let Some(facts) = component.facts.as_mut() {
                 facts.settled.clear();
             }

@@ -52,8 +52,8 @@ pub(crate) fn note_removal(project: &mut Project, applied: &str) {
     }
 }
 
-/// The component begins anew under a higher epoch, wherever it is: with what the record says from now on.
-pub(crate) fn begin_anew(component: &mut ComponentRecord, now: i64) {
+/// The component restarts under a higher epoch, wherever it is: with what the record says from now on.
+pub(crate) fn restart_component(component: &mut ComponentRecord, now: i64) {
     component.epoch = component.epoch.saturating_add(1);
     component.updated_at_ms = now;
     if is_live(component) {
@@ -69,7 +69,7 @@ fn public(record: &ProjectRecord) -> Result<&Project, (oms_types::ErrorCode, Str
         .ok_or_else(|| (codes::api::INTERNAL, "the project's record is empty".to_owned()))
 }
 
-/// Whether the project follows statements that define tables.
+/// Whether the project replicates DDL.
 fn follows_ddl(project: &Project) -> bool {
     let spec = project.spec.as_ref();
     spec.and_then(|s| s.incremental)
@@ -95,7 +95,7 @@ fn takes_changes(project: &Project, allowed: &[ProjectState], level: u32) -> Out
     if level < 6 && follows_ddl(project) && project.state() != ProjectState::Init {
         return refuse(
             codes::api::WRONG_STATE,
-            "the project follows statements that define tables (`incremental.ddl: follow`); its objects can be added and \
+            "the project replicates DDL (`incremental.ddl: follow`); its objects can be added and \
              removed when all nodes are of this release",
         );
     }
@@ -223,7 +223,7 @@ impl MetaState {
                 return refuse(
                     codes::api::WRONG_STATE,
                     format!(
-                        "the project follows statements that define tables and does not know the definitions in {}; make \
+                        "the project replicates DDL and does not know the definitions in {}; make \
                          another project for objects of other databases",
                         listed(&others)
                     ),
@@ -368,7 +368,7 @@ impl MetaState {
         for component in &mut record.components {
             // The log goes on holding everything; all others work on the selection.
             if component.kind != ComponentKind::Store.as_str() {
-                begin_anew(component, now);
+                restart_component(component, now);
             }
         }
         let change = ObjectChange {

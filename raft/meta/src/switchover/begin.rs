@@ -95,7 +95,8 @@ fn missing_of(project: &Project) -> Vec<String> {
     }
     let follows = project.steps.iter().any(|s| s.kind() == StepKind::IncrTransfer);
     if !follows {
-        missing.push("the project does not follow its source: it has no step INCR_TRANSFER".to_owned());
+        missing
+            .push("the project has no incremental synchronization: it has no step INCR_TRANSFER".to_owned());
     }
     missing
 }
@@ -149,7 +150,7 @@ impl MetaState {
         if left_out.chars().count() > MAX_TEXT {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
-                format!("say why there is no way back in at most {MAX_TEXT} characters"),
+                format!("say why there is no reverse replication in at most {MAX_TEXT} characters"),
             );
         }
         let missing = switchover_missing(self, record, c);

@@ -54,7 +54,7 @@ impl MetaState {
             (Said::ProgramsCreated(words), SwitchStepKind::Objects) if switchover.moves_programs => {
                 // A report that comes twice must not reopen what was completed since.
                 if switchover.programs_created {
-                    return refuse(codes::api::CONFLICT, "programs have been created");
+                    return refuse(codes::api::CONFLICT, "routines have been created");
                 }
                 switchover.programs_created = true;
                 record_items(switchover, now, c);
@@ -62,7 +62,7 @@ impl MetaState {
             }
             (Said::ProgramsActivated(words), SwitchStepKind::Objects) if switchover.programs_created => {
                 if switchover.programs_activated {
-                    return refuse(codes::api::CONFLICT, "programs have been activated");
+                    return refuse(codes::api::CONFLICT, "routines have been activated");
                 }
                 switchover.programs_activated = true;
                 record_items(switchover, now, c);

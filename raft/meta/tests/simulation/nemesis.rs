@@ -236,7 +236,7 @@ impl World {
         }
     }
 
-    /// Everything that can be mended is, once.
+    /// Everything that can be fixed is, once.
     pub(crate) fn heal(&mut self) {
         self.cut.clear();
         self.cut_database.clear();

@@ -4,7 +4,7 @@ use oms_core::Row;
 
 use crate::{
     Change, CodecError, Encoding, TablePlan, Written,
-    connect::Pen,
+    connect::ValueWriter,
     format::{Done, Images, Input},
     json,
     value::connect,
@@ -19,102 +19,102 @@ pub(crate) fn debezium(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
     };
     let table = images.table;
     let wrapped = head(table, Part::Value, out);
-    let mut pen = Pen::new(out, table.encoding);
-    pen.open();
+    let mut value_writer = ValueWriter::new(out, table.encoding);
+    value_writer.open();
     for (label, row) in [
         (&b"\"before\":"[..], images.before),
         (b"\"after\":", images.after),
     ] {
-        pen.field(label);
+        value_writer.field(label);
         match row {
-            None => pen.null(),
+            None => value_writer.null(),
             Some(row) => {
-                pen.some();
-                struct_of(table, table.sent(), row, &mut pen)?;
+                value_writer.some();
+                struct_of(table, table.sent(), row, &mut value_writer)?;
             }
         }
     }
-    source(input, &images, &mut pen);
-    pen.field(b"\"transaction\":");
-    pen.null();
-    pen.field(b"\"op\":");
-    pen.text(match input.change {
+    source(input, &images, &mut value_writer);
+    value_writer.field(b"\"transaction\":");
+    value_writer.null();
+    value_writer.field(b"\"op\":");
+    value_writer.text(match input.change {
         Change::Full { .. } => "r",
         Change::Update { .. } => "u",
         Change::Delete { .. } => "d",
         _ => "c",
     });
-    times(input.moment.processed_ms, &mut pen);
-    pen.close();
+    times(input.moment.processed_ms, &mut value_writer);
+    value_writer.close();
     if wrapped {
         out.push(b'}');
     }
     Ok(Written::Message)
 }
 
-fn source(input: &Input<'_>, images: &Images<'_>, pen: &mut Pen<'_>) {
+fn source(input: &Input<'_>, images: &Images<'_>, value_writer: &mut ValueWriter<'_>) {
     let (settings, moment) = (input.settings, input.moment);
     let name = images.table.name();
     let transaction = moment.transaction.filter(|_| !images.full);
     let event_ms = moment.event_seconds.saturating_mul(1_000);
-    pen.field(b"\"source\":");
-    pen.open();
-    pen.field(b"\"version\":");
-    pen.text(VERSION);
-    pen.field(b"\"connector\":");
-    pen.text(settings.connector());
-    pen.field(b"\"name\":");
-    pen.text(&settings.server);
-    pen.field(b"\"ts_ms\":");
-    pen.integer(event_ms);
-    pen.field(b"\"snapshot\":");
-    pen.first();
-    pen.text(if images.full { "true" } else { "false" });
-    pen.field(b"\"db\":");
-    pen.text(&name.database);
-    pen.field(b"\"sequence\":");
-    pen.null();
-    pen.field(b"\"ts_us\":");
-    pen.some();
-    pen.integer(event_ms.saturating_mul(1_000));
-    pen.field(b"\"ts_ns\":");
-    pen.some();
-    pen.integer(event_ms.saturating_mul(1_000_000));
-    pen.field(b"\"table\":");
-    pen.some();
-    pen.text(&name.table);
-    pen.field(b"\"server_id\":");
-    pen.integer(transaction.and_then(server_id).unwrap_or_default());
-    pen.field(b"\"gtid\":");
+    value_writer.field(b"\"source\":");
+    value_writer.open();
+    value_writer.field(b"\"version\":");
+    value_writer.text(VERSION);
+    value_writer.field(b"\"connector\":");
+    value_writer.text(settings.connector());
+    value_writer.field(b"\"name\":");
+    value_writer.text(&settings.server);
+    value_writer.field(b"\"ts_ms\":");
+    value_writer.integer(event_ms);
+    value_writer.field(b"\"snapshot\":");
+    value_writer.first();
+    value_writer.text(if images.full { "true" } else { "false" });
+    value_writer.field(b"\"db\":");
+    value_writer.text(&name.database);
+    value_writer.field(b"\"sequence\":");
+    value_writer.null();
+    value_writer.field(b"\"ts_us\":");
+    value_writer.some();
+    value_writer.integer(event_ms.saturating_mul(1_000));
+    value_writer.field(b"\"ts_ns\":");
+    value_writer.some();
+    value_writer.integer(event_ms.saturating_mul(1_000_000));
+    value_writer.field(b"\"table\":");
+    value_writer.some();
+    value_writer.text(&name.table);
+    value_writer.field(b"\"server_id\":");
+    value_writer.integer(transaction.and_then(server_id).unwrap_or_default());
+    value_writer.field(b"\"gtid\":");
     match transaction {
-        None => pen.null(),
+        None => value_writer.null(),
         Some(transaction) => {
-            pen.some();
-            pen.text(transaction);
+            value_writer.some();
+            value_writer.text(transaction);
         }
     }
-    pen.field(b"\"file\":");
-    pen.text(moment.file.unwrap_or_default());
-    pen.field(b"\"pos\":");
-    pen.integer(i64::try_from(moment.offset).unwrap_or(i64::MAX));
-    pen.field(b"\"row\":");
-    pen.integer(i64::from(moment.ordinal.saturating_sub(1).min(i32::MAX as u32)));
-    pen.field(b"\"thread\":");
-    pen.null();
-    pen.field(b"\"query\":");
-    pen.null();
-    pen.close();
+    value_writer.field(b"\"file\":");
+    value_writer.text(moment.file.unwrap_or_default());
+    value_writer.field(b"\"pos\":");
+    value_writer.integer(i64::try_from(moment.offset).unwrap_or(i64::MAX));
+    value_writer.field(b"\"row\":");
+    value_writer.integer(i64::from(moment.ordinal.saturating_sub(1).min(i32::MAX as u32)));
+    value_writer.field(b"\"thread\":");
+    value_writer.null();
+    value_writer.field(b"\"query\":");
+    value_writer.null();
+    value_writer.close();
 }
 
-fn times(ms: i64, pen: &mut Pen<'_>) {
+fn times(ms: i64, value_writer: &mut ValueWriter<'_>) {
     for (label, times) in [
         (&b"\"ts_ms\":"[..], 1),
         (b"\"ts_us\":", 1_000),
         (b"\"ts_ns\":", 1_000_000),
     ] {
-        pen.field(label);
-        pen.some();
-        pen.integer(ms.saturating_mul(times));
+        value_writer.field(label);
+        value_writer.some();
+        value_writer.integer(ms.saturating_mul(times));
     }
 }
 
@@ -178,7 +178,7 @@ pub(crate) fn debezium_key(
         Part::KeyValues(encoding) => encoding,
         _ => table.encoding,
     };
-    struct_of(table, columns, row, &mut Pen::new(out, encoding))?;
+    struct_of(table, columns, row, &mut ValueWriter::new(out, encoding))?;
     if wrapped {
         out.push(b'}');
     }
@@ -189,14 +189,14 @@ fn struct_of<'a>(
     table: &TablePlan,
     columns: impl Iterator<Item = &'a crate::table_plan::ColumnPlan>,
     row: &Row,
-    pen: &mut Pen<'_>,
+    value_writer: &mut ValueWriter<'_>,
 ) -> Result<(), CodecError> {
-    pen.open();
+    value_writer.open();
     for column in columns {
-        pen.field(&column.label);
-        connect(table, column, row.get(column.index), pen)?;
+        value_writer.field(&column.label);
+        connect(table, column, row.get(column.index), value_writer)?;
     }
-    pen.close();
+    value_writer.close();
     Ok(())
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use mysql_async::prelude::Queryable as _;
 use oms_connector::{
-    Catalog, DataSource, Database, DdlWait, DefinitionPorts, DestinationDatabase, PreparedTransactions,
-    Route, SchemaSession, SinkSettings, SourceDatabase, SourceOptions, WriteFreeze,
+    Catalog, DataSource, Database, DdlPorts, DdlWait, DestinationDatabase, PreparedTransactions, Route,
+    SchemaSession, SinkSettings, SourceDatabase, SourceOptions, WriteFreeze,
 };
 use oms_core::{
     Capabilities, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Secret, Sink, Source,
@@ -153,7 +153,7 @@ impl SourceDatabase for FamilyDatabase {
         destination: &DataSource,
         log: Arc<dyn Source>,
         options: ConvertOptions,
-    ) -> Option<Arc<dyn DefinitionPorts>> {
+    ) -> Option<Arc<dyn DdlPorts>> {
         let destination = match destination.capabilities().messages {
             Some(_) => None,
             None => Some(destination.downcast::<Self>()?.endpoint.clone()),

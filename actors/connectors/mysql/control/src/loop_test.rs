@@ -1,4 +1,4 @@
-//! The loop test: a mark of a project's family is written and must be seen again in the log.
+//! The loop test: a marker of a project's family is written and must be seen again in the log.
 //! The argument is in `node/docs/reverse-and-loops.md`.
 
 use std::{sync::Arc, time::Duration};
@@ -14,13 +14,13 @@ use tokio::time::timeout;
 use crate::database::FamilyDatabase;
 
 const KEY: &str = "LOOP_TEST";
-/// How long a mark may take to come out of the log.
+/// How long a marker may take to come out of the log.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Writes a mark at one end under a name of the component's family, and looks for it in the log with the code that incremental
+/// Writes a marker at one end under a name of the component's family, and looks for it in the log with the code that incremental
 /// synchronization uses. Nothing of it stays but what the log keeps.
 ///
-/// `tables` are those of this end. Idempotent: a later run under the same or a higher epoch begins anew.
+/// `tables` are those of this end. Idempotent: a later run under the same or a higher epoch begins again.
 pub(crate) async fn item(
     writer: ClaimToken,
     end: &FamilyDatabase,
@@ -37,7 +37,8 @@ pub(crate) async fn item(
         action: action.to_owned(),
     };
     if end.capabilities().loop_prevention == LoopPrevention::Journal {
-        let words = "this end is read by comparing rows, from a moment behind everything that the other direction wrote";
+        let words =
+            "this end is read by comparing rows, from an SCN after everything that the other direction wrote";
         return item(PrecheckStatus::Passed, None, words.to_owned(), "");
     }
     let name = side.name();
@@ -59,8 +60,7 @@ pub(crate) async fn item(
         Ok(Seen::Nothing) => item(
             PrecheckStatus::Failed,
             Some(codes::src::LOG_FORMAT),
-            "the log does not show the rows of `omsnode_meta` that mark what this link writes here, so that changes would go \
-             round in a circle"
+            "the log does not show the rows of `omsnode_meta` that mark what this link writes here, so that changes would be replicated in a loop"
                 .to_owned(),
             "Let the server log the database omsnode_meta: it must not be left out by binlog_ignore_db, binlog_do_db or, at a \
              replica, by replicate-ignore-db.",
@@ -95,10 +95,10 @@ fn unmarked(side: PrecheckSide, tables: &[String]) -> PrecheckItem {
         skippable: false,
         code: Some(codes::schema::ENGINE_NOT_SUPPORTED),
         message: format!(
-            "changes of tables without transactions bear no mark: {}",
+            "changes of tables without transactions carry no loop-prevention marker: {}",
             listed(tables)
         ),
-        action: "Convert them to InnoDB, remove them from the project, or switch over `--without-way-back`."
+        action: "Convert them to InnoDB, remove them from the project, or switch over with `--no-reverse`."
             .to_owned(),
     }
 }
@@ -106,7 +106,7 @@ fn unmarked(side: PrecheckSide, tables: &[String]) -> PrecheckItem {
 /// What came of it.
 enum Seen {
     Mark,
-    /// The log went on behind the mark and did not show it, or did not go on at all.
+    /// The log went on after the marker and did not show it, or did not go on at all.
     Nothing,
     /// Tables whose changes are logged outside of transactions.
     Unmarked(Vec<String>),

@@ -105,7 +105,7 @@ impl Server {
         Ok(Ok(()))
     }
 
-    /// Creates a program, which changes the session: with this definer if the account may name it. Whether it has that definer.
+    /// Creates a routine, which changes the session: with this definer if the account may name it. Whether it has that definer.
     pub(crate) async fn create(&mut self, program: &Rendered, definer: Option<&str>) -> Answer<bool> {
         if let Err(refusal) = self.execute_all(&program.session).await? {
             return Ok(Err(refusal));

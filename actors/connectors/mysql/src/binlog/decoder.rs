@@ -390,7 +390,7 @@ impl BinlogDecoder {
                 && let Some(table) = self.names.table_beside(&database, tokens)
             {
                 tracing::warn!(
-                    "{table} was created at the source: it is not moved, because statements that define tables are not followed"
+                    "{table} was created at the source: it is not moved, because DDL is not replicated"
                 );
             }
         }
@@ -577,7 +577,7 @@ impl BinlogDecoder {
             if made && open.begun {
                 return Err(EventError::of(
                     codes::src::MARK_TOO_LATE,
-                    "a transaction of the other direction of this link has changes in front of its mark",
+                    "a transaction of the other direction of this link has changes before its loop-prevention marker",
                 ));
             }
             open.own |= made;

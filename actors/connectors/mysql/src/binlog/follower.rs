@@ -95,7 +95,7 @@ impl LogFollower {
     ) -> Result<(), Failure> {
         let kind = event.get(4).copied().unwrap_or_default();
         self.take(event, now_us, out)
-            .map_err(|e| e.at(format_args!("event of type {kind} behind {}", self.place)))
+            .map_err(|e| e.at(format_args!("event of type {kind} after {}", self.place)))
     }
 
     fn take(

@@ -177,7 +177,7 @@ impl LogStream {
         let has = |words: &str| lower.contains(words);
         let wanted = match &at.gtid {
             GtidState::None => format!("wanted {}:{}", at.file, at.offset),
-            _ => format!("wanted what follows {at}"),
+            _ => format!("wanted the changes after {at}"),
         };
         let code = if has("more gtids than")
             || has("not in the master's binlog")

@@ -125,7 +125,7 @@ fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, found: &Found<'_>, led
             KEY,
             SOURCE,
             codes::src::LOG_DISABLED,
-            "server_id is 0: the server lets no replica follow it",
+            "server_id is 0: the server accepts no replica",
             "Set server_id to a number that is unique among the servers that replicate with each other.",
         );
     }

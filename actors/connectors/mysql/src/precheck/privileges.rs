@@ -236,7 +236,7 @@ async fn followed(
         PrecheckSide::Destination,
         codes::dst::PRIVILEGE_MISSING,
         &missing,
-        "missing privileges for statements that define tables",
+        "missing privileges for DDL",
         &format!(
             "Run at the destination: {} Or set `incremental.ddl: stop`.",
             statements.join(" ")

@@ -4,9 +4,9 @@ use mysql_async::Conn;
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide};
 
 use super::{
-    foreign_keys,
+    flashback, foreign_keys,
     ledger::Ledger,
-    log, moments, objects,
+    log, objects,
     pair::{self, End},
     privileges, visibility,
 };
@@ -142,7 +142,7 @@ async fn check_source(
     let at = |e| failure(e, Side::Source);
     if plan.steps.incr {
         match info.flavor {
-            Flavor::OceanBase => moments::check(conn, plan, ledger).await.map_err(at)?,
+            Flavor::OceanBase => flashback::check(conn, plan, ledger).await.map_err(at)?,
             _ => log::check(conn, info, plan, ledger).await.map_err(at)?,
         }
     }

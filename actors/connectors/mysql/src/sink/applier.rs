@@ -10,7 +10,7 @@ use super::{
     block, cascade, collision,
     fence::{Fence, Opening},
     journal::Journal,
-    packet::{Expect, Origin, Outlet, Packet},
+    packet::{Expect, Origin, Packet, RecordEncoder},
     plan::{Plans, TablePlan},
     resolver::Resolver,
     session::{Session, impossible},
@@ -217,7 +217,7 @@ fn explained(plans: &Plans, failure: Failure) -> Failure {
 
 pub(super) async fn add_all(
     session: &mut Session,
-    packet: &mut impl Outlet,
+    packet: &mut impl RecordEncoder,
     plans: &Plans,
     ops: &[RowOp],
     matching: Matching,
@@ -248,7 +248,7 @@ fn origin(plan: &TablePlan, what: &'static str, first: usize, last: usize) -> Or
 
 async fn execute_step(
     session: &mut Session,
-    packet: &mut impl Outlet,
+    packet: &mut impl RecordEncoder,
     plan: &TablePlan,
     step: Step,
 ) -> Result<(), Failure> {
@@ -297,7 +297,7 @@ async fn execute_step(
 /// The same, but a row is changed and deleted only if it is as it was before.
 async fn execute_guarded(
     session: &mut Session,
-    packet: &mut impl Outlet,
+    packet: &mut impl RecordEncoder,
     plan: &TablePlan,
     step: Step,
 ) -> Result<(), Failure> {
@@ -343,7 +343,7 @@ const MOST_SETS: usize = 64;
 /// Updates that commute: those that change the same columns go together.
 async fn updates(
     session: &mut Session,
-    packet: &mut impl Outlet,
+    packet: &mut impl RecordEncoder,
     plan: &TablePlan,
     changes: &[Change],
 ) -> Result<(), Failure> {
@@ -397,7 +397,7 @@ async fn updates(
 
 async fn insert(
     session: &mut Session,
-    packet: &mut impl Outlet,
+    packet: &mut impl RecordEncoder,
     plan: &TablePlan,
     kind: InsertKind,
     rows: &[(usize, Row)],

@@ -3,7 +3,7 @@
 use oms_core::Failure;
 
 use super::{
-    packet::{Expect, Origin, Outlet},
+    packet::{Expect, Origin, RecordEncoder},
     session::Session,
     statement::Statement,
 };
@@ -50,7 +50,7 @@ fn checked(sql: &mut Vec<u8>, statement: &[u8], expect: Expect) {
     sql.extend_from_slice(b"@@warning_count THEN SIGNAL SQLSTATE '45000';END IF;");
 }
 
-impl Outlet for Block {
+impl RecordEncoder for Block {
     async fn add(
         &mut self,
         _: &mut Session,

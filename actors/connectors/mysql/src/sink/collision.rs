@@ -7,7 +7,7 @@ use oms_core::{ColumnType, Failure, Key, Row, TablePair, codes};
 
 use super::{
     batch::Step,
-    packet::{Expect, Origin, Outlet},
+    packet::{Expect, Origin, RecordEncoder},
     plan::{ColumnPlan, TablePlan},
     session::Session,
     statement::{self, Statement},
@@ -299,7 +299,7 @@ pub(crate) fn around<'p>(plan: &'p TablePlan, step: &Step) -> Result<(Guards<'p>
 /// Adds guards to the statements of a transaction.
 pub(crate) async fn add(
     session: &mut Session,
-    packet: &mut impl Outlet,
+    packet: &mut impl RecordEncoder,
     plan: &TablePlan,
     guards: Guards<'_>,
 ) -> Result<(), Failure> {

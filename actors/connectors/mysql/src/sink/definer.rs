@@ -1,4 +1,4 @@
-//! Statements that define, kept from former owners.
+//! DDL statements, kept from former owners.
 
 use std::{sync::Arc, time::Duration};
 
@@ -117,7 +117,7 @@ async fn take(session: &mut Session, lock: &str, holder: &Holder) -> Result<(), 
         let got: Vec<(Option<i64>,)> = session
             .rows(format!("SELECT GET_LOCK('{lock}', {WAIT})"))
             .await
-            .map_err(|e| e.failure.context("taking the lock of statements that define"))?;
+            .map_err(|e| e.failure.context("taking the DDL lock"))?;
         if got.first().is_some_and(|row| row.0 == Some(1)) {
             return Ok(());
         }

@@ -45,7 +45,7 @@ impl Origin {
 }
 
 /// Where the statements of a transaction go, in the order in which they are to be executed.
-pub(crate) trait Outlet {
+pub(crate) trait RecordEncoder {
     /// Takes the next one.
     async fn add(
         &mut self,
@@ -136,7 +136,7 @@ impl Packet {
     }
 }
 
-impl Outlet for Packet {
+impl RecordEncoder for Packet {
     /// Sends what was collected when that is enough.
     async fn add(
         &mut self,

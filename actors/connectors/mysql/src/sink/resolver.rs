@@ -62,7 +62,7 @@ fn problem(plan: &TablePlan, rule: &ConflictRule) -> Option<String> {
     match plan.column(column) {
         None => Some(format!("{name} has no column {column:?}")),
         Some(found) if !is_ordered(&found.to) => Some(format!(
-            "{name}.{} is neither a number nor a moment: which value is newer is not known",
+            "{name}.{} is neither a number nor a timestamp: which value is newer is not known",
             found.label
         )),
         Some(_) => None,

@@ -226,7 +226,7 @@ pub(super) async fn is_right(conn: &mut Conn, flavor: Flavor) -> Result<bool, Er
     if matches!(flavor, Flavor::Mysql | Flavor::MariaDb) {
         let sql = "SET SESSION collation_connection = 'binary'";
         match conn.query_drop(sql).await {
-            Err(Error::Server(e)) => tracing::debug!(errno = e.code, "digests are made of texts here"),
+            Err(Error::Server(e)) => tracing::debug!(errno = e.code, "checksums are made of strings here"),
             other => other?,
         }
     }
@@ -249,7 +249,7 @@ pub(super) async fn is_right(conn: &mut Conn, flavor: Flavor) -> Result<bool, Er
         match ask(conn, together(&rows, keeps(flavor))).await {
             Err(Error::Server(e)) if e.code == UNKNOWN_CHARACTER_SET => {}
             Err(Error::Server(e)) => {
-                tracing::debug!(errno = e.code, "this server computes no digests");
+                tracing::debug!(errno = e.code, "this server computes no checksums");
                 return Ok(false);
             }
             found => return Ok(found? == Some(known())),

@@ -267,7 +267,7 @@ impl MysqlSnapshotReader {
     fn told<T>(&self, found: Result<Option<T>, Error>, table: &TableSchema) -> Result<Option<T>, Failure> {
         match found {
             Err(Error::Server(e)) => {
-                tracing::debug!(errno = e.code, table = %table.name, "a chunk was not digested");
+                tracing::debug!(errno = e.code, table = %table.name, "a chunk got no checksum");
                 Ok(None)
             }
             other => other.map_err(|e| self.fail(e).context(&table.name)),

@@ -14,8 +14,8 @@ use oms_mysql::snapshot::MysqlSnapshotReader;
 
 use super::{
     batch::Change,
-    echoes::{LastWrite, TableEchoes, canonical, key_only},
-    moment,
+    own_writes::{LastWrite, TableEchoes, canonical, key_only},
+    scn,
     statement::Between,
 };
 
@@ -56,7 +56,7 @@ impl<'r> Baselines<'r> {
     /// Rows with these keys at a moment, by key.
     async fn rows_at(&mut self, scn: u64, keys: &[Row]) -> Result<HashMap<Vec<u8>, Row>, Failure> {
         let name = self.table.name.clone();
-        let explained = |failed: Failure| moment::explained(failed.context(&name), scn);
+        let explained = |failed: Failure| scn::explained(failed.context(&name), scn);
         let mut found = HashMap::new();
         self.reader.read_as_of(Some(scn));
         for some in keys.chunks(KEYS) {

@@ -63,7 +63,7 @@ impl Capture for RoundCapture {
     async fn next(&mut self) -> Result<CapturedRecord, Failure> {
         match self.records.recv().await {
             Some(record) => record,
-            None => Err(Failure::new(codes::src::UNREACHABLE, "the rounds have ended")),
+            None => Err(Failure::new(codes::src::UNREACHABLE, "polling has ended")),
         }
     }
 
@@ -89,7 +89,7 @@ async fn follow(
                 (begun.elapsed() * PAUSE).clamp(SHORTEST, LONGEST)
             }
             Made::Nothing if last.elapsed() > STANDSTILL => {
-                let words = "no round was finished for ten minutes: tables are redefined all the time, or the server's dictionary \
+                let words = "no polling cycle was finished for ten minutes: tables are redefined all the time, or the server's dictionary \
                              and its definitions differ";
                 return Err(Failure::new(codes::src::TRANSIENT, words).into());
             }

@@ -33,7 +33,7 @@ impl LogDecoder for RoundDecoder {
     fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
         let flags = record.flags;
         let position = || {
-            let words = "the end of a round without a position";
+            let words = "the end of a polling cycle without a position";
             record
                 .position
                 .clone()
@@ -54,7 +54,7 @@ impl LogDecoder for RoundDecoder {
             return Ok(());
         }
         if let Some(definition) = Definition::decode(&record.payload) {
-            let words = |e: serde_json::Error| format!("a statement that defines: {e}");
+            let words = |e: serde_json::Error| format!("a DDL statement: {e}");
             let Definition { database, statement } =
                 definition.map_err(|e| Failure::new(codes::src::CORRUPT_EVENT, words(e)))?;
             out.push(LogEvent::Ddl(Box::new(LoggedDdl {

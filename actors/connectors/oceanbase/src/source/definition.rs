@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// What such a record begins with, where batches of changes have their version.
 const STATEMENT: u8 = 2;
 
-/// A statement that defines.
+/// A DDL statement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Definition {
     /// Its default database; empty: none is needed, or it is not known.

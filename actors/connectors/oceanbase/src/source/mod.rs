@@ -5,16 +5,16 @@ mod batch;
 mod capture;
 mod decoder;
 mod definition;
-mod echoes;
-mod giver;
-mod moment;
+mod emitter;
 mod operations;
-mod outlet;
+mod own_writes;
 mod past;
 mod reader;
+mod record_encoder;
 mod rewind;
 mod round;
 mod rounds;
+mod scn;
 mod shape;
 mod statement;
 
@@ -40,7 +40,7 @@ use reader::OceanBaseReader;
 ///
 /// The log of this source is made by looking: each transaction of it is a *round*, the net difference of the followed
 /// tables between two system change numbers. Positions compare by number; they also hold what the tables were like, and where that
-/// differs nothing is read (`OMS-SRC-0019`). With [`CapturedTables::Selected`] the log has the statements that define, too, each behind
+/// differs nothing is read (`OMS-SRC-0019`). With [`CapturedTables::Selected`] the log has the DDL statements, too, each behind
 /// the rows that it found and in front of those that it left, and goes on.
 #[derive(Clone, Debug)]
 pub struct OceanBaseSource {
@@ -67,7 +67,7 @@ impl OceanBaseSource {
     /// # Errors
     /// `OMS-SRC-0014` when the position is not one of OceanBase.
     pub fn reading_as_of(mut self, position: &Position) -> Result<Self, Failure> {
-        self.as_of = Some(moment::of(position)?.clone());
+        self.as_of = Some(scn::of(position)?.clone());
         Ok(self)
     }
 
@@ -93,10 +93,10 @@ impl OceanBaseSource {
     /// Refuses a position that rounds cannot go on from; gives the connection back.
     async fn can_go_on(&self, from: &ScnPosition) -> Result<(), Failure> {
         let (mut conn, info) = self.open().await?;
-        moment::is_of(from, &info)?;
-        let now = moment::current(&mut conn).await?;
+        scn::is_of(from, &info)?;
+        let now = scn::current(&mut conn).await?;
         if from.scn > now {
-            let words = format!("{from} lies behind the source's own time, SCN {now}");
+            let words = format!("{from} is later than the source's own time, SCN {now}");
             return Err(Failure::new(codes::src::LOG_PURGED, words));
         }
         let shape = shape::read(&mut conn, &self.tables).await?;
@@ -106,7 +106,7 @@ impl OceanBaseSource {
         } else {
             shape.must_be(from)?;
             for table in shape.names() {
-                moment::is_kept(&mut conn, table, from.scn).await?;
+                scn::is_kept(&mut conn, table, from.scn).await?;
             }
         }
         close(conn).await;
@@ -148,7 +148,7 @@ impl Source for OceanBaseSource {
     async fn current_position(&self) -> Result<Position, Failure> {
         let (mut conn, info) = self.open().await?;
         // First the moment: what the tables are like is then not older than it.
-        let scn = moment::current(&mut conn).await?;
+        let scn = scn::current(&mut conn).await?;
         let shape = shape::read(&mut conn, &self.tables).await?;
         if let Some(began) = &self.as_of {
             // What was read as of then was read of these tables.
@@ -164,22 +164,22 @@ impl Source for OceanBaseSource {
     }
 
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
-        self.can_go_on(moment::of(position)?).await
+        self.can_go_on(scn::of(position)?).await
     }
 
     async fn kept_for(&self, position: &Position) -> Result<Option<Duration>, Failure> {
-        let from = moment::of(position)?;
+        let from = scn::of(position)?;
         let (mut conn, _) = self.open().await?;
         let kept = undo_retention(&mut conn).await;
         let kept = kept.map_err(|e| failure(e, Side::Source).context("undo_retention"))?;
-        let now = moment::current(&mut conn).await?;
+        let now = scn::current(&mut conn).await?;
         close(conn).await;
         let passed = Duration::from_nanos(now.saturating_sub(from.scn));
         Ok(kept.map(|seconds| Duration::from_secs(seconds).saturating_sub(passed)))
     }
 
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
-        let from = moment::of(from)?.clone();
+        let from = scn::of(from)?.clone();
         self.can_go_on(&from).await?;
         let capture = RoundCapture::start(
             self.endpoint.clone(),
@@ -196,7 +196,7 @@ impl Source for OceanBaseSource {
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         if let Some(as_of) = &self.as_of {
             let (mut conn, info) = self.open().await?;
-            moment::is_of(as_of, &info)?;
+            scn::is_of(as_of, &info)?;
             self.shows(&mut conn, as_of).await?;
             close(conn).await;
         }

@@ -28,7 +28,7 @@ const DROP_INDEX: i64 = 18;
 const LOOKS_NS: u64 = 60_000_000_000;
 const LOOKS_UNTOLD_NS: u64 = 2_000_000_000;
 
-/// A step of a statement that defines. One of them has the text.
+/// A step of a DDL statement. One of them has the text.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Operation {
     /// When it took effect, and its place among the steps of one commit.
@@ -54,7 +54,7 @@ pub(super) async fn read(conn: &mut Conn, behind: u64, lower_case: bool) -> Resu
     let rows: Vec<(u64, u64, String, u64, i64, String)> = conn
         .query(query)
         .await
-        .map_err(|e| failure(e, Side::Source).context("statements that define"))?;
+        .map_err(|e| failure(e, Side::Source).context("DDL statements"))?;
     let mut all: Vec<Operation> = rows
         .into_iter()
         .map(|(scn, place, database, table, kind, text)| {
@@ -127,7 +127,7 @@ impl Mark {
         match conn.query_first::<(u64, u64), _>(query).await {
             Ok(found) => Ok(found.map(|(steps, newest)| Self { since, steps, newest })),
             Err(mysql_async::Error::Server(_)) => Ok(None),
-            Err(e) => Err(failure(e, Side::Source).context("statements that define")),
+            Err(e) => Err(failure(e, Side::Source).context("DDL statements")),
         }
     }
 

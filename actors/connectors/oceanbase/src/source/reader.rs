@@ -10,7 +10,7 @@ use oms_core::{
 use oms_mysql::snapshot::MysqlSnapshotReader;
 use tokio::sync::Semaphore;
 
-use super::{OceanBaseSource, moment};
+use super::{OceanBaseSource, scn};
 
 /// The reader of the MySQL family, which OceanBase can show the rows of a moment: any number of readers see the same.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl OceanBaseReader {
 
     fn explained<T>(&self, result: Result<T, Failure>) -> Result<T, Failure> {
         result.map_err(|failed| match self.scn {
-            Some(scn) => moment::explained(failed, scn),
+            Some(scn) => scn::explained(failed, scn),
             None => failed,
         })
     }
@@ -165,7 +165,7 @@ impl SnapshotReader for OceanBaseReader {
             return Ok(Position::from(always.clone()));
         }
         let position = self.source.current_position().await?;
-        let scn = moment::of(&position)?.scn;
+        let scn = scn::of(&position)?.scn;
         self.see(Some(scn));
         Ok(position)
     }

@@ -10,10 +10,10 @@ use oms_mysql::{
 use super::{
     baselines::Baselines,
     batch::Change,
-    echoes::Echoes,
-    giver::Giver,
-    moment,
-    outlet::{Gone, Outlet},
+    emitter::Emitter,
+    own_writes::Echoes,
+    record_encoder::{Gone, RecordEncoder},
+    scn,
     statement::{Between, Reading, Scope},
 };
 
@@ -71,7 +71,7 @@ pub(super) async fn compare(
     known: Option<u64>,
     counts: bool,
     echoes: &Echoes,
-    outlet: &mut Outlet<'_>,
+    record_encoder: &mut RecordEncoder<'_>,
 ) -> Result<Option<u64>, Break> {
     let Connections {
         rows,
@@ -81,7 +81,7 @@ pub(super) async fn compare(
     } = connections;
     let at_source = |e| {
         let failed = failure(e, Side::Source).context(&scope.table.name);
-        moment::explained(failed, between.from)
+        scn::explained(failed, between.from)
     };
     let counts = counts || scope.reading() == Reading::Difference;
     let before = match (known, scope.count_before(between.from)) {
@@ -98,8 +98,8 @@ pub(super) async fn compare(
         (Some(reader), Some(echoes)) => Some(Baselines::new(reader, echoes, &scope.table)?),
         _ => None,
     };
-    let mut giver = Giver::new(scope, outlet, baselines);
-    giver.give_come_and_gone(between).await?;
+    let mut emitter = Emitter::new(scope, record_encoder, baselines);
+    emitter.give_come_and_gone(between).await?;
     let columns = &scope.table.columns;
     let mut builder = RowBuilder::new();
     let mut held: Vec<(Change, bool)> = Vec::new();
@@ -135,23 +135,23 @@ pub(super) async fn compare(
             Change::Update { before, after }
         };
         if flowing {
-            giver.give(change, moved).await?;
+            emitter.give(change, moved).await?;
             continue;
         }
         held_bytes += change.size();
         held.push((change, moved));
         if held_bytes > HELD_BYTES {
-            deleted = delete_gone(other, scope, between, &mut giver).await?;
+            deleted = delete_gone(other, scope, between, &mut emitter).await?;
             if let Some(moved) = scope.moved(between) {
-                delete(other, scope, moved, between, &mut giver).await?;
+                delete(other, scope, moved, between, &mut emitter).await?;
             }
             for (change, moved) in std::mem::take(&mut held) {
-                giver.give(change, moved).await?;
+                emitter.give(change, moved).await?;
             }
             flowing = true;
         }
     }
-    giver.flush().await?;
+    emitter.flush().await?;
     drop(result);
     rows.close(prepared).await.map_err(at_source)?;
     if let Some(earlier) = &mut earlier_result
@@ -169,9 +169,9 @@ pub(super) async fn compare(
     };
     if !flowing {
         if after.is_none() || before.map(|n| n + inserted) != after {
-            deleted = delete_gone(other, scope, between, &mut giver).await?;
+            deleted = delete_gone(other, scope, between, &mut emitter).await?;
         }
-        giver.give_all(held).await?;
+        emitter.give_all(held).await?;
     }
     let Some(before) = before else {
         return Ok(None);
@@ -202,10 +202,10 @@ async fn delete_gone(
     conn: &mut Conn,
     scope: &Scope,
     between: Between,
-    giver: &mut Giver<'_, '_>,
+    emitter: &mut Emitter<'_, '_>,
 ) -> Result<u64, Break> {
     match scope.gone(between) {
-        Some(sql) => delete(conn, scope, sql, between, giver).await,
+        Some(sql) => delete(conn, scope, sql, between, emitter).await,
         None => Ok(0),
     }
 }
@@ -216,11 +216,11 @@ async fn delete(
     scope: &Scope,
     sql: String,
     between: Between,
-    giver: &mut Giver<'_, '_>,
+    emitter: &mut Emitter<'_, '_>,
 ) -> Result<u64, Break> {
     let at_source = |e| {
         let failed = failure(e, Side::Source).context(&scope.table.name);
-        moment::explained(failed, between.from)
+        scn::explained(failed, between.from)
     };
     let mut builder = RowBuilder::new();
     let mut deleted = 0;
@@ -229,10 +229,10 @@ async fn delete(
     while let Some(wire) = result.next().await.map_err(at_source)? {
         let before: Row = image(&mut builder, &scope.table.columns, &wire, 0, Side::Source)
             .map_err(|e| e.context(&scope.table.name))?;
-        giver.give(Change::Delete(before), false).await?;
+        emitter.give(Change::Delete(before), false).await?;
         deleted += 1;
     }
-    giver.flush().await?;
+    emitter.flush().await?;
     drop(result);
     conn.close(prepared).await.map_err(at_source)?;
     Ok(deleted)
@@ -241,7 +241,7 @@ async fn delete(
 async fn count(conn: &mut Conn, scope: &Scope, sql: String, scn: u64) -> Result<u64, Failure> {
     let counted: Option<u64> = conn.query_first(sql).await.map_err(|e| {
         let failed = failure(e, Side::Source).context(&scope.table.name);
-        moment::explained(failed, scn)
+        scn::explained(failed, scn)
     })?;
     counted.ok_or_else(|| Failure::new(codes::src::ROUND_INCONSISTENT, "a count without a row"))
 }

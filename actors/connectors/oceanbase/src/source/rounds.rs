@@ -16,13 +16,13 @@ use tokio::sync::mpsc;
 
 use super::{
     definition::Definition,
-    echoes::Echoes,
-    moment,
     operations::{self, Mark, Operation},
-    outlet::Outlet,
+    own_writes::Echoes,
     past::{Past, past},
+    record_encoder::RecordEncoder,
     rewind::rewound,
     round::{Break, Connections, compare},
+    scn,
     shape::{self, Columns, Shape},
     statement::{Between, Reading, Scope, delta_probe, scopes, scopes_behind},
 };
@@ -53,7 +53,7 @@ pub(super) struct Rounds<'s> {
     known: Option<(Shape, Compared)>,
     reading: Reading,
     rounds: u64,
-    /// Up to this moment all statements that define are known.
+    /// Up to this moment all DDL statements are known.
     seen: u64,
     /// What the tables were like when they were looked at.
     looked: Option<(Mark, Shape)>,
@@ -121,7 +121,7 @@ impl<'s> Rounds<'s> {
         {
             return Ok(shape.clone());
         }
-        let scn = moment::current(conn).await?;
+        let scn = scn::current(conn).await?;
         let mark = Mark::take(conn, scn).await?.filter(|mark| mark.is_settled(scn));
         let shape = shape::read(conn, self.tables).await?;
         self.looked = mark.map(|mark| (mark, shape.clone()));
@@ -157,9 +157,9 @@ impl<'s> Rounds<'s> {
     /// Gives what lies between the last position and now.
     ///
     /// # Errors
-    /// `OMS-SRC-0019` where statements that define are not followed and there was one; those of [`compare`].
+    /// `OMS-SRC-0019` where DDL is not replicated and there was one; those of [`compare`].
     pub(super) async fn next(&mut self) -> Result<Made, Break> {
-        let to = moment::current(&mut self.connections.other).await?;
+        let to = scn::current(&mut self.connections.other).await?;
         if to <= self.from.scn {
             return Ok(Made::Nothing);
         }
@@ -209,20 +209,20 @@ impl<'s> Rounds<'s> {
             return Err(Failure::new(codes::src::REDEFINED, "the tables are not known").into());
         };
         now.must_equal(&known)?;
-        let mut outlet = Outlet::new(self.records, to);
+        let mut record_encoder = RecordEncoder::new(self.records, to);
         let between = Between {
             from: self.from.scn,
             to,
         };
         let counts = self.rounds % COUNTED == 1;
         let done = self
-            .compare_all(&mut compared, between, counts, &mut outlet)
+            .compare_all(&mut compared, between, counts, &mut record_encoder)
             .await;
         let failed = explicable(done)?;
         // Rows of a table that is redefined meanwhile do not add up, or are refused: that is the reason to tell then.
         if self.tables.has_ddl() {
             if self.was_defined(&known, failed.as_ref()).await? {
-                outlet.void().await?;
+                record_encoder.void().await?;
                 let fresh = compared.into_iter().map(|(scope, _)| (scope, None));
                 self.known = Some((known, fresh.collect()));
                 return Ok(Made::Nothing);
@@ -232,7 +232,7 @@ impl<'s> Rounds<'s> {
         }
         if let Some(failure) = &failed
             && self.reading == Reading::Delta
-            && !outlet.has_begun()
+            && !record_encoder.has_begun()
             && is_refused(failure)
         {
             tracing::warn!("the delta scan fails; rows are compared from now on: {failure}");
@@ -248,7 +248,7 @@ impl<'s> Rounds<'s> {
             return Err(failure.into());
         }
         self.known = Some((known, compared));
-        self.finish(outlet, to).await?;
+        self.finish(record_encoder, to).await?;
         self.rounds += 1;
         Ok(Made::Round)
     }
@@ -258,7 +258,7 @@ impl<'s> Rounds<'s> {
         all: &mut [(Scope, Option<u64>)],
         between: Between,
         counts: bool,
-        outlet: &mut Outlet<'_>,
+        record_encoder: &mut RecordEncoder<'_>,
     ) -> Result<(), Break> {
         let echoes = match self.own {
             Some(own) => Echoes::read(&mut self.connections.other, own, between).await?,
@@ -273,21 +273,21 @@ impl<'s> Rounds<'s> {
                 *count,
                 counts,
                 &echoes,
-                outlet,
+                record_encoder,
             )
             .await?;
         }
         Ok(())
     }
 
-    async fn finish(&mut self, outlet: Outlet<'_>, to: u64) -> Result<(), Break> {
+    async fn finish(&mut self, record_encoder: RecordEncoder<'_>, to: u64) -> Result<(), Break> {
         self.from.scn = to;
         self.from.defined = None;
-        outlet.finish(self.from.clone()).await?;
+        record_encoder.finish(self.from.clone()).await?;
         Ok(())
     }
 
-    /// Statements that define, with the rows that they found and those that they left.
+    /// DDL statements, with the rows that they found and those that they left.
     ///
     /// It ends in front of the first statement that demands something of the rows, if they can be given up to there; the next pass begins
     /// with it.
@@ -322,13 +322,13 @@ impl<'s> Rounds<'s> {
                 pasts.insert(schema.name.clone(), past);
             }
         }
-        let outlet = Outlet::new(self.records, to);
+        let record_encoder = RecordEncoder::new(self.records, to);
         for statement in statements.iter().filter(|statement| statement.at.scn <= to) {
             let definition = Definition {
                 database: statement.database.clone(),
                 statement: statement.text.clone(),
             };
-            self.define(&outlet, &definition, statement.at).await?;
+            self.define(&record_encoder, &definition, statement.at).await?;
         }
         // Behind all others, and known by the last of them.
         let first = ScnStatement {
@@ -338,18 +338,18 @@ impl<'s> Rounds<'s> {
         let mut at = since.last().map_or(first, |last| last.at);
         for (name, _) in pasts.iter().filter(|(_, past)| **past == Past::Lost) {
             at.place += 1;
-            tracing::warn!(table = %name, "its earlier rows cannot be compared any more: all of its rows are given anew");
+            tracing::warn!(table = %name, "its earlier rows cannot be compared any more: all of its rows are copied again");
             let definition = Definition {
                 database: String::new(),
                 statement: format!("TRUNCATE TABLE {name}"),
             };
-            self.define(&outlet, &definition, at).await?;
+            self.define(&record_encoder, &definition, at).await?;
         }
         let same = self.known.as_ref().is_some_and(|(known, _)| *known == now);
         if same && pasts.values().all(|past| *past == Past::Whole) {
             return self.round(to, &now).await;
         }
-        self.rows_behind(to, now, (&schemas, &tables), &pasts, outlet)
+        self.rows_behind(to, now, (&schemas, &tables), &pasts, record_encoder)
             .await
     }
 
@@ -385,14 +385,16 @@ impl<'s> Rounds<'s> {
 
     async fn define(
         &mut self,
-        outlet: &Outlet<'_>,
+        record_encoder: &RecordEncoder<'_>,
         definition: &Definition,
         at: ScnStatement,
     ) -> Result<(), Break> {
         if Some(at) > self.from.defined {
             self.from.defined = Some(at);
             let time_us = i64::try_from(at.scn / 1_000).unwrap_or(i64::MAX);
-            outlet.define(definition, self.from.clone(), time_us).await?;
+            record_encoder
+                .define(definition, self.from.clone(), time_us)
+                .await?;
         }
         Ok(())
     }
@@ -405,7 +407,7 @@ impl<'s> Rounds<'s> {
         now: Shape,
         (schemas, tables): (&[Arc<TableSchema>], &[Arc<TableSchema>]),
         pasts: &BTreeMap<TableName, Past>,
-        mut outlet: Outlet<'_>,
+        mut record_encoder: RecordEncoder<'_>,
     ) -> Result<Made, Break> {
         let mut compared: Compared = Vec::new();
         for schema in tables {
@@ -418,10 +420,12 @@ impl<'s> Rounds<'s> {
             from: self.from.scn,
             to,
         };
-        let done = self.compare_all(&mut compared, between, true, &mut outlet).await;
+        let done = self
+            .compare_all(&mut compared, between, true, &mut record_encoder)
+            .await;
         let failed = explicable(done)?;
         if self.was_defined(&now, failed.as_ref()).await? {
-            outlet.void().await?;
+            record_encoder.void().await?;
             return Ok(Made::Nothing);
         }
         if let Some(failure) = failed {
@@ -435,7 +439,7 @@ impl<'s> Rounds<'s> {
             self.from.shape.clear();
             self.known = None;
         }
-        self.finish(outlet, to).await?;
+        self.finish(record_encoder, to).await?;
         Ok(Made::Round)
     }
 }
@@ -475,7 +479,7 @@ async fn find_reading(conn: &mut Conn, table: Option<&TableName>) -> Result<Read
     let Some(table) = table.filter(|_| was_tried) else {
         return Ok(Reading::Difference);
     };
-    let scn = moment::current(conn).await?;
+    let scn = scn::current(conn).await?;
     let reading = match conn.query_drop(delta_probe(table, scn)).await {
         Ok(()) => Reading::Delta,
         Err(mysql_async::Error::Server(_)) => Reading::Difference,

@@ -6,7 +6,7 @@ use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::{CapturedTables, Failure, ScnPosition, TableName, codes};
 use oms_mysql::connection::{Side, failure};
 
-use super::moment;
+use super::scn;
 
 /// Storage of tables and of their partitions. A table that is truncated, rebuilt or made again under its name, and a
 /// partition that comes, goes or is truncated, has other numbers here.
@@ -84,7 +84,7 @@ pub(super) async fn storage(
     let query = format!("{STORAGE}{moment}{STORAGE_OF}{list}");
     let all: Vec<(String, String, String, String, String)> =
         conn.query(query).await.map_err(|e| match as_of {
-            Some(scn) => moment::explained(at_source(e), scn),
+            Some(scn) => scn::explained(at_source(e), scn),
             None => at_source(e),
         })?;
     for (database, table, part, kind, numbers) in all {
@@ -128,7 +128,7 @@ pub(super) async fn columns(conn: &mut Conn, tables: &CapturedTables, scn: u64) 
     let all: Vec<(String, String, String, i64, String)> = conn
         .query(query)
         .await
-        .map_err(|e| moment::explained(at_source(e), scn))?;
+        .map_err(|e| scn::explained(at_source(e), scn))?;
     for (database, table, name, nullable, ty) in all {
         let table = TableName::new(database, table);
         if tables.has(&table) {
@@ -208,7 +208,7 @@ impl Shape {
         }
         let names: Vec<String> = self.tables.keys().take(20).map(TableName::to_string).collect();
         let words = format!(
-            "since {then} at least one of the followed tables was redefined: {}",
+            "since {then} at least one of the captured tables was redefined: {}",
             names.join(", ")
         );
         Err(Failure::new(codes::src::REDEFINED, words))

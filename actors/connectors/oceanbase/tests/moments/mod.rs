@@ -282,7 +282,7 @@ async fn questions(t: &mut Table) {
     t.run(&["ROLLBACK"]).await;
 }
 
-/// Statements that define are noted once each, with the number of their commit, and taken back where rows do not fulfil them; the
+/// DDL statements are noted once each, with the number of their commit, and taken back where rows do not fulfil them; the
 /// dictionary can be read as it was.
 async fn statements(t: &mut Table) {
     t.make().await;

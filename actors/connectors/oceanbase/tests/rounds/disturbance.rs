@@ -1,4 +1,4 @@
-//! What else happens at a server: freezes, and statements that define.
+//! What else happens at a server: freezes, and DDL statements.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! A soak: what rounds give against what the writers know they wrote, under freezes and statements that define.
+//! A soak: what rounds give against what the writers know they wrote, under freezes and DDL statements.
 //!
 //! `ROUNDS_SECONDS` says for how long, `ROUNDS_SEED` repeats what writers and disturbances of an earlier run drew; how they
 //! meet in time differs from run to run. `ROUNDS_PAUSE`: seconds between two disturbances; a round that meets a redefinition is void, so more of them make fewer rounds.
@@ -81,7 +81,7 @@ async fn present(server: &Server) -> State {
     state
 }
 
-/// What becomes of statements that define.
+/// What becomes of DDL statements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Definitions {
     Stop,

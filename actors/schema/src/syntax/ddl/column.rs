@@ -51,7 +51,7 @@ impl Reader<'_> {
                 // Such bytes do not survive the conversion to the character set of the session.
                 return self
                     .c
-                    .refuse("(behind a default of binary type) a default of ASCII characters");
+                    .refuse("(after a default of binary type) a default of ASCII characters");
             }
             column.default = Some(value);
         } else if self.c.accept("ON UPDATE") {
@@ -171,7 +171,7 @@ impl Reader<'_> {
         self.c.expect("CHECK")?;
         let expression = self.expression()?;
         if expression.is_empty() {
-            return self.c.refuse("(in front of this) a condition");
+            return self.c.refuse("(before this) a condition");
         }
         let enforced = if self.c.accept("NOT ENFORCED") {
             false

@@ -5,7 +5,7 @@ use crate::{
     ColumnDefinition, ColumnKey, ColumnSpec, DataType, DefaultValue, Flavor, IntegerKind, SqlMode, syntax,
 };
 
-/// Types without anything behind them but a length.
+/// Types without anything after them but a length.
 const INTEGERS: &[(&str, IntegerKind)] = &[
     ("TINYINT", IntegerKind::TinyInt),
     ("INT1", IntegerKind::TinyInt),
@@ -177,7 +177,7 @@ impl Reader<'_> {
                 Some((precision, scale)) => (precision, scale.unwrap_or(0)),
             };
             let (Ok(precision), Ok(scale)) = (u8::try_from(precision), u8::try_from(scale)) else {
-                return self.c.refuse("(behind such digits) a decimal that exists");
+                return self.c.refuse("(after such digits) a decimal that exists");
             };
             column.ty = DataType::Decimal {
                 // Zero digits mean the default.
@@ -205,7 +205,7 @@ impl Reader<'_> {
             }
             let digits = match self.digits()? {
                 Some((total, Some(scale))) => Some((total, scale)),
-                Some(_) => return self.c.refuse("(behind one number) digits behind the point"),
+                Some(_) => return self.c.refuse("(after one number) digits after the point"),
                 None => None,
             };
             column.ty = real(!(is_real && self.context.real_as_float), digits);
@@ -234,7 +234,7 @@ impl Reader<'_> {
         Ok(true)
     }
 
-    /// `(total)` or `(total, behind the point)`.
+    /// `(total)` or `(total, after the point)`.
     fn digits(&mut self) -> Result<Option<(u32, Option<u32>)>> {
         if !self.c.accept_symbol("(") {
             return Ok(None);
@@ -270,7 +270,7 @@ impl Reader<'_> {
         } else if self.c.accept("YEAR") {
             match self.length::<u8>()? {
                 None | Some(4) => DataType::Year,
-                Some(_) => return self.c.refuse("(behind a year of two digits) year(4)"),
+                Some(_) => return self.c.refuse("(after a year of two digits) year(4)"),
             }
         } else if self.c.accept("TIME") {
             DataType::Time(self.length()?.unwrap_or(0))

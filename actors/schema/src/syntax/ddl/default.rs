@@ -23,7 +23,7 @@ impl Reader<'_> {
         if self.c.is_symbol(0, "(") {
             let inner = self.expression()?;
             if inner.is_empty() {
-                return self.c.refuse("(in front of this) an expression");
+                return self.c.refuse("(before this) an expression");
             }
             return Ok(DefaultValue::Expression(inner));
         }
@@ -50,7 +50,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Texts one behind another are one.
+    /// Texts one after another are one.
     fn texts(&mut self) -> Result<String> {
         let mut all = self.c.text()?;
         while let TokenKind::Text(more) = &self.c.peek().kind {
@@ -76,7 +76,7 @@ impl Reader<'_> {
                     Ok(DefaultValue::Text(value))
                 }
                 () if is_introducer => Ok(DefaultValue::Expression(format!("{word}{}", text(&value)))),
-                () => self.c.refuse("(behind such a text) a default"),
+                () => self.c.refuse("(after such a text) a default"),
             };
         }
         if word.starts_with('_')

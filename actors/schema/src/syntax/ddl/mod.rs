@@ -86,9 +86,7 @@ impl Reader<'_> {
                 Ok(TableName::new(database.to_lowercase(), first))
             }
             Some(database) => Ok(TableName::new(database, first)),
-            None => self
-                .c
-                .refuse("(behind a table, without a default database) a dot"),
+            None => self.c.refuse("(after a table, without a default database) a dot"),
         }
     }
 
@@ -136,7 +134,7 @@ impl Reader<'_> {
             Err(_) => self.c.name()?,
         };
         if !is_plain(&name) {
-            return self.c.refuse("(behind such a name) a character set or collation");
+            return self.c.refuse("(after such a name) a character set or collation");
         }
         Ok(name.to_ascii_lowercase())
     }
@@ -145,7 +143,7 @@ impl Reader<'_> {
     fn plain_word(&mut self) -> Result<String> {
         let name = self.c.name()?;
         if !is_plain(&name) {
-            return self.c.refuse("(behind such a name) a known word");
+            return self.c.refuse("(after such a name) a known word");
         }
         Ok(name)
     }

@@ -97,7 +97,7 @@ const KINDS: &[(&str, OtherKind)] = &[
     ("HELP", OtherKind::Query),
 ];
 
-/// What may stand behind CREATE or ALTER with its attributes.
+/// What may stand after CREATE or ALTER with its attributes.
 const DEFINED: &[(&str, OtherKind)] = &[
     ("AGGREGATE FUNCTION", OtherKind::Routine),
     ("FUNCTION", OtherKind::Routine),
@@ -151,7 +151,7 @@ impl Reader<'_> {
         Some(other)
     }
 
-    /// What is known of the trigger that is created: its table stands behind the first ON. Its name cannot be ON
+    /// What is known of the trigger that is created: its table stands after the first ON. Its name cannot be ON
     /// without quotes.
     fn trigger(&mut self) -> Option<Trigger> {
         let mark = self.c.mark();
@@ -189,7 +189,7 @@ impl Reader<'_> {
         self.c.back_to(mark);
     }
 
-    /// The token behind OR REPLACE and DEFINER.
+    /// The token after OR REPLACE and DEFINER.
     fn behind_attributes(&self, mut at: usize) -> usize {
         if self.c.is_word(at, "OR") && self.c.is_word(at + 1, "REPLACE") {
             at += 2;

@@ -94,7 +94,7 @@ impl Reader<'_> {
         })
     }
 
-    /// `ALGORITHM` and `LOCK` behind CREATE INDEX and DROP INDEX.
+    /// `ALGORITHM` and `LOCK` after CREATE INDEX and DROP INDEX.
     fn lock_options(&mut self) -> Result<()> {
         while self.c.accept("ALGORITHM") || self.c.accept("LOCK") {
             self.c.accept_symbol("=");

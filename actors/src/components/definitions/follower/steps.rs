@@ -9,8 +9,8 @@ use super::{
     super::{
         entry::{DdlEntry, EntryState, EntryStep},
         followed::without_phase,
-        judgement::{kind, shortened},
         selection::TakenNames,
+        verdict::{kind, shortened},
     },
     Follower,
 };

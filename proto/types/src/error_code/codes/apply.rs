@@ -8,7 +8,7 @@ area! {
         "An insert of the source met a row with the same key at the destination.",
         "Somebody else writes to the destination. Verify the table, repair it with the correction statements, then resume.";
     DDL_NOT_FOLLOWED = "OMS-APPLY-0003", StopAndAsk, "a table of the project was changed by DDL",
-        "The source executed a statement that changes the definition of a migrated table; this project does not follow DDL.",
+        "The source executed a statement that changes the definition of a migrated table; this project does not replicate DDL.",
         "Apply the change to the destination by hand if it is wanted, then recreate the project, or exclude the table.";
     FENCED = "OMS-APPLY-0004", Fenced, "another owner has taken over",
         "A newer owner of this component has claimed the destination.",
@@ -17,7 +17,7 @@ area! {
         "The connection to the destination broke while a transaction was being committed.",
         "Nothing: the component claims again and reads from the destination what was committed.";
     POSITION_BEHIND_STORE = "OMS-APPLY-0006", StopAndAsk, "the change log does not reach back to the checkpoint",
-        "The Store no longer holds the changes that follow the destination's checkpoint.",
+        "The Store no longer holds the changes after the destination's checkpoint.",
         "If the source still has its log the Store can start from the checkpoint; otherwise import the tables again.";
     PARTIAL_IMAGE = "OMS-APPLY-0007", StopAndAsk, "a change does not carry the columns it needs",
         "The source writes partial row images (binlog_row_image other than FULL), or leaves generated columns out, and a column that is needed here is absent.",
@@ -26,16 +26,16 @@ area! {
         "An invariant of the applier was broken.",
         "Report it with the component's log.";
     POSITION_NOT_COMPARABLE = "OMS-APPLY-0009", StopAndAsk, "two positions of the source cannot be compared",
-        "Whether a change lies before or behind a snapshot or stop position cannot be told, because another server answers and neither position names its transactions.",
+        "Whether a change lies before or after a snapshot or stop position cannot be told, because another server answers and neither position names its transactions.",
         "Point the data source at the server that the positions belong to, enable GTID mode, or import the tables again.";
-    DDL_UNDECIDED = "OMS-APPLY-0011", StopAndAsk, "a statement that defines tables waits for a decision",
+    DDL_UNDECIDED = "OMS-APPLY-0011", StopAndAsk, "a DDL statement waits for a decision",
         "The source executed a statement that changes what is migrated, and it cannot be carried over as it is, or the destination refused what it became.",
-        "Look at it with `omsnode project ddl list`. Mend the cause at the destination and resume, or say what is to be executed instead (`project ddl edit`), or leave the change out (`project ddl skip`), then resume.";
+        "Look at it with `omsnode project ddl list`. Fix the cause at the destination and resume, or say what is to be executed instead (`project ddl edit`), or leave the change out (`project ddl skip`), then resume.";
     DDL_TOO_EARLY = "OMS-APPLY-0012", StopAndAsk, "a table was redefined before its changes could be applied",
-        "The source executed a statement that changes the definition of a migrated table after capture began and before incremental synchronization did. In which shape rows were copied cannot be told.",
+        "The source executed a statement that changes the definition of a migrated table after capture began and before incremental synchronization did. Under which definition rows were copied cannot be told.",
         "Make a new project, and change no definitions of its tables until it synchronizes incrementally.";
     DDL_STATE_DAMAGED = "OMS-APPLY-0013", StopAndAsk, "the recorded definitions of the source cannot be read",
-        "The records of incremental synchronization at the destination that hold the followed definitions are incomplete, changed, or were written by another version.",
+        "The records of incremental synchronization at the destination that hold the tracked table definitions are incomplete, changed, or were written by another version.",
         "Restore the hidden database of the destination together with its data, or make a new project.";
     CONFLICT = "OMS-APPLY-0014", StopAndAsk, "a row was changed at both ends and no rule decides",
         "The project has a rule for conflicts that does not decide about this one, or that cannot be kept for one of its tables.",

@@ -6,27 +6,27 @@ area! {
         "Start the missing nodes; `omsnode node list` shows them.";
     METADATA_CORRUPT = "OMS-CLUSTER-0002", StopAndAsk, "the metadata store is damaged",
         "The files of the node's metadata do not pass their checks.",
-        "Restore the node's data folder from a backup, or let the node join again with an empty one.";
-    DATA_DIR_IN_USE = "OMS-CLUSTER-0003", StopAndAsk, "the data folder is in use",
-        "Another omsnode process has locked the data folder.",
+        "Restore the node's data directory from a backup, or let the node join again with an empty one.";
+    DATA_DIR_IN_USE = "OMS-CLUSTER-0003", StopAndAsk, "the data directory is in use",
+        "Another omsnode process has locked the data directory.",
         "Stop the other process, or start this one with another `--data-dir`.";
     WRONG_CLUSTER = "OMS-CLUSTER-0004", StopAndAsk, "the peer belongs to another cluster",
         "The cluster id of the message differs from this node's.",
         "Check the addresses of the peers.";
     UNSUPPORTED_FORMAT = "OMS-CLUSTER-0005", StopAndAsk, "the data was written by another version",
-        "The data folder has a format version that this binary does not know.",
+        "The data directory has a format version that this binary does not know.",
         "Start the version of omsnode that wrote it, or a newer one.";
     DISK_FULL = "OMS-CLUSTER-0006", Retry, "the disk of the metadata is full",
-        "The node's data folder has no space left.",
+        "The node's data directory has no space left.",
         "Free space; the node continues by itself.";
     METADATA_IO = "OMS-CLUSTER-0007", StopAndAsk, "the metadata store cannot be read or written",
-        "The operating system refused a file operation in the node's data folder, or an earlier write failed.",
+        "The operating system refused a file operation in the node's data directory, or an earlier write failed.",
         "Look at the file and the reason in the message, repair the disk or the permissions, then restart the node.";
     METADATA_TOO_LARGE = "OMS-CLUSTER-0008", StopAndAsk, "a metadata record is too large",
         "One change of metadata is larger than the cluster replicates.",
         "Split the change: fewer tables or shorter texts in one project.";
-    WRONG_NODE = "OMS-CLUSTER-0009", StopAndAsk, "the data folder or address belongs to another node",
-        "The node id or cluster id in the data folder or in a message is not this node's.",
+    WRONG_NODE = "OMS-CLUSTER-0009", StopAndAsk, "the data directory or address belongs to another node",
+        "The node id or cluster id in the data directory or in a message is not this node's.",
         "Start the node with its own `--data-dir`, or correct the configured ids and addresses.";
     OUTCOME_UNKNOWN = "OMS-CLUSTER-0010", StopAndAsk, "it is not known whether the change was made",
         "The leader was lost or did not answer in time after the change had been handed to it.",
@@ -51,7 +51,7 @@ area! {
         "Correct the node's `advertise` address, or remove the other node (`omsnode node remove`) if it is gone.";
     NODE_REMOVED = "OMS-CLUSTER-0017", StopAndAsk, "the node was removed from the cluster",
         "Somebody removed this node for good; its id is never used again.",
-        "Start it with an empty data folder and let it join with a new token.";
+        "Start it with an empty data directory and let it join with a new token.";
     COMPONENT_FROZEN = "OMS-CLUSTER-0018", StopAndAsk, "the component is frozen",
         "Somebody froze it to its node, and the message says why.",
         "Unfreeze it with `omsnode component unfreeze`, or leave it where it is.";
@@ -67,22 +67,22 @@ area! {
     VERSION_MISMATCH = "OMS-CLUSTER-0030", StopAndAsk, "this version of omsnode cannot join the cluster",
         "The new node's version is too far from those of the cluster's nodes: it lacks what they all can do, or is more than one step ahead.",
         "Install the version that `omsnode node list` shows for the cluster's nodes.";
-    FOLDER_NOT_EMPTY = "OMS-CLUSTER-0031", StopAndAsk, "the data folder is not empty",
-        "A node joins with an empty data folder; something else lies in this one.",
+    FOLDER_NOT_EMPTY = "OMS-CLUSTER-0031", StopAndAsk, "the data directory is not empty",
+        "A node joins with an empty data directory; something else lies in this one.",
         "Choose another `--data-dir`, or move away what lies there.";
     SEED_UNREACHABLE = "OMS-CLUSTER-0032", Retry, "no node of the cluster answers",
         "None of the named addresses could be reached, or none of their nodes could reach a leader.",
         "Check the addresses, that the nodes run, and that the network lets this machine through; then join again.";
     SUPERSEDED = "OMS-CLUSTER-0033", StopAndAsk, "another process runs as this node",
-        "A copy of the data folder was started elsewhere, and registered later than this process.",
-        "Stop one of them for good; a second node needs an empty data folder and a token.";
+        "A copy of the data directory was started elsewhere, and registered later than this process.",
+        "Stop one of them for good; a second node needs an empty data directory and a token.";
     NOT_A_NODE = "OMS-CLUSTER-0034", StopAndAsk, "the caller is no node of this cluster",
         "Nodes prove to each other that they have the cluster's key; this caller did not.",
-        "If it is a node, let it join the cluster anew, or look whether its file `secret.key` is that of the other nodes.";
+        "If it is a node, let it join the cluster again, or look whether its file `secret.key` is that of the other nodes.";
     BACKUP_INVALID = "OMS-CLUSTER-0050", StopAndAsk, "the backup file cannot be used",
         "The file is cut, altered, of another version, or not a backup of the metadata; or the key has the wrong length.",
         "Use a whole file that `omsnode admin backup` wrote, and the file `secret.key` of a node of that cluster.";
-    RECOVERY_IMPOSSIBLE = "OMS-CLUSTER-0051", StopAndAsk, "the folder holds nothing to recover",
-        "The data folder is not that of a node that was in a cluster, or its metadata is missing.",
-        "Name the data folder of a node of the lost cluster with `--data-dir`.";
+    RECOVERY_IMPOSSIBLE = "OMS-CLUSTER-0051", StopAndAsk, "the directory holds nothing to recover",
+        "The data directory is not that of a node that was in a cluster, or its metadata is missing.",
+        "Name the data directory of a node of the lost cluster with `--data-dir`.";
 }

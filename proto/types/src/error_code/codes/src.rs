@@ -22,7 +22,7 @@ area! {
     LOG_FORMAT = "OMS-SRC-0007", StopAndAsk, "the source does not log rows",
         "binlog_format is STATEMENT or MIXED, or a statement that may change a migrated table, itself or through a trigger, view or function, was logged as text.",
         "Set binlog_format=ROW for all sessions at the source. A statement that changed a migrated table is not applied: import the tables again. If the message names a GRANT, run it and resume.";
-    LOG_PURGED = "OMS-SRC-0008", StopAndAsk, "the source no longer has the log that follows the position",
+    LOG_PURGED = "OMS-SRC-0008", StopAndAsk, "the source no longer has the log after the position",
         "The binary log files that hold the next changes were purged.",
         "Import the tables again; keep the log longer at the source (binlog_expire_logs_seconds, expire_logs_days; of OceanBase undo_retention). The message names the missing range. A project from OceanBase goes on by comparing all rows: `omsnode project set PROJECT incremental.lost_changes=reconcile`, then `omsnode project resume PROJECT`.";
     UNKNOWN_EVENT = "OMS-SRC-0009", StopAndAsk, "an event of the log is not known",
@@ -55,14 +55,14 @@ area! {
     KEYS_COLLIDE = "OMS-SRC-0018", StopAndAsk, "keys are in several of the tables that are merged into one",
         "Rows of different source tables have the same key, and go to the same destination table: it can hold only one of them.",
         "Give the rows other keys at the source, move the tables to tables of their own, or leave rows out with `filter`; then resume and verify: a row whose key another one gave up since the project began may be missing and is reported.";
-    REDEFINED = "OMS-SRC-0019", StopAndAsk, "a table was redefined while it was followed",
-        "A source that is read in rounds compares the rows of two moments. Between them a table or a partition of it was truncated, dropped, rebuilt or renamed, or its columns were changed: the difference of the rows would not be what happened.",
+    REDEFINED = "OMS-SRC-0019", StopAndAsk, "a table was redefined while it was captured",
+        "A source that is polled compares the rows at two SCNs. Between them a table or a partition of it was truncated, dropped, rebuilt or renamed, or its columns were changed: the difference of the rows would not be what happened.",
         "Everything up to the position is captured and is applied. Give the destination's tables the new definition, if columns changed; then `omsnode project set PROJECT incremental.lost_changes=reconcile` and `omsnode project resume PROJECT`: all rows are compared, and the project goes on from there.";
-    ROUND_INCONSISTENT = "OMS-SRC-0020", StopAndAsk, "the rows of a round do not add up",
-        "The number of rows before a round, what was found inserted and deleted, and the number of rows behind it contradict each other. Nothing of the round is applied.",
+    ROUND_INCONSISTENT = "OMS-SRC-0020", StopAndAsk, "the rows of a polling cycle do not add up",
+        "The number of rows before a polling cycle, what was found inserted and deleted, and the number of rows after it contradict each other. Nothing of the cycle is applied.",
         "Compare the table with full verification and report what the message says.";
-    MARK_TOO_LATE = "OMS-SRC-0021", StopAndAsk, "a mark comes behind what it is to mark",
-        "A transaction that the other direction of this link wrote into this source shows itself as such only behind some of its changes, which were handed on already. Every such transaction changes the fence table first; a proxy or the server must have changed the order.",
+    MARK_TOO_LATE = "OMS-SRC-0021", StopAndAsk, "the loop-prevention marker came after the transaction's row changes",
+        "A transaction that the other direction of this link wrote into this source shows itself as such only after some of its changes, which were handed on already. Every such transaction changes the fence table first; a proxy or the server must have changed the order.",
         "Nothing of the transaction was applied. Say what stands between omsnode and the database, and report the message; release the reverse project to go on in one direction.";
     XA_PREPARE_MISSING = "OMS-SRC-0022", StopAndAsk, "the changes of a committed XA transaction are not in the log",
         "The log holds an XA COMMIT, but the file with its XA PREPARE, which holds the changes, was purged, or they were not logged.",

@@ -1,12 +1,12 @@
 //! Switchovers.
 
 area! {
-    BEHIND = "OMS-SWITCH-0001", StopAndAsk, "the destination is too far behind",
+    BEHIND = "OMS-SWITCH-0001", StopAndAsk, "the destination's lag is too high",
         "What was in the source's log when the precheck began was not at the destination within the allowed lag.",
         "Wait until the lag has fallen (`omsnode project watch`) and `omsnode project switchover retry`. Who accepts a longer \
          stop of writes skips the precheck by name; nothing is lost by that, because the drain waits for everything.";
     SOURCE_WRITTEN = "OMS-SWITCH-0002", StopAndAsk, "the source was written after its writes had been stopped",
-        "The source's log holds changes of the project's tables behind the stop position: somebody still writes there. The \
+        "The source's log holds changes of the project's tables after the stop position: somebody still writes there. The \
          message names tables and positions. Synchronization goes on, so that these changes arrive, too.",
         "Find and stop the writer (jobs, events, consoles), then confirm again: `omsnode project switchover confirm PROJECT \
          writes-stopped`, or `retry` where the source is set read-only.";
@@ -18,11 +18,10 @@ area! {
         "The account may not change `read_only`, or a transaction or lock at the source kept it from being set.",
         "Grant READ_ONLY ADMIN (MariaDB), SYSTEM_VARIABLES_ADMIN (MySQL) or SUPER, end what blocks, and `omsnode project switchover retry`; or \
          cancel, begin without `--set-read-only` and stop the writers yourself.";
-    NO_WAY_BACK = "OMS-SWITCH-0005", StopAndAsk, "changes of the destination cannot come back",
+    NO_REVERSE = "OMS-SWITCH-0005", StopAndAsk, "changes of the destination cannot come back",
         "The project that brings changes of the destination back to the source cannot be made, or does not run. The message says what \
          keeps it.",
-        "Fix that and `omsnode project switchover retry`. Who needs no way back leaves it out by name: `skip PROJECT way-back`, or \
-         before writes are stopped `cancel` and `start --without-way-back REASON`.";
+        "Fix that and `omsnode project switchover retry`. If you need no reverse replication, skip it: `skip PROJECT reverse`, or before writes are stopped `cancel` and `start --no-reverse REASON`.";
     PROGRAMS_HIDDEN = "OMS-SWITCH-0006", StopAndAsk, "triggers, routines or events may be hidden from the account",
         "Servers show triggers, routines and events only to accounts with privileges on them. What is not seen would be missing at the \
          destination, and an unseen trigger would change the rows that omsnode writes.",

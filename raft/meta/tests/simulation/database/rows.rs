@@ -106,7 +106,7 @@ impl Rows {
         Ok(())
     }
 
-    /// Somebody spoils a row that no transaction will mend.
+    /// Somebody spoils a row that no transaction will fix.
     pub(crate) fn damage(&mut self, key: u64) {
         self.set(key, 7);
         self.damaged.insert(key);

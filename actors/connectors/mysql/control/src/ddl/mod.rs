@@ -1,4 +1,4 @@
-//! Both servers, as following definitions asks them.
+//! Both servers, as DDL replication asks them.
 
 mod outline;
 mod time_zone;
@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use mysql_async::{Conn, prelude::Queryable as _};
-use oms_connector::{DefinitionPorts, SourceDefinitions, SourceFacts, ZoneFacts};
+use oms_connector::{DdlPorts, SourceDefinitions, SourceFacts, ZoneFacts};
 use oms_core::{Failure, Source, TableName, codes};
 use oms_mysql::{
     catalog::{Catalog, ObjectType, outline},
@@ -39,7 +39,7 @@ fn comment_version(text: &str) -> u32 {
 }
 
 /// Whether this version of MariaDB marks the DDL of sessions with `explicit_defaults_for_timestamp`, so that DDL
-/// without the mark ran without it.
+/// without the marker ran without it.
 fn logs_explicit_timestamps(version: u32) -> bool {
     matches!(version, 100_517..100_600 | 100_609..100_700 | 100_705..100_800 | 100_804..100_900 | 100_902..)
 }
@@ -71,7 +71,7 @@ impl Definitions {
 }
 
 #[async_trait]
-impl DefinitionPorts for Definitions {
+impl DdlPorts for Definitions {
     async fn facts(&self) -> Result<SourceFacts, Failure> {
         let (mut conn, info) = self.at_source().await?;
         let traits = source_traits(&mut conn, &info).await?;

@@ -1,4 +1,4 @@
-//! Names, character sets and collations in the text of a program, as the destination has them.
+//! Names, character sets and collations in the text of a routine, as the destination has them.
 
 use std::collections::BTreeSet;
 
@@ -16,11 +16,11 @@ const CHARSETS: [&str; 21] = [
     "tis620", "mac", "armscii8", "dec8", "geostd8", "hp8", "keybcs2", "swe7",
 ];
 
-/// Rewrites the text of one program.
+/// Rewrites the text of one routine.
 pub(super) struct Rewriter<'a> {
     program: &'a ProgramDefinition,
     target: &'a Target,
-    /// The program's database at the destination.
+    /// The routine's database at the destination.
     database: &'a str,
     notes: BTreeSet<String>,
 }

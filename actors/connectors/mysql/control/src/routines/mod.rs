@@ -29,7 +29,7 @@ pub(crate) struct Target {
     destination_folds: bool,
     charsets: BTreeSet<String>,
     collations: BTreeSet<String>,
-    /// MySQL 8 has removed the mode NO_AUTO_CREATE_USER, which means nothing for a program that creates no accounts.
+    /// MySQL 8 has removed the mode NO_AUTO_CREATE_USER, which means nothing for a routine that creates no accounts.
     lacks_auto_create_user: bool,
     /// Columns that are renamed or left out, with their tables at the source.
     pub(crate) changed_columns: Vec<(TableName, String)>,
@@ -70,14 +70,14 @@ impl Target {
         Some(self.renames.table(from))
     }
 
-    /// The database that a program is created in: a trigger is where its table is.
+    /// The database that a routine is created in: a trigger is where its table is.
     pub(crate) fn database_of(&self, program: &ProgramDefinition) -> String {
         let table = self.table(&program.database, &program.table);
         table.map_or_else(|| self.database(&program.database), |t| t.database)
     }
 }
 
-/// How a program is created at the destination.
+/// How a routine is created at the destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Rendered {
     /// To be executed before it. They change the session's database, `sql_mode`, collation and time zone.
@@ -103,7 +103,7 @@ fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\\', "").replace('\'', "''"))
 }
 
-/// The program for the destination.
+/// The routine for the destination.
 ///
 /// # Errors
 /// Why only a user can port it.
@@ -172,7 +172,7 @@ pub(crate) fn guarded(trigger: &ProgramDefinition) -> Option<ProgramDefinition> 
     })
 }
 
-/// Whether a program of the destination does what `rendered`, made of `program`, would. Spelling and character sets do not count.
+/// Whether a routine of the destination does what `rendered`, made of `routine`, would. Spelling and character sets do not count.
 pub(crate) fn is_same(program: &ProgramDefinition, rendered: &Rendered, there: &ProgramDefinition) -> bool {
     let wanted = ProgramDefinition {
         statement: rendered.statement(None),
@@ -189,7 +189,7 @@ pub(crate) fn timing(trigger: &ProgramDefinition) -> String {
     Parts::of(trigger).map(|p| p.timing()).unwrap_or_default()
 }
 
-/// A table or database that the program names and the destination does not have.
+/// A table or database that the routine names and the destination does not have.
 pub(crate) fn absent_name(program: &ProgramDefinition, target: &Target) -> Option<String> {
     body::absent_name(program, target, Parts::of(program)?.body())
 }

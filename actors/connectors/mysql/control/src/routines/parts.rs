@@ -1,4 +1,4 @@
-//! Where the name, the header and the body are in what `SHOW CREATE` prints of a program.
+//! Where the name, the header and the body are in what `SHOW CREATE` prints of a routine.
 
 use oms_mysql::catalog::ProgramDefinition;
 use oms_sql::{Token, TokenKind};

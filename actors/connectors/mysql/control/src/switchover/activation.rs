@@ -21,7 +21,7 @@ const NO_TRIGGER: u16 = 1360;
 /// `ER_EVENT_DOES_NOT_EXIST`.
 const NO_EVENT: u16 = 1539;
 
-/// The saved programs of a kind, with their items.
+/// The saved routines of a kind, with their items.
 fn saved<'e>(ends: &'e Ends, kind: &str) -> Vec<(&'e SwitchoverItem, &'e SavedProgram)> {
     let all = ends.items().iter().filter_map(|i| Some((i, i.program.as_ref()?)));
     all.filter(|(_, p)| p.kind == kind).collect()
@@ -136,7 +136,7 @@ pub(super) async fn activate(ends: &Ends) -> Result<ObjectsReport, Failure> {
     let mut source = Server::open(&ends.source, Side::Source).await?;
     let mut destination = Server::open(&ends.destination, Side::Destination).await?;
     let mut left = Vec::new();
-    let (guarded, dropped) = match ends.has_way_back() {
+    let (guarded, dropped) = match ends.has_reverse() {
         true => guard_triggers(ends, &mut left).await?,
         false => (0, 0),
     };

@@ -1,4 +1,4 @@
-//! Makes the destination ready for applications, once nothing is applied there any more: counters, accounts and programs.
+//! Makes the destination ready for applications, once nothing is applied there any more: counters, accounts and routines.
 //!
 //! The source is only read. All of it may be done again: what is there already is recognized.
 
@@ -26,7 +26,7 @@ pub(super) async fn create(ends: &Ends) -> Result<ObjectsReport, Failure> {
     let mut items = Vec::new();
     let raised = counters::raise(ends, &mut source, &mut items).await?;
     counters::advance_sequences(ends, &mut source, &mut destination, &mut items).await?;
-    // Before programs, whose definers they may be.
+    // Before routines, whose definers they may be.
     let listed = accounts::list(ends, &mut source, &destination).await?;
     let created = match ends.switchover().is_some_and(|s| s.move_accounts) {
         true => Some(accounts::create(ends, &listed, &mut source, &mut destination).await?),
@@ -106,7 +106,7 @@ fn settle_former(ends: &Ends, items: &mut Vec<SwitchoverItem>) {
     {
         let kind = former.name.split('/').next().unwrap_or_default();
         items.push(match kind {
-            // Whether it was dropped for good or only for the way back, the user knows.
+            // Whether it was dropped for good or only for the reverse project, the user knows.
             "trigger" | "event" | "function" | "procedure" => SwitchoverItem {
                 what: format!("create the {kind} at the destination, if applications need it there"),
                 error: "the source had it at the precheck, and does not show it any more".to_owned(),
@@ -126,7 +126,7 @@ fn settle_former(ends: &Ends, items: &mut Vec<SwitchoverItem>) {
 struct Creator {
     /// For reading.
     destination: Server,
-    /// Gets the settings of each program.
+    /// Gets the settings of each routine.
     session: Server,
     /// Those of the destination, as `user@host`.
     accounts: BTreeSet<String>,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use oms_core::{Failure, TableName};
 use oms_mysql::catalog::{Program, ProgramDefinition};
-use oms_plan::{choices, items};
+use oms_plan::{items, transforms};
 use oms_proto::{
     meta::QualifiedName,
     v1::{SavedProgram, SwitchoverItem},
@@ -17,7 +17,7 @@ use crate::{
     server::Server,
 };
 
-/// One program.
+/// One routine.
 pub(super) struct Planned {
     /// The name of its item.
     pub(super) name: String,
@@ -79,7 +79,7 @@ async fn target(
     let mut target = Target::new(renames, &source.info, &destination.info);
     let spec = ends.record.public.as_ref().and_then(|p| p.spec.as_ref());
     for (table, shape) in spec
-        .map(|s| choices(s, &ends.record.selection))
+        .map(|s| transforms(s, &ends.record.selection))
         .unwrap_or_default()
     {
         let mut changed = shape.omitted;
@@ -113,7 +113,7 @@ async fn target(
     Ok(target)
 }
 
-/// The programs, in the order in which they are created.
+/// The routines, in the order in which they are created.
 pub(super) async fn programs(
     ends: &Ends,
     source: &mut Server,

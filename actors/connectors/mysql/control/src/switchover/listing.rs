@@ -17,7 +17,7 @@ use super::{
 };
 use crate::server::Server;
 
-/// Lists programs and accounts, so that the user can take any of them over before writes are stopped.
+/// Lists routines and accounts, so that the user can take any of them over before writes are stopped.
 pub(super) async fn list(ends: &Ends) -> Result<ObjectsReport, Failure> {
     let mut source = Server::open(&ends.source, Side::Source).await?;
     let mut destination = Server::open(&ends.destination, Side::Destination).await?;
@@ -45,7 +45,7 @@ pub(super) async fn list(ends: &Ends) -> Result<ObjectsReport, Failure> {
     })
 }
 
-/// For each end where programs may be hidden from the account: what is missing, and the GRANT. Nothing where the project's
+/// For each end where routines may be hidden from the account: what is missing, and the GRANT. Nothing where the project's
 /// spec skips that item.
 pub(super) async fn hidden_programs(ends: &Ends) -> Result<Vec<String>, Failure> {
     let spec = ends.record.public.as_ref().and_then(|p| p.spec.as_ref());
@@ -73,7 +73,7 @@ pub(super) async fn hidden_programs(ends: &Ends) -> Result<Vec<String>, Failure>
     Ok(all)
 }
 
-/// Where the precheck was skipped for another reason, the user has not been told yet that programs may be hidden.
+/// Where the precheck was skipped for another reason, the user has not been told yet that routines may be hidden.
 pub(super) async fn hidden_item(ends: &Ends) -> Result<Option<SwitchoverItem>, Failure> {
     let mut skips = ends.switchover().into_iter().flat_map(|s| &s.skips);
     if skips.any(|skip| {
@@ -94,14 +94,14 @@ pub(super) async fn hidden_item(ends: &Ends) -> Result<Option<SwitchoverItem>, F
     }))
 }
 
-/// The programs that belong to what moves, for a switchover that began below feature level 7 and moves none itself.
+/// The routines that belong to what moves, for a switchover that began below feature level 7 and moves none itself.
 pub(super) async fn items_for_user(ends: &Ends) -> Result<Vec<SwitchoverItem>, Failure> {
     let tables = ends.tables();
     let databases: BTreeSet<&str> = tables.iter().map(|t| t.database.as_str()).collect();
     let mut source = Server::open(&ends.source, Side::Source).await?;
     let mut catalog = source.catalog();
     let mut items = Vec::new();
-    let comes_back = ends.has_way_back();
+    let comes_back = ends.has_reverse();
     let mut add = |kind: &str, database: &str, name: &str| {
         let mut what =
             format!("create the {kind} `{name}` at the destination, if applications need it there");

@@ -3,7 +3,7 @@
 use oms_mysql::catalog::ProgramDefinition;
 use oms_proto::v1::SavedProgram;
 
-/// A program as the metadata keeps it.
+/// A routine as the metadata keeps it.
 pub(super) fn record(program: ProgramDefinition, destination_database: String) -> SavedProgram {
     SavedProgram {
         kind: program.kind,
@@ -21,7 +21,7 @@ pub(super) fn record(program: ProgramDefinition, destination_database: String) -
     }
 }
 
-/// A saved program as it was read.
+/// A saved routine as it was read.
 pub(super) fn definition(program: SavedProgram) -> ProgramDefinition {
     ProgramDefinition {
         kind: program.kind,

@@ -5,7 +5,7 @@ use oms_core::{Failure, RowOp, codes};
 use super::action::{Action, Values, condition, values};
 use crate::sink::{
     applier::{Matching, add_all},
-    packet::{Expect, Origin, Outlet as _, Packet},
+    packet::{Expect, Origin, Packet, RecordEncoder as _},
     plan::Plans,
     session::{Session, impossible},
     statement::Statement,

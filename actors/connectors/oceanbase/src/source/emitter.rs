@@ -3,7 +3,7 @@
 use super::{
     baselines::{Baselines, KEYS},
     batch::Change,
-    outlet::{Gone, Outlet},
+    record_encoder::{Gone, RecordEncoder},
     round::Break,
     statement::{Between, Scope},
 };
@@ -13,24 +13,24 @@ const WAITING_BYTES: usize = 4 << 20;
 
 /// Gives changes. Only where another direction writes, too, some of them wait for a moment.
 #[derive(Debug)]
-pub(super) struct Giver<'g, 's> {
+pub(super) struct Emitter<'g, 's> {
     scope: &'g Scope,
-    outlet: &'g mut Outlet<'s>,
+    record_encoder: &'g mut RecordEncoder<'s>,
     /// `None`: the other end has what the rows were at the beginning.
     baselines: Option<Baselines<'g>>,
     waiting: Vec<Change>,
     waiting_bytes: usize,
 }
 
-impl<'g, 's> Giver<'g, 's> {
+impl<'g, 's> Emitter<'g, 's> {
     pub(super) fn new(
         scope: &'g Scope,
-        outlet: &'g mut Outlet<'s>,
+        record_encoder: &'g mut RecordEncoder<'s>,
         baselines: Option<Baselines<'g>>,
     ) -> Self {
         Self {
             scope,
-            outlet,
+            record_encoder,
             baselines,
             waiting: Vec::new(),
             waiting_bytes: 0,
@@ -38,7 +38,7 @@ impl<'g, 's> Giver<'g, 's> {
     }
 
     async fn push(&mut self, change: &Change) -> Result<(), Gone> {
-        self.outlet.push(&self.scope.table, change).await
+        self.record_encoder.push(&self.scope.table, change).await
     }
 
     /// Gives as deleted what came by the other direction and went by somebody else between the two moments.
@@ -49,13 +49,13 @@ impl<'g, 's> Giver<'g, 's> {
         let keys = baselines.come_and_gone(between).await?;
         for some in keys.chunks(KEYS) {
             for change in baselines.gone(some).await? {
-                self.outlet.push(&self.scope.table, &change).await?;
+                self.record_encoder.push(&self.scope.table, &change).await?;
             }
         }
         Ok(())
     }
 
-    /// Gives a change, when [`Giver::flush`] is called at the latest. `moved`: the row was given as deleted before, so it comes as a new one.
+    /// Gives a change, when [`Emitter::flush`] is called at the latest. `moved`: the row was given as deleted before, so it comes as a new one.
     pub(super) async fn give(&mut self, change: Change, moved: bool) -> Result<(), Break> {
         let change = match change {
             Change::Update { after, .. } if moved => {

@@ -11,7 +11,7 @@ pub(crate) type Notes = Arc<Mutex<BTreeMap<String, Bytes>>>;
 
 /// A component's notes under a claim, and the lane over which they are written while others carry changes.
 #[derive(Debug)]
-pub(crate) struct Notebook {
+pub(crate) struct StateStore {
     claim: Arc<dyn MessageClaim>,
     lane: LaneId,
     notes: Notes,
@@ -19,7 +19,7 @@ pub(crate) struct Notebook {
     turn: tokio::sync::Mutex<()>,
 }
 
-impl Notebook {
+impl StateStore {
     /// Of a claim that has this lane, which nobody else uses.
     pub(crate) fn new(claim: Arc<dyn MessageClaim>, lane: LaneId) -> Self {
         let notes = Arc::new(Mutex::new(claim.notes().clone()));

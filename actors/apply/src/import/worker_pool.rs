@@ -10,7 +10,7 @@ use tokio::{sync::watch, task::JoinSet, time::MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::{ImportTuning, Workers, pass::Pass};
-use crate::{ClimbConfig, Climber, Sample, Strain};
+use crate::{AdaptiveConcurrency, AdaptiveConfig, Sample, Strain};
 
 /// How often throughput is looked at.
 const SAMPLE: Duration = Duration::from_secs(1);
@@ -18,29 +18,29 @@ const SAMPLE: Duration = Duration::from_secs(1);
 const START: usize = 4;
 
 /// Starts workers and lets them go. Only used by the pass that made it.
-pub(super) struct Crew {
+pub(super) struct WorkerPool {
     pass: Arc<Pass>,
     tuning: watch::Receiver<ImportTuning>,
     workers: JoinSet<(usize, Result<(), Failure>)>,
     /// By number, whether a worker is there.
     present: Vec<bool>,
-    climber: Option<Climber>,
+    controller: Option<AdaptiveConcurrency>,
     /// Work done and troubles seen when the last sample was taken.
     seen: (u64, u64),
 }
 
-impl Crew {
+impl WorkerPool {
     pub(super) fn new(pass: Arc<Pass>, tuning: watch::Receiver<ImportTuning>) -> Self {
-        let mut crew = Self {
+        let mut worker_pool = Self {
             seen: (0, 0),
             pass,
             tuning,
             workers: JoinSet::new(),
             present: Vec::new(),
-            climber: None,
+            controller: None,
         };
-        crew.adopt();
-        crew
+        worker_pool.adopt();
+        worker_pool
     }
 
     /// Works until nothing is left, a worker cannot go on under this claim, or it is cancelled. When this returns no
@@ -87,18 +87,18 @@ impl Crew {
             .set(tuning.rows_per_second, tuning.bytes_per_second);
         match tuning.workers {
             Workers::Fixed(workers) => {
-                self.climber = None;
+                self.controller = None;
                 self.staff(workers.max(1));
             }
             Workers::Auto(most) => {
-                let config = ClimbConfig {
+                let config = AdaptiveConfig {
                     start: START,
                     most: most.max(1),
-                    ..ClimbConfig::default()
+                    ..AdaptiveConfig::default()
                 };
                 // A new limit changes what can be had: begin anew.
-                let climber = self.climber.insert(Climber::new(config));
-                let level = climber.level();
+                let controller = self.controller.insert(AdaptiveConcurrency::new(config));
+                let level = controller.level();
                 self.staff(level);
             }
         }
@@ -113,11 +113,11 @@ impl Crew {
         );
         let slowest = Duration::from_micros(load.slowest_us.swap(0, Ordering::Relaxed));
         let before = std::mem::replace(&mut self.seen, (done, troubles));
-        let Some(climber) = &mut self.climber else {
+        let Some(controller) = &mut self.controller else {
             return;
         };
         // What is done while it is held back says nothing about the number of workers.
-        if self.pass.brake.reason().is_some() {
+        if self.pass.back_pressure.reason().is_some() {
             return;
         }
         let strain = if troubles > before.1 {
@@ -125,8 +125,8 @@ impl Crew {
         } else {
             Strain::of_batch(slowest)
         };
-        let from = climber.level();
-        let level = climber.observe(Sample {
+        let from = controller.level();
+        let level = controller.observe(Sample {
             throughput: done.saturating_sub(before.0) as f64,
             strain,
         });

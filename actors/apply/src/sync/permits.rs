@@ -7,13 +7,13 @@ use tokio::sync::{Mutex, MutexGuard};
 /// A lane that is given up may have work for minutes. It takes turns with one that stays, so that the destination is
 /// relieved from its next batch on.
 #[derive(Debug)]
-pub(super) struct Seats {
+pub(super) struct Permits {
     all: Vec<Mutex<()>>,
     /// From 1 to all.
     open: AtomicUsize,
 }
 
-impl Seats {
+impl Permits {
     pub(super) fn new(lanes: usize) -> Self {
         let lanes = lanes.max(1);
         Self {

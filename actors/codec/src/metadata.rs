@@ -4,7 +4,7 @@
 ///
 /// Everything comes from the caller, so encoding the same change twice gives the same bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Moment<'a> {
+pub struct ChangeMetadata<'a> {
     /// When the source committed the change, Unix seconds. Of rows of full synchronization: when they were read.
     pub event_seconds: i64,
     /// When the message is written, Unix milliseconds.

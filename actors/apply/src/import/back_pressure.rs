@@ -27,13 +27,13 @@ enum State {
     Applied(String),
 }
 
-/// Whether chunks may begin. None does before [`Brake::operate`] has looked.
+/// Whether chunks may begin. None does before [`BackPressure::operate`] has looked.
 #[derive(Debug, Default)]
-pub(super) struct Brake {
+pub(super) struct BackPressure {
     state: watch::Sender<State>,
 }
 
-impl Brake {
+impl BackPressure {
     /// Waits until a chunk may begin. The caller must have no transaction at the destination.
     pub(super) async fn released(&self) {
         // Never an error: this holds the sender.
@@ -106,7 +106,7 @@ fn lagging(replicas: Result<Vec<ReplicaLag>, Failure>, most: Duration) -> Option
         Ok(replicas) if replicas.is_empty() => Some("the destination lists no replica".to_owned()),
         Ok(replicas) => replicas.iter().find_map(|ReplicaLag { address, lag }| match lag {
             None => Some(format!("replica {address} does not apply changes")),
-            Some(lag) => (*lag > most).then(|| format!("replica {address} is {} s behind", lag.as_secs())),
+            Some(lag) => (*lag > most).then(|| format!("replica {address} lags {} s", lag.as_secs())),
         }),
     }
 }
@@ -143,7 +143,7 @@ mod tests {
 
     /// Whether a chunk may begin, behind each reading.
     async fn released(readings: Vec<Result<u64, Failure>>, replica_lag: Option<Duration>) -> Vec<bool> {
-        let (brake, count) = (Brake::default(), readings.len());
+        let (back_pressure, count) = (BackPressure::default(), readings.len());
         let tuning = watch::Sender::new(ImportTuning {
             replica_lag,
             ..ImportTuning::default()
@@ -152,13 +152,13 @@ mod tests {
             let mut seen = Vec::new();
             sleep(LOOK / 2).await;
             for _ in 0..count {
-                seen.push(timeout(Duration::ZERO, brake.released()).await.is_ok());
+                seen.push(timeout(Duration::ZERO, back_pressure.released()).await.is_ok());
                 sleep(LOOK).await;
             }
             seen
         };
         tokio::select! {
-            never = brake.operate(Some(Box::new(Script(readings))), tuning.subscribe()) => match never {},
+            never = back_pressure.operate(Some(Box::new(Script(readings))), tuning.subscribe()) => match never {},
             seen = looks => seen,
         }
     }

@@ -20,8 +20,7 @@ pub(super) async fn check(conn: &mut Conn, plan: &PrecheckPlan, ledger: &mut Led
             SOURCE,
             codes::src::PRIVILEGE_MISSING,
             format!("oceanbase.DBA_OBJECTS cannot be read: {words}"),
-            "GRANT SELECT ON oceanbase.* TO the account: without it a table that is truncated or redefined between two \
-             rounds would not be noticed.",
+            "GRANT SELECT ON oceanbase.* TO the account: without it a table that is truncated or redefined between two snapshots would not be noticed.",
         ),
     }
     let cannot = |ledger: &mut Ledger, words: String| {
@@ -29,7 +28,7 @@ pub(super) async fn check(conn: &mut Conn, plan: &PrecheckPlan, ledger: &mut Led
             LOG,
             SOURCE,
             codes::src::LOG_DISABLED,
-            format!("rows of earlier moments cannot be compared: {words}"),
+            format!("rows at earlier SCNs cannot be compared: {words}"),
             "OceanBase 4 in MySQL mode shows them (`AS OF SNAPSHOT`, `ora_rowscn`).",
         );
     };
@@ -55,7 +54,7 @@ pub(super) async fn check(conn: &mut Conn, plan: &PrecheckPlan, ledger: &mut Led
                     LOG,
                     SOURCE,
                     codes::src::LOG_DISABLED,
-                    format!("statements that define cannot be followed: {words}"),
+                    format!("DDL cannot be replicated: {words}"),
                     "GRANT SELECT ON oceanbase.* TO the account, or leave `incremental.ddl` at `stop`.",
                 );
                 return Ok(());
@@ -70,7 +69,7 @@ pub(super) async fn check(conn: &mut Conn, plan: &PrecheckPlan, ledger: &mut Led
             return Ok(());
         }
     }
-    let how = "changes are found by comparing the rows of two moments: the net changes of each round, in one transaction";
+    let how = "changes are found by comparing the rows at two SCNs: the net changes of each polling cycle, in one transaction";
     match undo_retention(conn).await? {
         Some(seconds) if seconds < USUAL_RETENTION => ledger.warning(
             LOG,

@@ -16,15 +16,15 @@ use super::{
 
 /// A change log that a Store on this node has open.
 #[derive(Clone)]
-pub struct ShelvedLog {
+pub struct OpenLog {
     /// The log.
     pub log: Arc<dyn ChangeLog>,
-    /// Its identity: another one each time a log is begun anew.
+    /// Its identity: another one each time a log is recreated.
     pub log_id: LogId,
     pub(crate) preview: Preview,
 }
 
-impl ShelvedLog {
+impl OpenLog {
     /// A log as a Store puts it up.
     pub fn new(log: Arc<dyn ChangeLog>, log_id: LogId) -> Self {
         Self {
@@ -35,7 +35,7 @@ impl ShelvedLog {
     }
 
     /// A reader for incremental synchronization: at `from.next` if that is of this log, otherwise
-    /// behind `from.position`.
+    /// after `from.position`.
     ///
     /// # Errors
     /// `OMS-STORE-0004` when the log does not reach back, `OMS-STORE-0007` when it has not come as far,
@@ -58,20 +58,20 @@ impl ShelvedLog {
 }
 
 /// The change logs that are open on this node, by project, and the way to those on others.
-pub struct Shelf {
+pub struct LogRegistry {
     others: Arc<dyn OtherNodes>,
-    logs: watch::Sender<BTreeMap<ProjectId, ShelvedLog>>,
+    logs: watch::Sender<BTreeMap<ProjectId, OpenLog>>,
 }
 
-impl Default for Shelf {
-    /// The shelf of a node without others.
+impl Default for LogRegistry {
+    /// the registry of a node without others.
     fn default() -> Self {
         Self::new(Arc::new(Alone))
     }
 }
 
-impl Shelf {
-    /// An empty shelf of a node among others.
+impl LogRegistry {
+    /// An empty registry of a node among others.
     pub fn new(others: Arc<dyn OtherNodes>) -> Self {
         Self {
             others,
@@ -85,18 +85,18 @@ impl Shelf {
     }
 
     /// Puts a log up. It is taken down when the guard is dropped.
-    pub fn put(self: &Arc<Self>, project: ProjectId, log: ShelvedLog) -> ShelfGuard {
+    pub fn put(self: &Arc<Self>, project: ProjectId, log: OpenLog) -> Registration {
         self.logs.send_modify(|logs| {
             logs.insert(project.clone(), log);
         });
-        ShelfGuard {
-            shelf: self.clone(),
+        Registration {
+            log_registry: self.clone(),
             project,
         }
     }
 
     /// Waits until the project's log is up on this node. Cancel safe.
-    pub async fn wait_for(&self, project: &ProjectId) -> ShelvedLog {
+    pub async fn wait_for(&self, project: &ProjectId) -> OpenLog {
         let mut logs = self.logs.subscribe();
         loop {
             if let Some(log) = logs.borrow_and_update().get(project) {
@@ -108,20 +108,20 @@ impl Shelf {
     }
 
     /// The project's log, if it is up on this node.
-    pub fn get(&self, project: &ProjectId) -> Option<ShelvedLog> {
+    pub fn get(&self, project: &ProjectId) -> Option<OpenLog> {
         self.logs.borrow().get(project).cloned()
     }
 }
 
 /// Takes a log down when dropped.
-pub struct ShelfGuard {
-    shelf: Arc<Shelf>,
+pub struct Registration {
+    log_registry: Arc<LogRegistry>,
     project: ProjectId,
 }
 
-impl Drop for ShelfGuard {
+impl Drop for Registration {
     fn drop(&mut self) {
-        self.shelf.logs.send_modify(|logs| {
+        self.log_registry.logs.send_modify(|logs| {
             logs.remove(&self.project);
         });
     }
@@ -129,17 +129,17 @@ impl Drop for ShelfGuard {
 
 /// A log of this node as incremental synchronization reads it.
 pub(crate) struct LocalStream {
-    shelved: ShelvedLog,
+    open_log: OpenLog,
     reader: PreviewReader,
     consumer: String,
 }
 
 impl LocalStream {
-    pub(crate) async fn open(shelved: ShelvedLog, from: &LogStart) -> Result<Box<dyn LogStream>, Failure> {
-        let reader = shelved.open_reader(from).await.map_err(failure_of)?;
+    pub(crate) async fn open(open_log: OpenLog, from: &LogStart) -> Result<Box<dyn LogStream>, Failure> {
+        let reader = open_log.open_reader(from).await.map_err(failure_of)?;
         Ok(Box::new(Self {
-            reader: shelved.preview.ahead_of(reader),
-            shelved,
+            reader: open_log.preview.ahead_of(reader),
+            open_log,
             consumer: from.consumer.clone(),
         }))
     }
@@ -148,7 +148,7 @@ impl LocalStream {
 #[async_trait]
 impl LogStream for LocalStream {
     fn log_id(&self) -> LogId {
-        self.shelved.log_id
+        self.open_log.log_id
     }
 
     async fn next_batch(&mut self, max_bytes: usize) -> Result<Vec<LogRecord>, Failure> {
@@ -160,11 +160,11 @@ impl LogStream for LocalStream {
     }
 
     fn consumer(&self) -> Arc<dyn LogConsumer> {
-        Arc::new(LocalConsumer(self.shelved.clone(), self.consumer.clone()))
+        Arc::new(LocalConsumer(self.open_log.clone(), self.consumer.clone()))
     }
 }
 
-struct LocalConsumer(ShelvedLog, String);
+struct LocalConsumer(OpenLog, String);
 
 #[async_trait]
 impl LogConsumer for LocalConsumer {

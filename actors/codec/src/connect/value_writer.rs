@@ -7,12 +7,12 @@ use crate::{
 
 /// Writes the values of a schema one after the other, in JSON or in Avro. In Avro a value that may be missing is behind
 /// the number of its branch, and names are not written.
-pub(crate) struct Pen<'a> {
+pub(crate) struct ValueWriter<'a> {
     pub(crate) out: &'a mut Vec<u8>,
     encoding: Encoding,
 }
 
-impl<'a> Pen<'a> {
+impl<'a> ValueWriter<'a> {
     pub(crate) fn new(out: &'a mut Vec<u8>, encoding: Encoding) -> Self {
         Self { out, encoding }
     }

@@ -108,7 +108,7 @@ impl Deed {
 }
 
 /// Follows who should lead, on the leader.
-pub(crate) struct Office {
+pub(crate) struct Leadership {
     deed: Deed,
     policy: LeadershipPolicy,
     failures: u32,
@@ -117,7 +117,7 @@ pub(crate) struct Office {
     steady: BTreeMap<u64, Instant>,
 }
 
-impl Office {
+impl Leadership {
     pub(crate) fn new(deed: Deed) -> Self {
         let lease_ms = u64::try_from(deed.liveness.lease().as_millis()).unwrap_or(u64::MAX);
         Self {

@@ -20,14 +20,14 @@ pub(super) struct Gone;
 
 /// Takes the changes of one round and gives its records.
 #[derive(Debug)]
-pub(super) struct Outlet<'s> {
+pub(super) struct RecordEncoder<'s> {
     records: &'s mpsc::Sender<Result<CapturedRecord, Failure>>,
     time_us: i64,
     begun: bool,
     batch: Option<(Arc<TableSchema>, BatchWriter)>,
 }
 
-impl<'s> Outlet<'s> {
+impl<'s> RecordEncoder<'s> {
     /// Of a round that ends at `scn`.
     pub(super) fn new(records: &'s mpsc::Sender<Result<CapturedRecord, Failure>>, scn: u64) -> Self {
         Self {
@@ -90,7 +90,7 @@ impl<'s> Outlet<'s> {
         Ok(())
     }
 
-    /// Gives a statement that defines, which stands alone in front of the round.
+    /// Gives a DDL statement, which stands alone in front of the round.
     pub(super) async fn define(
         &self,
         definition: &Definition,

@@ -34,7 +34,7 @@ pub(super) struct Judge {
 
 /// What is to be done about a statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Judgement {
+pub(super) struct DdlVerdict {
     pub(super) verdict: Verdict,
     /// Tables of which nothing is known behind it.
     pub(super) forgotten: Vec<TableName>,
@@ -102,7 +102,7 @@ impl Judge {
     }
 
     /// Judges a statement by the definitions in front of it.
-    pub(super) fn judge(&self, before: &Followed, ddl: &LoggedDdl, context: &StatementContext) -> Judgement {
+    pub(super) fn judge(&self, before: &Followed, ddl: &LoggedDdl, context: &StatementContext) -> DdlVerdict {
         let tables = before.tables(&self.selection);
         let nothing = TakenNames::default();
         let selection = before.selection(&self.selection, &nothing);
@@ -112,7 +112,7 @@ impl Judge {
             Err(error) => {
                 // Any table of the database could be meant.
                 let concerned = named_in(&ddl.statement, &tables);
-                return Judgement {
+                return DdlVerdict {
                     verdict: refuse(error.code().as_str(), error.to_string()),
                     forgotten: concerned.iter().cloned().collect(),
                     concerned,
@@ -133,7 +133,7 @@ impl Judge {
             let reason = "its text cannot be read exactly: it has bytes that are no characters of the client's character set, \
                           or a backslash or || under SET STATEMENT sql_mode"
                 .to_owned();
-            return Judgement {
+            return DdlVerdict {
                 verdict: refuse(codes::schema::STATEMENT_NOT_UNDERSTOOD.as_str(), reason),
                 forgotten: Vec::new(),
                 concerned,
@@ -143,12 +143,12 @@ impl Judge {
         if let Err(error) = after.apply(&statement, context) {
             let verdict = if concerned.is_empty() {
                 Verdict::Pass(format!(
-                    "about nothing that is selected, and not followed: {error}"
+                    "about nothing that is selected, and not replicated: {error}"
                 ))
             } else {
                 refuse(error.code().as_str(), error.to_string())
             };
-            return Judgement {
+            return DdlVerdict {
                 verdict,
                 forgotten: objects.into_iter().collect(),
                 concerned,
@@ -159,14 +159,14 @@ impl Judge {
             && create.query.is_some()
             && concerned.is_empty()
         {
-            return Judgement {
+            return DdlVerdict {
                 verdict: Verdict::Pass("a table that is not selected".to_owned()),
                 forgotten: Vec::new(),
                 concerned,
             };
         }
         if let Some((_, reason)) = self.collisions(before, &after, &statement).pop() {
-            return Judgement {
+            return DdlVerdict {
                 verdict: refuse(codes::schema::CONSTRUCT_NOT_SUPPORTED.as_str(), reason),
                 forgotten: Vec::new(),
                 concerned,
@@ -226,7 +226,7 @@ impl Judge {
             }
             (verdict, _) => verdict,
         };
-        Judgement {
+        DdlVerdict {
             verdict,
             forgotten: Vec::new(),
             concerned,

@@ -7,9 +7,9 @@ const SLOW: Duration = Duration::from_secs(3);
 /// One that took so long says that it is beyond.
 const TOO_SLOW: Duration = Duration::from_secs(12);
 
-/// The bounds and the patience of a [`Climber`].
+/// The bounds and the patience of a [`AdaptiveConcurrency`].
 #[derive(Clone, Debug, PartialEq)]
-pub struct ClimbConfig {
+pub struct AdaptiveConfig {
     /// Fewest workers; at least 1.
     pub least: usize,
     /// Most workers; at least `least`.
@@ -27,7 +27,7 @@ pub struct ClimbConfig {
     pub rest: usize,
 }
 
-impl Default for ClimbConfig {
+impl Default for AdaptiveConfig {
     /// For about one sample per second.
     fn default() -> Self {
         Self {
@@ -81,8 +81,8 @@ pub struct Sample {
 /// Of two levels with the same throughput it prefers the lower one: what more workers do not speed up they only
 /// load. Pure: the same samples give the same levels.
 #[derive(Clone, Debug)]
-pub struct Climber {
-    config: ClimbConfig,
+pub struct AdaptiveConcurrency {
+    config: AdaptiveConfig,
     level: usize,
     phase: Phase,
     /// Samples still to be skipped.
@@ -99,18 +99,18 @@ pub struct Climber {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Phase {
     /// Going up from a level with a known throughput; nothing known: at the beginning.
-    Climb { from: Option<(usize, f64)>, step: usize },
+    Adaptation { from: Option<(usize, f64)>, step: usize },
     /// Staying; the throughput when the rest began, if it is known.
     Rest { rate: Option<f64>, left: usize },
     /// Trying a neighbour of the level `home`.
     Probe { home: usize, rate: f64 },
 }
 
-impl Climber {
+impl AdaptiveConcurrency {
     /// Begins at `config.start`.
-    pub fn new(config: ClimbConfig) -> Self {
+    pub fn new(config: AdaptiveConfig) -> Self {
         let least = config.least.max(1);
-        let config = ClimbConfig {
+        let config = AdaptiveConfig {
             least,
             most: config.most.max(least),
             window: config.window.max(1),
@@ -119,7 +119,7 @@ impl Climber {
         };
         Self {
             level: config.start.clamp(config.least, config.most),
-            phase: Phase::Climb { from: None, step: 1 },
+            phase: Phase::Adaptation { from: None, step: 1 },
             settling: config.settle,
             seen: Vec::with_capacity(config.window),
             rest: config.rest,
@@ -183,21 +183,21 @@ impl Climber {
     fn measured(&mut self, rate: f64) {
         let more = 1.0 + self.config.gain;
         match self.phase {
-            Phase::Climb { from: None, step } => self.climb(self.level, rate, step),
-            Phase::Climb {
+            Phase::Adaptation { from: None, step } => self.adaptive(self.level, rate, step),
+            Phase::Adaptation {
                 from: Some((low, known)),
                 step,
             } => {
                 let pays = rate >= known * more;
                 if pays {
                     // Wider steps while it pays; the top may be far.
-                    self.climb(self.level, rate, (step * 2).min(self.level));
+                    self.adaptive(self.level, rate, (step * 2).min(self.level));
                 } else if step > 1 {
                     // Perhaps half of the step pays.
                     let half = step / 2;
                     self.go(
                         low + half,
-                        Phase::Climb {
+                        Phase::Adaptation {
                             from: Some((low, known)),
                             step: half,
                         },
@@ -229,7 +229,7 @@ impl Climber {
                 let up = self.level > home;
                 if up && rate >= known * more {
                     self.rest = self.config.rest;
-                    self.climb(self.level, rate, 2);
+                    self.adaptive(self.level, rate, 2);
                 } else if !up && rate >= known * (1.0 - self.config.gain / 2.0) {
                     // Fewer do as much; perhaps still fewer do.
                     self.rest = self.config.rest;
@@ -245,12 +245,12 @@ impl Climber {
     }
 
     /// From the present level, whose throughput is known, some steps up.
-    fn climb(&mut self, level: usize, rate: f64, step: usize) {
+    fn adaptive(&mut self, level: usize, rate: f64, step: usize) {
         let next = (level + step.max(1)).min(self.top());
         if next > level {
             self.go(
                 next,
-                Phase::Climb {
+                Phase::Adaptation {
                     from: Some((level, rate)),
                     step: next - level,
                 },
@@ -315,7 +315,7 @@ mod tests {
             self.each * level.min(self.knee) * (1.0 - self.fall).powf(beyond)
         }
 
-        fn best(&self, config: &ClimbConfig) -> f64 {
+        fn best(&self, config: &AdaptiveConfig) -> f64 {
             (config.least..=config.most)
                 .map(|l| self.at(l))
                 .fold(0.0, f64::max)
@@ -327,12 +327,12 @@ mod tests {
     }
 
     /// Runs so many samples with a noise of ±2 %, and gives the levels.
-    fn run(climber: &mut Climber, curve: &Curve, samples: usize, noise: &[f64]) -> Vec<usize> {
+    fn run(controller: &mut AdaptiveConcurrency, curve: &Curve, samples: usize, noise: &[f64]) -> Vec<usize> {
         (0..samples)
             .map(|i| {
                 let factor = 1.0 + 0.02 * noise[i % noise.len()];
-                climber.observe(Sample {
-                    throughput: curve.at(climber.level()) * factor,
+                controller.observe(Sample {
+                    throughput: curve.at(controller.level()) * factor,
                     strain: Strain::None,
                 })
             })
@@ -353,10 +353,10 @@ mod tests {
         /// After a while nearly all of the best throughput is had, and not with many more workers than that takes.
         #[test]
         fn the_top_is_found(curve in curve(), noise in noise(), start in 1usize..16) {
-            let config = ClimbConfig { start, ..ClimbConfig::default() };
-            let mut climber = Climber::new(config.clone());
-            run(&mut climber, &curve, 400, &noise);
-            let levels = run(&mut climber, &curve, 600, &noise);
+            let config = AdaptiveConfig { start, ..AdaptiveConfig::default() };
+            let mut controller = AdaptiveConcurrency::new(config.clone());
+            run(&mut controller, &curve, 400, &noise);
+            let levels = run(&mut controller, &curve, 600, &noise);
             let best = curve.best(&config);
             prop_assert!(mean_rate(&curve, &levels) >= 0.85 * best, "{:?}", &levels[..20]);
             let enough = (config.least..=config.most).find(|l| curve.at(*l) >= 0.99 * best).unwrap();
@@ -367,34 +367,34 @@ mod tests {
         /// Climbing is quick: half of the best within 40 samples, whatever the start.
         #[test]
         fn the_way_up_is_short(curve in curve(), noise in noise()) {
-            let config = ClimbConfig::default();
-            let mut climber = Climber::new(config.clone());
-            run(&mut climber, &curve, 40, &noise);
-            prop_assert!(curve.at(climber.level()) >= 0.5 * curve.best(&config), "level {}", climber.level());
+            let config = AdaptiveConfig::default();
+            let mut controller = AdaptiveConcurrency::new(config.clone());
+            run(&mut controller, &curve, 40, &noise);
+            prop_assert!(curve.at(controller.level()) >= 0.5 * curve.best(&config), "level {}", controller.level());
         }
 
         /// When the databases become slower or faster, the new top is found.
         #[test]
         fn a_change_is_followed(before in curve(), after in curve(), noise in noise()) {
-            let config = ClimbConfig::default();
-            let mut climber = Climber::new(config.clone());
-            run(&mut climber, &before, 300, &noise);
-            run(&mut climber, &after, 1500, &noise);
-            let levels = run(&mut climber, &after, 600, &noise);
+            let config = AdaptiveConfig::default();
+            let mut controller = AdaptiveConcurrency::new(config.clone());
+            run(&mut controller, &before, 300, &noise);
+            run(&mut controller, &after, 1500, &noise);
+            let levels = run(&mut controller, &after, 600, &noise);
             prop_assert!(mean_rate(&after, &levels) >= 0.85 * after.best(&config));
         }
 
         /// A database that suffers above some level is mostly left in peace, and the bounds hold whatever is seen.
         #[test]
         fn strain_is_answered(curve in curve(), limit in 1usize..12, noise in noise()) {
-            let mut climber = Climber::new(ClimbConfig::default());
+            let mut controller = AdaptiveConcurrency::new(AdaptiveConfig::default());
             let mut above = 0;
             for i in 0..1000 {
-                let level = climber.level();
+                let level = controller.level();
                 let strain = if level > limit { Strain::Ease } else { Strain::None };
                 above += usize::from(level > limit);
                 let throughput = curve.at(level) * (1.0 + 0.02 * noise[i % noise.len()]);
-                let next = climber.observe(Sample { throughput, strain });
+                let next = controller.observe(Sample { throughput, strain });
                 prop_assert!((1..=16).contains(&next));
                 prop_assert!(strain != Strain::Ease || next < level || level == 1);
             }
@@ -404,15 +404,15 @@ mod tests {
         /// Held, the level does not rise.
         #[test]
         fn a_hold_is_obeyed(samples in prop::collection::vec((0.0..1e6f64, 0..8u8), 1..400)) {
-            let mut climber = Climber::new(ClimbConfig::default());
+            let mut controller = AdaptiveConcurrency::new(AdaptiveConfig::default());
             for (throughput, kind) in samples {
-                let level = climber.level();
+                let level = controller.level();
                 let strain = match kind {
                     0 => Strain::Ease,
                     1 | 2 => Strain::Hold,
                     _ => Strain::None,
                 };
-                let next = climber.observe(Sample { throughput, strain });
+                let next = controller.observe(Sample { throughput, strain });
                 prop_assert!(strain == Strain::None || next <= level);
                 prop_assert!((1..=16).contains(&next));
             }
@@ -421,13 +421,13 @@ mod tests {
 
     #[test]
     fn nonsense_in_the_configuration_is_bounded() {
-        let climber = Climber::new(ClimbConfig {
+        let controller = AdaptiveConcurrency::new(AdaptiveConfig {
             least: 0,
             most: 0,
             start: 9,
             window: 0,
-            ..ClimbConfig::default()
+            ..AdaptiveConfig::default()
         });
-        assert_eq!(climber.level(), 1);
+        assert_eq!(controller.level(), 1);
     }
 }

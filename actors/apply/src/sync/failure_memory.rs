@@ -13,9 +13,9 @@ const REMEMBERED: Duration = Duration::from_secs(60);
 /// The destination's last transient failure. For a minute behind it a run that finds its number of lanes out
 /// begins with a quarter fewer than had failed. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Setback(Arc<Mutex<Option<(Instant, usize)>>>);
+pub struct FailureMemory(Arc<Mutex<Option<(Instant, usize)>>>);
 
-impl Setback {
+impl FailureMemory {
     pub(super) fn note(&self, lanes: usize) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), lanes));
     }

@@ -334,3 +334,63 @@ async fn what_a_source_may_not_give_again_is_durable_first() {
     let (node, sink) = synchronizing(Arc::new(source), &memory).await;
     assert!(applied_is_durable(&node, &memory, &sink, 1).await);
 }
+
+/// A source that has positions and changes only while it is prepared.
+#[derive(Debug)]
+struct WithSlot {
+    source: MemorySource,
+    has_slot: watch::Sender<bool>,
+}
+
+#[async_trait]
+impl Source for WithSlot {
+    async fn prepare(&self) -> Result<(), Failure> {
+        self.has_slot.send_replace(true);
+        Ok(())
+    }
+    async fn release(&self) -> Result<(), Failure> {
+        self.has_slot.send_replace(false);
+        Ok(())
+    }
+    fn keeps(&self) -> Option<String> {
+        Some("the slot".to_owned())
+    }
+    async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
+        self.source.load_tables(names).await
+    }
+    async fn current_position(&self) -> Result<Position, Failure> {
+        assert!(*self.has_slot.borrow(), "a position before the slot");
+        self.source.current_position().await
+    }
+    async fn check_position(&self, position: &Position) -> Result<(), Failure> {
+        self.source.check_position(position).await
+    }
+    async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
+        self.source.open_capture(from).await
+    }
+    fn decoder(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
+        self.source.decoder(tables, from)
+    }
+    async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
+        self.source.open_snapshot().await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_is_prepared_before_its_start_and_released_with_the_store() {
+    let (meta, memory) = (Meta::new(), MemorySource::new(tables()));
+    let source = Arc::new(WithSlot {
+        source: memory.clone(),
+        has_slot: watch::Sender::new(false),
+    });
+    let node = Node::new(1, &meta).await;
+    node.run_store_from(source.clone(), 1).await;
+    node.log_id().await;
+    commit(&memory, 0, 3);
+    captured(&node, &memory).await;
+    stop(&node).await;
+    assert!(*source.has_slot.borrow() && !said(&node, "trying again"));
+    let keeps = node.remove_store(source.clone()).await;
+    assert!(keeps.ends_with("and the slot"), "{keeps}");
+    assert!(!*source.has_slot.borrow() && !node.log_dir().exists());
+}

@@ -152,3 +152,43 @@ async fn messages_hold_what_is_chosen() {
     ];
     assert_eq!(found, wanted);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn text_of_multi_byte_character_sets_arrives_as_unicode() {
+    let bed = Bed::start(
+        1,
+        &[
+            "CREATE DATABASE shop",
+            "CREATE TABLE shop.t (k VARCHAR(9) PRIMARY KEY, b TEXT CHARSET big5, s CHAR(9) CHARSET sjis) CHARSET gbk",
+            // The second byte of 功 in Big5 and of 表 in Shift JIS is a backslash.
+            "INSERT INTO shop.t VALUES ('数据', '功\"', '表')",
+        ],
+    )
+    .await;
+    let steps = Steps {
+        full: true,
+        ..CHANGES
+    };
+    let options = KafkaOptions {
+        topic: "texts".to_owned(),
+        partitions: 1,
+        ..Default::default()
+    };
+    let project = bed.launch(spec("gbk", steps, options)).await;
+    bed.following(&project).await;
+    let mut client = bed.source.client().await.unwrap();
+    client
+        .query_drop("INSERT INTO shop.t VALUES ('迁移', '許', 'ソ')")
+        .await
+        .unwrap();
+    project.wait_caught_up(&bed.node).await.unwrap();
+    let messages = committed(&bed.bootstrap(), "texts").into_values().flatten();
+    let rows: Vec<Value> = messages.map(|m| m["postStruct"].clone()).collect();
+    assert_eq!(
+        rows,
+        [
+            json!({"k": "数据", "b": "功\"", "s": "表"}),
+            json!({"k": "迁移", "b": "許", "s": "ソ"})
+        ]
+    );
+}

@@ -293,7 +293,7 @@ impl Daemon {
             factory: ComponentFactory {
                 metadata: wiring,
                 log_registry,
-                logs_dir: logs_dir(&dir),
+                logs_dir: logs_dir(dir),
                 reserve_bytes: config.disk_reserve_mb << 20,
             },
             removals: Removals::new(metadata.clone()),

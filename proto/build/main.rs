@@ -16,6 +16,7 @@ const TIMESTAMPS: &[&str] = &[".oms.v1.IncrementalOptions.start_at"];
 /// Other names that files may have for fields.
 const ALIASES: &[(&str, &str)] = &[(".oms.v1.IncrementalOptions.both_ways", "bidirectional")];
 
+#[allow(clippy::print_stdout, reason = "how build scripts talk to cargo")]
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?);
     let out = PathBuf::from(env::var("OUT_DIR")?);

@@ -316,7 +316,7 @@ impl Node {
         self.run_store_from(Arc::new(source.clone()), epoch).await;
     }
 
-    pub async fn run_store_from(&self, source: Arc<dyn Source>, epoch: u64) {
+    fn store(&self, source: Arc<dyn Source>) -> Store {
         let settings = StoreSettings {
             dir: self.log_dir(),
             log_family: FAMILY,
@@ -327,9 +327,33 @@ impl Node {
             readers: None,
             applied: self.meta.applied(),
         };
+        Store::new(source, self.log_registry.clone(), settings)
+    }
+
+    pub async fn run_store_from(&self, source: Arc<dyn Source>, epoch: u64) {
+        let store = self.store(source);
         self.meta.store.send_replace(Some((self.number, epoch)));
-        let store = Store::new(source, self.log_registry.clone(), settings);
         self.run("store", epoch, Arc::new(store)).await;
+    }
+
+    /// Removes what the Store keeps, as a release does, and says what that was.
+    pub async fn remove_store(&self, source: Arc<dyn Source>) -> String {
+        let context = oms_actors::Context {
+            id: id("store"),
+            epoch: Epoch(1),
+            cancel: Default::default(),
+            reporter: Arc::new(Record {
+                meta: self.meta.clone(),
+                id: id("store"),
+                epoch: 1,
+            }),
+            log: self.host.log(&id("store")).unwrap(),
+            progress: Arc::default(),
+            clock: Arc::new(oms_actors::SystemClock),
+        };
+        let store = self.store(source);
+        store.remove(&context).await.unwrap();
+        store.keeps(&context)
     }
 
     pub async fn run_incr_sync(&self, source: &MemorySource, sink: &MemorySink, epoch: u64) {

@@ -181,6 +181,28 @@ mod tests {
     }
 
     #[test]
+    fn a_step_that_retries_shows_its_error() {
+        let step = Step {
+            state: StepState::Monitoring as i32,
+            ..Default::default()
+        };
+        let error = oms_proto::v1::ErrorInfo {
+            code: "OMS-DST-0001".into(),
+            message: "refused".into(),
+            ..Default::default()
+        };
+        let p = StepProgress {
+            detail: "lanes: 2".into(),
+            retrying: Some(error),
+            ..Default::default()
+        };
+        assert_eq!(
+            step_text(&step, Some(&p), 0),
+            "MONITORING  retrying after OMS-DST-0001 refused"
+        );
+    }
+
+    #[test]
     fn a_component_that_has_completed_is_full() {
         let mut c = Component {
             state: ComponentState::Running as i32,

@@ -198,7 +198,7 @@ mod tests {
         assert_eq!(of(&[Some(0), Some(5)]), None);
         assert_eq!(
             of(&[Some(0), Some(6)]).as_deref(),
-            Some("replica r:1 is 6 s behind")
+            Some("replica r:1 lags 6 s")
         );
         assert!(of(&[Some(0), None]).is_some() && of(&[]).is_some());
         assert!(lagging(Err(Failure::new(codes::dst::TRANSIENT, "")), most).is_some());

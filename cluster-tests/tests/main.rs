@@ -55,6 +55,7 @@ mod migrate;
 mod objects;
 mod oceanbase_source;
 mod online_change;
+mod packaging;
 mod release;
 mod released;
 mod retrying;

@@ -407,7 +407,7 @@ async fn refuses_what_rounds_cannot_do() {
     };
     for (spec, words) in [
         (follows, "`reconcile` and `incremental.ddl: follow`"),
-        (merges, "OceanBase source"),
+        (merges, "tables of OceanBase cannot be merged"),
     ] {
         let request = CreateProjectRequest { spec: Some(spec) };
         let refused = client.create_project(request).await.unwrap_err();

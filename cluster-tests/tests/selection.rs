@@ -110,7 +110,7 @@ async fn rules_and_lists_select_what_the_preview_says() {
     for part in [
         "table order08: excluded by the rule",
         "table orderX: no rule matches",
-        "procedure proc: programs in the server do not move",
+        "procedure proc: stored routines and events do not move",
         "trigger tr: triggers are not created",
     ] {
         assert!(left.iter().any(|l| l.starts_with(part)), "{part}: {left:#?}");

@@ -213,7 +213,7 @@ async fn waits_for_a_replica(kind: ServerKind, source: &str, slave: &str, more: 
     launch_with_bound(&scenario).await;
     held_back(&scenario, "cannot be read").await;
     client.query_drop(&account).await.unwrap();
-    held_back(&scenario, &format!("replica {host}:{} is 3", replica.port())).await;
+    held_back(&scenario, &format!("replica {host}:{} lags 3", replica.port())).await;
     lock.query_drop("UNLOCK TABLES").await.unwrap();
     ends_with_all_rows(&scenario).await;
 }

@@ -41,7 +41,8 @@ fn data_type() -> impl Strategy<Value = DataType> {
             .prop_map(|(kind, width, unsigned, zerofill)| DataType::Integer {
                 kind,
                 width,
-                unsigned,
+                // As at the servers, ZEROFILL implies it.
+                unsigned: unsigned || zerofill,
                 zerofill
             }),
         (1u8..66, 0u8..31, any::<bool>(), any::<bool>()).prop_map(
@@ -49,7 +50,7 @@ fn data_type() -> impl Strategy<Value = DataType> {
                 DataType::Decimal {
                     precision,
                     scale,
-                    unsigned,
+                    unsigned: unsigned || zerofill,
                     zerofill,
                 }
             }
@@ -63,7 +64,7 @@ fn data_type() -> impl Strategy<Value = DataType> {
             .prop_map(|(double, digits, unsigned, zerofill)| DataType::Real {
                 double,
                 digits,
-                unsigned,
+                unsigned: unsigned || zerofill,
                 zerofill
             }),
         (1u8..65).prop_map(DataType::Bit),

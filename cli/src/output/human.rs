@@ -141,7 +141,7 @@ mod tests {
             assert_eq!(timestamp(ms), text);
         }
         for extreme in [i64::MIN, i64::MAX] {
-            assert!(timestamp(extreme).ends_with('Z'));
+            assert_eq!(timestamp(extreme), format!("{extreme} ms"));
         }
     }
 

@@ -1,4 +1,4 @@
-//! From a project to the one that brings its changes back. The argument is in `node/docs/reverse-and-loops.md`.
+//! From a project to the one that brings its changes back. The argument is in `node/docs/design/reverse-and-loops.md`.
 //!
 //! Pure: what is made is a function of the project's record. A switchover calls [`reverse_record`] with the position at which
 //! the forward direction has stopped ([`ReverseStart::At`]) and proposes `CreateProject` with the record. The id is made of
@@ -232,7 +232,7 @@ fn check_reversible(
     if follows(spec.incremental) {
         problems.push(
             "incremental.ddl: the project executes DDL at its destination, where the reverse project \
-             would meet them; that goes together only when the project has stopped (a switchover)"
+             would meet it; that goes together only when the project has stopped (a switchover)"
                 .to_owned(),
         );
     }

@@ -226,7 +226,7 @@ fn what_has_no_way_back_is_named_all_at_once() {
     for part in [
         "messages do not come back",
         "no step `incremental`",
-        "executes DDL statements",
+        "executes DDL at its destination",
         "source is OceanBase",
         "destination is OceanBase",
         "`a`.`f` moves by a filter",

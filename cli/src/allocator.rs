@@ -17,7 +17,7 @@ const SETTINGS: [(&str, &str); 5] = [
     ("MYSQL_ASYNC_BUFFER_SIZE_CAP", "1048576"),
 ];
 
-/// Keeps as little memory as does not cost time (`node/docs/performance.md`).
+/// Keeps as little memory as does not cost time (`node/docs/design/memory-and-limits.md`).
 ///
 /// The process begins again with the settings, under its own number and before it has read or opened anything. Whoever has set one of them
 /// otherwise is left alone. If the program cannot be found any more it goes on as it is.

@@ -19,7 +19,7 @@ use crate::{
     name = "omsnode",
     version,
     propagate_version = true,
-    after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage or not confirmed, 3 both sides differ, 4 --timeout is over, 130 interrupted.\nStart with: omsnode start"
+    after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage or not confirmed, 3 both sides differ, 4 --timeout is over, 130 interrupted.\nStart with: omsnode migrate --help, or omsnode start"
 )]
 struct Cli {
     #[command(flatten)]
@@ -64,6 +64,12 @@ struct Global {
 
 #[derive(Subcommand, Debug)]
 enum Command {
+    /// Migrate and verify databases with one command, without a daemon
+    #[cfg(feature = "daemon")]
+    Migrate(crate::commands::migrate::MigrateArgs),
+    /// Print the GRANT statements for an account
+    #[cfg(feature = "daemon")]
+    Grants(crate::commands::grants::GrantsArgs),
     /// Run a node in the foreground
     #[cfg(feature = "daemon")]
     Start(crate::commands::start::StartArgs),
@@ -119,6 +125,11 @@ enum Command {
     Completion {
         /// The shell
         shell: clap_complete::Shell,
+    },
+    /// Write the man pages
+    Man {
+        /// The directory that takes them
+        directory: PathBuf,
     },
     /// Show the version
     Version,
@@ -190,6 +201,13 @@ fn execute(command: Command, context: &Context) -> Result<Exit, CliError> {
             crate::allocator::give_back_at_once();
             crate::commands::join::run(&arguments, &context.out)
         }
+        #[cfg(feature = "daemon")]
+        Command::Migrate(arguments) => {
+            crate::allocator::give_back_at_once();
+            crate::commands::migrate::run(&arguments, context)
+        }
+        #[cfg(feature = "daemon")]
+        Command::Grants(arguments) => crate::commands::grants::run(arguments, &context.out),
         Command::Leave(arguments) => client(Box::pin(node::leave(arguments, context))),
         Command::Config { command } => config::run(&command, &context.out),
         Command::Datasource { command } => client(Box::pin(datasource::run(command, context))),
@@ -204,6 +222,12 @@ fn execute(command: Command, context: &Context) -> Result<Exit, CliError> {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut command_line(), "omsnode", &mut script);
             context.out.raw(&script)?;
+            Ok(Exit::Ok)
+        }
+        Command::Man { directory } => {
+            std::fs::create_dir_all(&directory)
+                .and_then(|()| clap_mangen::generate_to(command_line(), &directory))
+                .map_err(CliError::io(directory.display().to_string()))?;
             Ok(Exit::Ok)
         }
         Command::Version => {

@@ -35,6 +35,10 @@ pub(crate) enum CliError {
     #[cfg(feature = "daemon")]
     #[error("{message}")]
     Daemon { code: ErrorCode, message: String },
+    /// An end of `migrate` cannot be used. It is no stored data source, so the code's advice does not apply.
+    #[cfg(feature = "daemon")]
+    #[error("the {end}: {}", .error.message)]
+    MigrationEnd { end: &'static str, error: ErrorInfo },
     /// A project that is waited for failed.
     #[error("project {name:?} failed: {}", .error.message)]
     ProjectFailed { name: String, error: ErrorInfo },
@@ -95,6 +99,8 @@ impl CliError {
         match self {
             Self::Api(info) => Some(info.code.as_str()),
             Self::ProjectFailed { error, .. } => Some(error.code.as_str()),
+            #[cfg(feature = "daemon")]
+            Self::MigrationEnd { error, .. } => Some(error.code.as_str()),
             Self::Unreachable { .. } => Some(codes::api::UNAVAILABLE.as_str()),
             Self::Spec(_) | Self::ObjectList(_) => Some(codes::api::MALFORMED_SPEC.as_str()),
             Self::Statements { .. } => Some(codes::api::INVALID_ARGUMENT.as_str()),
@@ -118,6 +124,10 @@ impl CliError {
                 "Start one with `omsnode start`, or name another with --server HOST:PORT or OMSNODE_SERVER."
                     .to_owned(),
             ),
+            #[cfg(feature = "daemon")]
+            Self::MigrationEnd { end, .. } => Some(format!(
+                "Check the {end}'s URL and password, and that the server runs. Then run the command again."
+            )),
             _ => self
                 .code()
                 .and_then(ErrorCode::find)

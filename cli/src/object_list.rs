@@ -4,7 +4,11 @@ use std::{collections::BTreeMap, fmt};
 
 use oms_proto::v1::{DatabaseSelection, MatchRules, ProjectSpec, TableSelection};
 
-use crate::column_mapping::{read_columns, write_columns};
+use crate::{
+    column_mapping::{read_columns, write_columns},
+    output::amount,
+    text_file,
+};
 
 /// The columns, in the order in which lists are written.
 const COLUMNS: [&str; 6] = [
@@ -65,17 +69,26 @@ impl std::error::Error for ObjectListError {}
 
 /// Reads a list: the first line names the columns in any order, each further one an object by its names. Columns
 /// for the destination may be missing or empty: the same names; `column_mapping` and `filter`: all columns and rows. Fields
-/// may be quoted with `"`.
+/// may be quoted with `"`. The separator is a comma, a semicolon, a tab or `|`. White space around a field does not count; a name
+/// between backquotes keeps it.
 ///
 /// # Errors
 /// All lines that cannot be used.
 pub fn parse_object_list(bytes: &[u8], file: &str) -> Result<ObjectList, ObjectListError> {
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+    let text = text_file::decode(bytes).map_err(|at| ObjectListError {
+        file: file.to_owned(),
+        mistakes: vec![(
+            at.line as u64,
+            "not UTF-8 text: save the list as \"CSV UTF-8\"".to_owned(),
+        )],
+    })?;
     let mut mistakes = Vec::new();
     let mut reader = csv::ReaderBuilder::new()
         .flexible(true)
         .has_headers(false)
-        .from_reader(bytes);
+        .delimiter(separator(&text))
+        .trim(csv::Trim::All)
+        .from_reader(text.as_bytes());
     let mut places: Option<[Option<usize>; 6]> = None;
     let mut lines = Vec::new();
     let mut seen: BTreeMap<(String, String), u64> = BTreeMap::new();
@@ -85,15 +98,15 @@ pub fn parse_object_list(bytes: &[u8], file: &str) -> Result<ObjectList, ObjectL
             Ok(record) => record,
             Err(error) => {
                 let line = error.position().map_or(0, csv::Position::line);
-                let what = match error.kind() {
-                    csv::ErrorKind::Utf8 { .. } => "not UTF-8 text".to_owned(),
-                    _ => error.to_string(),
-                };
-                mistakes.push((line, what));
+                mistakes.push((line, error.to_string()));
                 continue;
             }
         };
         let line = record.position().map_or(0, csv::Position::line);
+        let names_separator = places.is_none() && record.get(0).is_some_and(|cell| cell.starts_with("sep="));
+        if names_separator || record.iter().all(str::is_empty) {
+            continue;
+        }
         let Some(places) = &places else {
             width = record.len();
             match columns(&record) {
@@ -115,11 +128,23 @@ pub fn parse_object_list(bytes: &[u8], file: &str) -> Result<ObjectList, ObjectL
                 .and_then(|i| record.get(i))
                 .unwrap_or("")
         };
-        let [database, table, to_database, to_table] = [cell(0), cell(1), cell(2), cell(3)];
+        let names = [0, 1, 2, 3].map(|column| unquoted(cell(column)));
+        let [database, table, to_database, to_table] = names.each_ref().map(String::as_str);
         if record.len() != width {
             mistakes.push((
                 line,
-                format!("{} fields where the first line has {width}", record.len()),
+                format!(
+                    "{} where the first line has {width}",
+                    amount(record.len() as u64, "field")
+                ),
+            ));
+            continue;
+        }
+        let unnamed = |(i, cell): &(usize, &str)| !cell.is_empty() && !places.contains(&Some(*i));
+        if let Some((i, _)) = record.iter().enumerate().find(unnamed) {
+            mistakes.push((
+                line,
+                format!("field {} has a value, but no name in the first line", i + 1),
             ));
             continue;
         }
@@ -228,11 +253,38 @@ fn by_database(lines: Vec<Line>, mistakes: &mut Vec<(u64, String)>) -> Vec<Datab
     databases
 }
 
+/// The first separator of the file. Names of columns hold none, and a line `sep=;` of a spreadsheet comes before them.
+fn separator(text: &str) -> u8 {
+    text.bytes().find(|byte| b",;\t|".contains(byte)).unwrap_or(b',')
+}
+
+/// The name in a cell, which may be between backquotes.
+fn unquoted(cell: &str) -> String {
+    match cell.strip_prefix('`').and_then(|rest| rest.strip_suffix('`')) {
+        Some(name) => name.replace("``", "`"),
+        None => cell.to_owned(),
+    }
+}
+
+/// Whether a spreadsheet would compute the cell.
+fn is_formula(cell: &str) -> bool {
+    cell.trim_start().starts_with(['=', '+', '-', '@'])
+}
+
+/// A name as a cell that is no formula and reads back as it is.
+fn name_cell(name: &str) -> String {
+    if is_formula(name) || name.starts_with('`') || name.trim() != name {
+        quoted(name)
+    } else {
+        name.to_owned()
+    }
+}
+
 /// Where the columns are.
 fn columns(header: &csv::StringRecord) -> Result<[Option<usize>; 6], String> {
     let mut places = [None; 6];
-    for (i, name) in header.iter().enumerate() {
-        let known = COLUMNS.iter().position(|c| c.eq_ignore_ascii_case(name.trim()));
+    for (i, name) in header.iter().enumerate().filter(|(_, name)| !name.is_empty()) {
+        let known = COLUMNS.iter().position(|c| c.eq_ignore_ascii_case(name));
         match known.and_then(|k| places.get_mut(k)) {
             None => {
                 return Err(format!(
@@ -269,7 +321,12 @@ pub fn write_object_list<'a>(
     writer.write_record(COLUMNS)?;
     for (names, chosen) in objects {
         let (mapping, filter) = chosen.map_or((String::new(), ""), |t| (write_columns(t), t.filter.as_str()));
-        let cells = names.into_iter().chain([mapping.as_str(), filter]);
+        let filter = if is_formula(filter) {
+            format!("({filter})")
+        } else {
+            filter.to_owned()
+        };
+        let cells = names.into_iter().map(name_cell).chain([mapping, filter]);
         writer.write_record(cells)?;
     }
     writer.into_inner().map_err(|e| e.into_error())
@@ -345,7 +402,7 @@ mod tests {
         assert_eq!(lines, [3, 4, 5, 6, 7]);
         let text = error.to_string();
         for part in [
-            "list.csv:3: 1 fields where the first line has 2",
+            "list.csv:3: 1 field where the first line has 2",
             "list.csv:4: source_table is empty",
             "list.csv:5: source_database is empty",
             "list.csv:6: shop.a is in line 2 already",
@@ -371,7 +428,54 @@ mod tests {
             assert!(error.contains(part), "{text:?}: {error}");
         }
         let error = parse_object_list(b"source_database,source_table\na,\xff\n", "f").unwrap_err();
-        assert_eq!(error.to_string(), "f:2: not UTF-8 text");
+        assert_eq!(
+            error.to_string(),
+            "f:2: not UTF-8 text: save the list as \"CSV UTF-8\""
+        );
+    }
+
+    #[test]
+    fn lists_as_spreadsheets_save_them_read_like_the_clean_one() {
+        let clean = "source_database,source_table,destination_table,filter\nv,a,b,id > 1\nv,c,d,\n";
+        let expected = parse_object_list(clean.as_bytes(), "f").unwrap();
+        let utf16 = |text: String| -> Vec<u8> {
+            let units = std::iter::once(0xfeff).chain(text.encode_utf16());
+            units.flat_map(u16::to_le_bytes).collect()
+        };
+        for saved in [
+            clean.replace(',', ";").into_bytes(),
+            clean.replace(',', "\t").into_bytes(),
+            utf16(clean.replace(',', "\t")),
+            clean.replace(',', ", ").into_bytes(),
+            clean.replace('\n', ",\r\n").into_bytes(),
+            clean.replace('\n', "\n   \n,,,\n").into_bytes(),
+            format!("sep=;\n{}", clean.replace(',', ";")).into_bytes(),
+        ] {
+            let shown = String::from_utf8_lossy(&saved);
+            assert_eq!(parse_object_list(&saved, "f").as_ref(), Ok(&expected), "{shown}");
+        }
+        let error = parse_object_list(b"source_database,source_table,\nv,a,id > 1\n", "f").unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "f:2: field 3 has a value, but no name in the first line"
+        );
+    }
+
+    #[test]
+    fn no_cell_is_a_formula() {
+        let chosen = TableSelection {
+            filter: "-id < 0".into(),
+            ..Default::default()
+        };
+        let bytes = write_object_list([(["=1+1", "@a", "+b", " -c"], Some(&chosen))]).unwrap();
+        assert!(bytes.ends_with(b"\n`=1+1`,`@a`,`+b`,` -c`,,(-id < 0)\n"));
+        let ObjectList::Databases(read) = parse_object_list(&bytes, "f").unwrap() else {
+            panic!("a filter is chosen")
+        };
+        assert_eq!(
+            (read[0].name.as_str(), read[0].tables[0].rename_to.as_str()),
+            ("=1+1", " -c")
+        );
     }
 
     proptest::proptest! {

@@ -33,6 +33,15 @@ pub(crate) struct PasswordArgs {
 }
 
 impl PasswordArgs {
+    /// Whether one of the options is given.
+    pub(crate) fn is_given(&self) -> bool {
+        self.password_stdin
+            || self.password_prompt
+            || self.no_password
+            || self.password_env.is_some()
+            || self.password.is_some()
+    }
+
     /// The password, if one of the options names it.
     pub(crate) async fn explicit(&self, context: &Context) -> Result<Option<String>, CliError> {
         if self.no_password {
@@ -86,6 +95,21 @@ fn read_password_from_stdin() -> Result<String, CliError> {
     Ok(text.lines().next().unwrap_or_default().to_owned())
 }
 
+/// The password of one of two ends, from its variable or the terminal.
+#[cfg(feature = "daemon")]
+pub(crate) async fn password_of_end(end: &str, context: &Context) -> Result<String, CliError> {
+    let variable = format!("OMSNODE_{}_PASSWORD", end.to_uppercase());
+    match std::env::var(&variable) {
+        Ok(password) => Ok(password),
+        Err(std::env::VarError::NotPresent) if io::stdin().is_terminal() => {
+            ask(&format!("Password at the {end}: "), context).await
+        }
+        Err(error) => Err(CliError::Usage(format!(
+            "no password for the {end}: {variable}: {error}"
+        ))),
+    }
+}
+
 async fn prompt(context: &Context) -> Result<String, CliError> {
     if !io::stdin().is_terminal() {
         return Err(CliError::Usage(
@@ -93,9 +117,13 @@ async fn prompt(context: &Context) -> Result<String, CliError> {
                 .to_owned(),
         ));
     }
+    ask("Password: ", context).await
+}
+
+async fn ask(question: &str, context: &Context) -> Result<String, CliError> {
     // Dropped with this future when Ctrl-C ends it, so that the terminal is never left silent.
     let silence = Silence::begin().map_err(CliError::io("the terminal"))?;
-    context.out.prompt("Password: ")?;
+    context.out.prompt(question)?;
     let line = read_line().await;
     drop(silence);
     context.out.note("")?;

@@ -10,5 +10,6 @@ mod examples;
 #[allow(dead_code)]
 mod fake;
 mod preview;
+mod reference;
 mod spec_fuzz;
 mod watching;

@@ -180,7 +180,7 @@ fn a_list_of_objects_takes_the_place_of_the_selection() {
     let refused = daemon.run(&["project", "create", "-f", &spec, "--objects", &bad]);
     assert_eq!(refused.code, 1, "{refused:?}");
     assert!(
-        refused.err.contains("bad.csv:2: 1 fields") && refused.err.contains("bad.csv:3: source_database"),
+        refused.err.contains("bad.csv:2: 1 field ") && refused.err.contains("bad.csv:3: source_database"),
         "{refused:?}"
     );
 }

@@ -1,5 +1,5 @@
 //! The fuzz target's entry point on seeded damage of the example specs: a moment of what
-//! `node/docs/fuzzing.md` describes.
+//! `node/docs/design/fuzzing.md` describes.
 
 use crate::any_spec;
 

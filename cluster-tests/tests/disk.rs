@@ -237,6 +237,7 @@ async fn disk_of_the_node_is_full() {
 async fn resume(scenario: &Scenario) {
     let request = ResumeProjectRequest {
         project: scenario.project.name.clone(),
+        safe_mode: false,
     };
     let mut client = scenario.node.projects().await.unwrap();
     client.resume_project(request).await.unwrap();

@@ -141,14 +141,14 @@ fn files_that_pages_name_exist() {
 
 #[test]
 fn every_design_page_is_in_the_index() {
-    let folder = root().join("node/docs");
+    let folder = root().join("node/docs/design");
     let index = fs::read_to_string(folder.join("README.md")).unwrap();
     let linked: BTreeSet<&str> = links(&index).into_iter().collect();
     for entry in fs::read_dir(folder).unwrap().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         assert!(
             name == "README.md" || !name.ends_with(".md") || linked.contains(name.as_str()),
-            "{name} is not in node/docs/README.md"
+            "{name} is not in node/docs/design/README.md"
         );
     }
 }
@@ -287,4 +287,13 @@ fn no_code_is_dead() {
         }
     }
     assert!(dead.is_empty(), "no code gives {}", dead.join(", "));
+}
+
+#[test]
+fn every_precheck_is_in_the_reference() {
+    let page = fs::read_to_string(root().join("node/docs/reference/prechecks.md")).unwrap();
+    let rows = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("| `")?.split('`').next());
+    assert_eq!(rows.collect::<BTreeSet<&str>>(), oms_core::PRECHECK_KEYS.into());
 }

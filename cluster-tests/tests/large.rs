@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 const ROWS: u64 = 2_000_000;
 /// Most memory that a node may have in RAM during a transaction of two million rows; stated in
-/// `node/docs/incremental-apply.md`, section 6.
+/// `node/docs/design/incremental-apply.md`, section 6.
 const LARGE_TRANSACTION: u64 = 500 << 20;
 /// Most memory that a node may have in RAM while values of 64 MB move.
 const LARGE_VALUES: u64 = 1_500 << 20;

@@ -138,10 +138,10 @@ fn waiting_kind(project: &Project) -> &'static str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_release_waits_for_mariadb_or_is_forced() {
-    trial(ServerKind::MariaDb).await;
+    Box::pin(trial(ServerKind::MariaDb)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_release_waits_for_oceanbase_or_is_forced() {
-    trial(ServerKind::SeekDb).await;
+    Box::pin(trial(ServerKind::SeekDb)).await;
 }

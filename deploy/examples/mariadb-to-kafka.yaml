@@ -1,6 +1,6 @@
 # Rows and changes of a MariaDB database as messages of Kafka topics. Every option of `kafka`, each with its default or a
 # typical value; none is needed. The other groups are in mariadb-to-oceanbase.yaml, except `schema` and `verify`, which a
-# project to Kafka does not have. node/docs/synchronization-projects.md says what consumers may rely on.
+# project to Kafka does not have. node/docs/design/synchronization-projects.md says what consumers may rely on.
 name: orders-to-kafka
 source: orders-mariadb
 destination: brokers
@@ -29,7 +29,7 @@ incremental:
 
 kafka:
   # default, default_with_schema, canal, dataworks_v2, shareplex, debezium, debezium_flatten, debezium_smt or maxwell
-  # (node/docs/message-formats.md).
+  # (node/docs/design/message-formats.md).
   format: default
   # Names at the destination stand for the placeholders. Without placeholders all tables have one topic.
   topic: Topic_${database}_${table}

@@ -1,6 +1,6 @@
 # Rows and changes of a MariaDB database as messages of RocketMQ topics, at least once. Every option of `rocketmq`, each with
 # its default or a typical value; none is needed. The other groups are in mariadb-to-oceanbase.yaml, except `schema` and
-# `verify`, which a project to RocketMQ does not have. node/docs/synchronization-projects.md says what consumers may rely on.
+# `verify`, which a project to RocketMQ does not have. node/docs/design/synchronization-projects.md says what consumers may rely on.
 name: orders-to-rocketmq
 source: orders-mariadb
 destination: queues
@@ -23,7 +23,7 @@ share_log: false
 
 rocketmq:
   # default, default_with_schema, canal, dataworks_v2, shareplex, debezium, debezium_flatten or debezium_smt
-  # (node/docs/message-formats.md).
+  # (node/docs/design/message-formats.md).
   format: default
   # Names at the destination stand for the placeholders. Without placeholders all tables have one topic.
   topic: Topic_${database}_${table}

@@ -4,7 +4,7 @@
 //! the leader has itself confirmed (0), and falls silent; every voter accepts another leader after at most 0.47 `L`; the
 //! chosen one is elected within a round trip and, at once, has itself confirmed and renews the nodes' leases, which last
 //! until `L`. If nothing has come of it after 0.7 `L` the leader goes on, and renews them itself. So no lease ends on the
-//! way, and nothing has to stop or move. See `node/docs/leadership.md`.
+//! way, and nothing has to stop or move. See `node/docs/design/leadership.md`.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -9,7 +9,7 @@ use tokio::{sync::watch, time::Instant};
 ///
 /// A renewal counts from the moment the question was *sent*, not from the moment it was answered: the leader
 /// counts from when it heard, which is later, so it never takes a node for lost that still holds its lease
-/// (see `node/docs/membership.md`). Only monotonic time is used; setting the clock has no effect.
+/// (see `node/docs/design/membership.md`). Only monotonic time is used; setting the clock has no effect.
 #[derive(Debug)]
 pub(crate) struct Lease {
     until: Mutex<Option<Instant>>,

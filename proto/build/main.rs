@@ -13,9 +13,6 @@ const CAPITALS: &[&str] = &["ProjectState", "StepKind", "StepState"];
 /// Fields in milliseconds that files have as a time.
 const TIMESTAMPS: &[&str] = &[".oms.v1.IncrementalOptions.start_at"];
 
-/// Other names that files may have for fields.
-const ALIASES: &[(&str, &str)] = &[(".oms.v1.IncrementalOptions.both_ways", "bidirectional")];
-
 #[allow(clippy::print_stdout, reason = "how build scripts talk to cargo")]
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?);
@@ -66,9 +63,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let spec = set.file.iter().find(|f| f.name().ends_with("v1/spec.proto"));
     let levels = levels::feature_levels(spec.ok_or("spec.proto is missing")?)?;
     fs::write(out.join("levels.rs"), levels)?;
-    for (field, alias) in ALIASES {
-        config = config.field_attribute(field, format!("#[serde(alias = {alias:?})]"));
-    }
     config.compile_fds(set)?;
     Ok(())
 }

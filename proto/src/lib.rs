@@ -41,11 +41,15 @@ pub use oms::v1;
 mod levels {
     include!(concat!(env!("OUT_DIR"), "/levels.rs"));
 }
+mod connection;
 mod names;
+mod nearest;
 mod spec;
 mod status;
 mod timestamp;
 
+pub use connection::ConnectionConventions;
+pub use nearest::{did_you_mean, nearest};
 pub use spec::SHAREPLEX_ZONE;
 pub use status::{error_of, status_of};
 

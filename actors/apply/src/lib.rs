@@ -5,7 +5,7 @@
 //!   what was applied;
 //! * [`Importer`] copies the rows that exist, in chunks that can be resumed;
 //! * [`AdaptiveConcurrency`] finds out how many workers are worth having;
-//! * `node/docs/incremental-apply.md` is the argument why the destination is right at any moment.
+//! * `node/docs/design/incremental-apply.md` is the argument why the destination is right at any moment.
 
 mod adaptive_concurrency;
 mod cascade;

@@ -6,7 +6,7 @@
 //!   for simulation. Both pass the same suite in `testing` (both behind the feature of that name).
 //! - Records are opaque source-format bytes between transaction marks; see [`RecordFlags`].
 //!
-//! The format and the reasons are on the page `node/docs/change-log.md`.
+//! The format and the reasons are on the page `node/docs/design/change-log.md`.
 
 mod chain;
 mod error;

@@ -3,7 +3,7 @@
 //! Pure: no I/O, no clock, no randomness; the same input gives the same bytes. A [`TablePlan`] holds what a
 //! table's messages have in common, an [`Encoder`] appends one message after the other to a buffer of the
 //! caller's, and a [`Router`] makes the message's key and chooses its partition. What each format is, and what
-//! was chosen where its documentation is silent, is on the page `node/docs/message-formats.md`.
+//! was chosen where its documentation is silent, is on the page `node/docs/design/message-formats.md`.
 
 mod binary;
 mod change;

@@ -4,9 +4,9 @@ use std::{any::Any, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{Capabilities, Failure, Secret};
-use oms_proto::v1::{Connection, DataSourceKind, ServerFacts, SourceWrites, TlsMode};
+use oms_proto::v1::{Connection, DataSourceKind, ServerFacts, SourceWrites};
 
-use crate::{DataSource, DestinationDatabase, Queue, Route, SourceDatabase};
+use crate::{DataSource, DestinationDatabase, GrantRequest, Queue, Route, SourceDatabase};
 
 /// What is known of a kind of data source without connecting.
 #[derive(Clone, Copy, Debug)]
@@ -17,14 +17,6 @@ pub struct Descriptor {
     pub feature_level: u32,
     /// What it can do.
     pub capabilities: Capabilities,
-    /// The port that the command line assumes.
-    pub default_port: u16,
-    /// The user that it assumes; empty where none is needed, and then no password either.
-    pub default_user: &'static str,
-    /// The encryption that it assumes.
-    pub default_tls: TlsMode,
-    /// Whether a connection may name a SASL mechanism.
-    pub sasl: bool,
 }
 
 /// One kind of data source.
@@ -37,6 +29,12 @@ pub trait Connector: Send + Sync {
     /// # Errors
     /// `OMS-API-0001` for settings that this kind cannot have.
     fn open(&self, connection: &Connection, password: &Secret) -> Result<Arc<dyn Database>, Failure>;
+
+    /// The statements with which an administrator gives an existing account all that the request needs, so that no precheck
+    /// misses a privilege. Connects to nothing. `None` where privileges are not given by statements.
+    fn grants(&self, _request: &GrantRequest) -> Option<Vec<String>> {
+        None
+    }
 }
 
 /// One data source. Holds no connection: every call opens its own, so it may be called from many places at once. A role that is

@@ -1,4 +1,4 @@
-//! What a connector implements, and the registry of connectors. `node/docs/adding-a-connector.md` is the guide.
+//! What a connector implements, and the registry of connectors. `node/docs/design/adding-a-connector.md` is the guide.
 //!
 //! A [`Connector`] stands for one kind of data source and opens a [`Database`], which has the roles that the kind can play:
 //! [`SourceDatabase`], [`DestinationDatabase`], [`Queue`]. What needs both ends at once is a [`Route`]. Everything else in
@@ -8,6 +8,7 @@ mod connector;
 mod data_source;
 mod ddl_ports;
 mod destination;
+mod grants;
 mod queue;
 mod registry;
 mod route;
@@ -18,6 +19,7 @@ pub use connector::{Connector, Database, Descriptor, WriteFreeze};
 pub use data_source::DataSource;
 pub use ddl_ports::{DdlPorts, SourceDefinitions, SourceFacts, ZoneFacts};
 pub use destination::{CreateError, DdlWait, DestinationDatabase, SchemaSession, SinkSettings};
+pub use grants::{AccountRole, GrantRequest};
 pub use queue::{Queue, server_list};
 pub use registry::Registry;
 pub use route::{ObjectsReport, Route, SchemaPlan, ServerObjects};

@@ -3,7 +3,7 @@
 use oms_core::{Failure, Secret, codes};
 use oms_proto::v1::{self, DataSourceKind, SaslMechanism};
 
-use crate::{Connector, DataSource, Descriptor};
+use crate::{Connector, DataSource, Descriptor, GrantRequest};
 
 /// The connectors of a binary, one for each kind.
 #[derive(Clone, Copy)]
@@ -29,6 +29,15 @@ impl Registry {
         self.connector(kind).map(Connector::descriptor)
     }
 
+    /// The statements that give an account of this kind what it needs.
+    ///
+    /// # Errors
+    /// `OMS-API-0001` for a kind without a connector, or without such statements.
+    pub fn grants(self, kind: DataSourceKind, request: &GrantRequest) -> Result<Vec<String>, Failure> {
+        let statements = self.connector(kind)?.grants(request);
+        statements.ok_or_else(|| invalid(format!("{} has no GRANT statements", kind.name())))
+    }
+
     /// Checks the settings of a data source and opens it. Connects to nothing.
     ///
     /// # Errors
@@ -43,7 +52,7 @@ impl Registry {
         }
         let connector = self.connector(connection.kind())?;
         let descriptor = *connector.descriptor();
-        if connection.sasl() != SaslMechanism::Unspecified && !descriptor.sasl {
+        if connection.sasl() != SaslMechanism::Unspecified && !descriptor.kind.conventions().sasl {
             return Err(invalid(format!(
                 "sasl: {} takes no SASL mechanism",
                 descriptor.kind.name()

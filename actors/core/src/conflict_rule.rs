@@ -1,4 +1,4 @@
-//! What becomes of rows that were changed at both ends. Pure. Why both ends become equal is argued in `node/docs/conflicts.md`.
+//! What becomes of rows that were changed at both ends. Pure. Why both ends become equal is argued in `node/docs/design/conflicts.md`.
 
 use std::cmp::Ordering;
 

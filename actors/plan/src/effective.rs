@@ -102,7 +102,7 @@ mod tests {
             "steps: {schema: true}",
             "steps: {full: true, verification: true}",
             "{full: {concurrency: fast}, incremental: {concurrency: stable}, schema: {omit_foreign_keys: true}}",
-            "{conflicts: {winner: newest, column: at}, incremental: {bidirectional: true, lanes: 3}}",
+            "{conflicts: {winner: newest, column: at}, incremental: {both_ways: true, lanes: 3}}",
             "{kafka: {}, full: {concurrency: fast}}",
             "kafka: {format: debezium, dialect: upstream, oversized: split, existing_topics_only: true}",
             "kafka: {format: shareplex, partition: one, partition_number: 7}",

@@ -32,6 +32,8 @@ pub use messages::{
 pub use objects::{deferred, label, losses, summary};
 pub use record::{facts, position, spec_of, steps_include};
 pub use reverse::{ReverseStart, WantedReverse, named_besides, reverse_record};
-pub use selection::{NewTables, Resolved, check_against, databases, resolve, transforms};
+pub use selection::{
+    NewTables, Resolved, check_against, check_expression_level, databases, resolve, transforms,
+};
 pub use switchover::{SwitchoverScope, items};
 pub use tables::{all_mappings, captured_tables, mappings, merged, server_charsets, table_name, transformed};

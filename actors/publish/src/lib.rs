@@ -3,7 +3,7 @@
 //! [`TopicSink`] is an [`oms_core::Sink`] that writes to an [`oms_core::MessageSink`]: incremental synchronization and full
 //! import run over it as they run over a database. What they rest on (positions, receipts and effects that commit
 //! together, behind a claim) is what the queue's transactions give. The argument is on the page
-//! `node/docs/synchronization-projects.md`.
+//! `node/docs/design/synchronization-projects.md`.
 
 mod claim_check;
 mod composer;

@@ -20,7 +20,7 @@ const HEAD: &str = "# What converts how
 This page is generated from the cells that the tests of `actors/schema` run on real servers of each destination: every
 statement that is converted was accepted there, and left there what was meant. `WRITE_PAGES=1 cargo test -p oms-schema
 --test it conversions_page` writes it anew; a test fails while page and cells differ. The rules behind it are in
-[schema-conversion.md](schema-conversion.md).
+[schema-conversion.md](../design/schema-conversion.md).
 
 The first part is about tables as schema migration creates them, the second about statements of the log. Tables of the
 source are in the database `d`, which becomes `dest`; `outside` is a database that is not selected. The destination that
@@ -130,7 +130,7 @@ fn page() -> String {
 
 #[test]
 fn the_page_says_what_the_cells_say() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../node/docs/conversions.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../node/docs/reference/conversions.md");
     let page = page();
     if std::env::var_os("WRITE_PAGES").is_some() {
         fs::write(&path, &page).unwrap();
@@ -139,7 +139,7 @@ fn the_page_says_what_the_cells_say() {
     let differs = there.lines().zip(page.lines()).position(|(a, b)| a != b);
     assert!(
         there == page,
-        "node/docs/conversions.md is not what the cells say (first at line {:?}); write it anew with \
+        "node/docs/reference/conversions.md is not what the cells say (first at line {:?}); write it anew with \
          WRITE_PAGES=1 cargo test -p oms-schema --test it conversions_page",
         differs.map(|n| n + 1)
     );

@@ -12,6 +12,7 @@ use oms_transform::LeftOut;
 use super::{
     incr_sync::left_out_words,
     pairs::{load_pairs, with_reproduced_keys},
+    plural::counted,
 };
 use crate::{Behavior, Completion, Context, Facts, Live, Retrying};
 
@@ -182,7 +183,11 @@ fn verdict(report: &ImportReport) -> Result<String, Failure> {
     } else {
         String::new()
     };
-    Ok(format!("{rows} rows in {} tables{kept}", report.tables.len()))
+    Ok(format!(
+        "{} in {}{kept}",
+        counted(rows, "row"),
+        counted(report.tables.len(), "table")
+    ))
 }
 
 #[async_trait]

@@ -13,7 +13,7 @@ use oms_verify::{
     TableVerdict, Verification, Verifier, VerifyOptions, VerifyProgress,
 };
 
-use super::pairs::load_pairs_each;
+use super::{pairs::load_pairs_each, plural::counted};
 use crate::{Behavior, Completion, Context, Facts, ProgressCell};
 
 /// How often progress is published.
@@ -243,14 +243,21 @@ fn publish(context: &Context, progress: &VerifyProgress) {
 
 fn words(summary: &RunSummary, tables: &[TableResult]) -> String {
     let differences = summary.source_only + summary.destination_only + summary.mismatched;
-    let mut words = format!("{} rows in {} tables: ", summary.rows, summary.tables);
+    let mut words = format!(
+        "{} in {}: ",
+        counted(summary.rows, "row"),
+        counted(summary.tables, "table")
+    );
     if summary.consistent {
         words.push_str("no differences");
         return words;
     }
-    words.push_str(&format!("{differences} differences"));
+    words.push_str(&counted(differences, "difference"));
     if summary.failed_tables > 0 {
-        words.push_str(&format!(", {} tables not compared", summary.failed_tables));
+        words.push_str(&format!(
+            ", {} not compared",
+            counted(summary.failed_tables, "table")
+        ));
         if let Some(first) = tables.iter().find(|t| t.error.is_some()) {
             words.push_str(&format!(
                 " ({}: {})",
@@ -307,7 +314,7 @@ impl Behavior for FullVerification {
                 let tables = run.tables().await?;
                 let mut line = words(&summary, &tables);
                 let changed: Vec<String> = newly_different(&tables, &equal_before)
-                    .map(|(table, rows)| format!("{table} ({rows} rows)"))
+                    .map(|(table, rows)| format!("{table} ({})", counted(rows, "row")))
                     .collect();
                 if !changed.is_empty() {
                     let words = format!("equal in the run before, different now: {}", changed.join(", "));

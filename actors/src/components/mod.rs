@@ -9,6 +9,7 @@ mod log_feed;
 mod log_registry;
 mod other_nodes;
 mod pairs;
+mod plural;
 mod precheck;
 mod preview;
 mod reconciled_log;

@@ -1,6 +1,6 @@
 //! Records that a Store has taken and not yet made durable, for readers in its process.
 //!
-//! Why they may be applied is argued in `node/docs/change-log.md`, "Reading ahead of the disk".
+//! Why they may be applied is argued in `node/docs/design/change-log.md`, "Reading ahead of the disk".
 
 use oms_changelog::{ChangeLogError, LogReader, LogRecord, LogSeq};
 use tokio::sync::watch;

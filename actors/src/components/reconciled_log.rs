@@ -3,7 +3,7 @@
 //! The destination equals the source as of what is applied, and the change log begins later: what lies between is lost. In its place
 //! comes one transaction that holds the difference between the destination as it is and the source as of a later position,
 //! and that ends there. It is applied as any other: with its position, or not at all. The argument is in
-//! `node/docs/oceanbase-source.md`.
+//! `node/docs/design/oceanbase-source.md`.
 
 use std::{collections::BTreeMap, sync::Arc};
 

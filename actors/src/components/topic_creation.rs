@@ -8,6 +8,7 @@ use oms_plan::{published_tables, topic_plan, topics};
 use oms_proto::v1::KafkaOptions;
 use oms_publish::PublishedTable;
 
+use super::plural::counted;
 use crate::{Behavior, Completion, Context};
 
 /// How long brokers may take to learn of a topic, and how often they are asked.
@@ -73,7 +74,8 @@ impl Behavior for TopicCreation {
             created += 1;
         }
         Ok(Completion::Done(format!(
-            "{created} topics created, {there} were there"
+            "{} created, {there} existed",
+            counted(created, "topic")
         )))
     }
 

@@ -62,7 +62,9 @@ impl Assignment<'_> {
         Ok(IncrSyncSettings {
             tables: mappings(project),
             start,
-            safe_until: position(Some(&import.safe_until))?,
+            // A resumption comes after the import, so its bound is the later one.
+            safe_until: position(project.public.as_ref().map(|p| p.safe_mode_until.as_str()))?
+                .or(position(Some(&import.safe_until))?),
             snapshots: snapshots(project, &import)?,
             config: incremental::config(spec, source),
             log_project: shared_log::read_by(project),

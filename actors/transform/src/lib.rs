@@ -8,7 +8,7 @@ mod condition;
 mod merge;
 mod shape;
 
-pub use condition::{Computed, Condition, Mistake, check_syntax};
+pub use condition::{Computed, Condition, Mistake, check_syntax, uses_like};
 pub use merge::{MergedSource, MergedTables, merge_problems};
 pub use shape::{
     AddedColumn, ChangeKinds, LeftOut, LeftOutCounts, Shape, ShapedSource, TableChoices, TableShape,

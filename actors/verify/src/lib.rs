@@ -1,6 +1,6 @@
 //! Full verification: all columns of all rows of both sides are compared while both are written to.
 //!
-//! `node/docs/verification.md` is the argument why a reported difference is real and why none is
+//! `node/docs/design/verification.md` is the argument why a reported difference is real and why none is
 //! overlooked. In short: a difference that is seen once is a *candidate*; candidates are read again
 //! by key on both sides until they agree or are proven.
 //!

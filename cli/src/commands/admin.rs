@@ -69,7 +69,7 @@ pub(crate) async fn run(command: AdminCommand, context: &Context) -> Result<Exit
         AdminCommand::Backup { file } => backup(&file, context).await,
         #[cfg(feature = "daemon")]
         AdminCommand::Restore { file, key, config } => {
-            let config = config.load()?;
+            let config = config.load(&context.out)?;
             let read = |path: &Path| std::fs::read(path).map_err(CliError::io(path.display().to_string()));
             let bytes = read(&file)?;
             let key = key.as_deref().map(read).transpose()?;
@@ -79,7 +79,8 @@ pub(crate) async fn run(command: AdminCommand, context: &Context) -> Result<Exit
         }
         #[cfg(feature = "daemon")]
         AdminCommand::Credentials { name, days, config } => {
-            let text = oms_node::issue_credentials(&config.load()?, &name, days).map_err(|e| failed(&e))?;
+            let text = oms_node::issue_credentials(&config.load(&context.out)?, &name, days)
+                .map_err(|e| failed(&e))?;
             if context.out.is_json() {
                 context
                     .out
@@ -91,7 +92,7 @@ pub(crate) async fn run(command: AdminCommand, context: &Context) -> Result<Exit
         }
         #[cfg(feature = "daemon")]
         AdminCommand::ForceRecover { config } => {
-            let config = config.load()?;
+            let config = config.load(&context.out)?;
             let dir = config.data_dir.display().to_string();
             confirm(
                 context,

@@ -2,8 +2,8 @@
 
 use clap::Subcommand;
 use oms_proto::v1::{
-    Component, FreezeComponentRequest, GetComponentRequest, ListComponentsRequest, MoveComponentRequest,
-    ReadComponentLogRequest, UnfreezeComponentRequest,
+    Component, FreezeComponentRequest, GetComponentRequest, ListComponentsRequest, LogLine,
+    MoveComponentRequest, ReadComponentLogRequest, UnfreezeComponentRequest,
 };
 use tokio_stream::StreamExt as _;
 
@@ -26,12 +26,12 @@ pub(crate) enum ComponentCommand {
     },
     /// Show one component
     Show {
-        /// The component's id, as `list` shows it
+        /// The component's id, or PROJECT.KIND, for example shop.incr-sync
         id: String,
     },
     /// Show a component's latest log lines
     Logs {
-        /// The component's id, as `list` shows it
+        /// The component's id, or PROJECT.KIND, for example shop.incr-sync
         id: String,
         /// Go on with new lines until Ctrl-C
         #[arg(short, long)]
@@ -42,14 +42,14 @@ pub(crate) enum ComponentCommand {
     },
     /// Give a component to another node
     Move {
-        /// The component's id, as `list` shows it
+        /// The component's id, or PROJECT.KIND, for example shop.incr-sync
         id: String,
         /// The number of the node that takes it
         node: u64,
     },
     /// Keep a component on its node, even if that is lost
     Freeze {
-        /// The component's id, as `list` shows it
+        /// The component's id, or PROJECT.KIND, for example shop.incr-sync
         id: String,
         /// Why, for others to read
         #[arg(long)]
@@ -57,7 +57,7 @@ pub(crate) enum ComponentCommand {
     },
     /// Let a frozen component move again
     Unfreeze {
-        /// The component's id, as `list` shows it
+        /// The component's id, or PROJECT.KIND, for example shop.incr-sync
         id: String,
     },
 }
@@ -126,12 +126,7 @@ pub(crate) async fn run(command: ComponentCommand, context: &Context) -> Result<
                 if out.is_json() {
                     out.json_line(&line)?;
                 } else {
-                    out.line(&format!(
-                        "{} {:5} {}",
-                        timestamp(line.at_ms),
-                        line.level,
-                        line.message
-                    ))?;
+                    out.line(&log_text(&line))?;
                 }
             }
         }
@@ -215,4 +210,10 @@ fn properties(c: &Component) -> Table {
         table.property("Failed", human.moment(error.failed_at_ms));
     }
     table
+}
+
+/// A line of a log as one line of text.
+pub(super) fn log_text(line: &LogLine) -> String {
+    let message = line.message.replace('\n', "\\n");
+    format!("{} {:5} {message}", timestamp(line.at_ms), line.level)
 }

@@ -59,7 +59,7 @@ pub(crate) struct ConfigArgs {
 
 impl ConfigArgs {
     /// Puts file, environment and flags together.
-    pub(crate) fn load(&self) -> Result<NodeConfig, ConfigError> {
+    pub(crate) fn load(&self, out: &Output) -> Result<NodeConfig, ConfigError> {
         let flags = [
             ("data_dir", &self.data_dir),
             ("listen", &self.listen),
@@ -86,25 +86,30 @@ impl ConfigArgs {
             })?;
             environment.push((name, value));
         }
-        oms_config::load(&Source {
+        let source = Source {
             file: self.config.clone(),
             environment,
             flags: flags
                 .into_iter()
                 .filter_map(|(key, value)| Some((key.to_owned(), value.clone()?)))
                 .collect(),
-        })
+        };
+        for name in source.unknown_variables() {
+            // A node whose output nobody reads works all the same.
+            let _ = out.warning(&format!("the variable {name} names no setting and is ignored"));
+        }
+        oms_config::load(&source)
     }
 }
 
 pub(crate) fn run(command: &ConfigCommand, out: &Output) -> Result<Exit, CliError> {
     match command {
         ConfigCommand::Check(arguments) => {
-            let config = arguments.load()?;
+            let config = arguments.load(out)?;
             out.done(&config, "the configuration is valid")?;
         }
         ConfigCommand::Dump(arguments) => {
-            let config = arguments.load()?;
+            let config = arguments.load(out)?;
             if out.is_json() {
                 out.json(&config)?;
             } else {

@@ -2,20 +2,18 @@
 
 use std::path::PathBuf;
 
-use clap::{
-    Args, Subcommand,
-    builder::{PossibleValuesParser, TypedValueParser as _},
-};
-use oms_node::CONNECTORS;
+use clap::Subcommand;
 use oms_proto::v1::{
-    Connection, CopyDataSourceRequest, CreateDataSourceRequest, DataSource, DataSourceKind,
-    DeleteDataSourceRequest, GetDataSourceRequest, ListDataSourcesRequest, SaslMechanism, ServerFacts,
-    TestDataSourceRequest, TlsMode, UpdateDataSourceRequest,
+    CopyDataSourceRequest, CreateDataSourceRequest, DataSource, DataSourceKind, DeleteDataSourceRequest,
+    GetDataSourceRequest, ListDataSourcesRequest, SaslMechanism, ServerFacts, TestDataSourceRequest, TlsMode,
+    UpdateDataSourceRequest,
 };
 
 use crate::{
     client::Context,
     confirm::confirm,
+    connection::{ConnectionArgs, certificates, kind_parser, sasl_parser, tls_parser},
+    connection_url::split_host,
     error::CliError,
     exit::Exit,
     output::{Human, Table, duration_ms},
@@ -28,6 +26,9 @@ pub(crate) enum DatasourceCommand {
     Create {
         /// The data source's name: up to 32 characters without white space
         name: String,
+        /// KIND://USER@HOST:PORT, for example mysql://oms@10.0.0.5; or --kind and --host
+        #[arg(required_unless_present = "host")]
+        url: Option<String>,
         #[command(flatten)]
         connection: ConnectionArgs,
         #[command(flatten)]
@@ -41,11 +42,11 @@ pub(crate) enum DatasourceCommand {
     },
     /// Test a stored data source, or a connection that is not stored
     Test {
-        /// A stored data source (name or id); without it, the connection's options
-        #[arg(required_unless_present = "host", conflicts_with_all = ["host", "kind", "port", "user", "password-options"])]
+        /// A stored data source (name or id) or a URL; without it, the connection's options
+        #[arg(required_unless_present = "host", conflicts_with_all = ["host", "kind", "port", "user"])]
         name: Option<String>,
         #[command(flatten)]
-        connection: OptionalConnectionArgs,
+        connection: ConnectionArgs,
         #[command(flatten)]
         password: PasswordArgs,
     },
@@ -103,137 +104,20 @@ pub(crate) enum DatasourceCommand {
     },
 }
 
-/// A connection, where one is needed.
-#[derive(Args, Debug)]
-pub(crate) struct ConnectionArgs {
-    /// What the database is
-    #[arg(long, value_parser = kind_parser())]
-    kind: DataSourceKind,
-    /// Host name or address
-    #[arg(long)]
-    host: String,
-    #[command(flatten)]
-    rest: ConnectionRest,
-}
-
-/// A connection, where one may be given.
-#[derive(Args, Debug)]
-pub(crate) struct OptionalConnectionArgs {
-    /// What the database is
-    #[arg(long, value_parser = kind_parser(), requires = "host")]
-    kind: Option<DataSourceKind>,
-    /// Host name or address
-    #[arg(long, requires = "kind")]
-    host: Option<String>,
-    #[command(flatten)]
-    rest: ConnectionRest,
-}
-
-#[derive(Args, Debug)]
-struct ConnectionRest {
-    /// Port [default: 3306, for oceanbase 2881, for kafka that of brokers without one: 9092, for
-    /// rocketmq that of name servers without one: 9876]
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
-    port: Option<u16>,
-    /// Account; for OceanBase with tenant and cluster: user@tenant#cluster [default: root, for kafka and
-    /// rocketmq nobody]; of rocketmq the access key, whose secret key is the password
-    #[arg(long)]
-    user: Option<String>,
-    /// How kafka is told the password [default with a user: scram_sha_512]
-    #[arg(long, value_parser = sasl_parser())]
-    sasl: Option<SaslMechanism>,
-    /// Encryption of connections [default: prefer, for kafka and rocketmq disable]
-    #[arg(long, value_parser = tls_parser())]
-    tls: Option<TlsMode>,
-    /// File of PEM certificates that sign the server's [default: the usual roots]
-    #[arg(long, value_name = "FILE")]
-    tls_ca: Option<PathBuf>,
-    /// Limits the selection of objects to this database
-    #[arg(long)]
-    database: Option<String>,
-}
-
-impl ConnectionRest {
-    fn connection(self, kind: DataSourceKind, host: String) -> Result<Connection, CliError> {
-        let usual = CONNECTORS
-            .descriptor(kind)
-            .map_err(|f| CliError::Usage(f.detail().to_owned()))?;
-        if !usual.sasl && self.sasl.is_some() {
-            return Err(CliError::Usage(format!(
-                "--sasl: {} takes no SASL mechanism",
-                kind.name()
-            )));
-        }
-        Ok(Connection {
-            kind: kind as i32,
-            host,
-            port: u32::from(self.port.unwrap_or(usual.default_port)),
-            user: self.user.unwrap_or_else(|| usual.default_user.to_owned()),
-            tls: self.tls.unwrap_or(usual.default_tls) as i32,
-            sasl: self.sasl.unwrap_or_default() as i32,
-            tls_ca_pem: self.tls_ca.map(certificates).transpose()?.unwrap_or_default(),
-            database: self.database.unwrap_or_default(),
-        })
-    }
-}
-
-fn kind_parser() -> impl clap::builder::TypedValueParser<Value = DataSourceKind> {
-    PossibleValuesParser::new(DataSourceKind::NAMES)
-        .map(|name| DataSourceKind::from_name(&name).unwrap_or_default())
-}
-
-fn sasl_parser() -> impl clap::builder::TypedValueParser<Value = SaslMechanism> {
-    PossibleValuesParser::new(SaslMechanism::NAMES)
-        .map(|name| SaslMechanism::from_name(&name).unwrap_or_default())
-}
-
-/// The password of an account, of which a queue of messages may have none.
-async fn password_of(
-    connection: &Connection,
-    password: &PasswordArgs,
-    context: &Context,
-) -> Result<String, CliError> {
-    let needs_none = CONNECTORS
-        .descriptor(connection.kind())
-        .is_ok_and(|d| d.default_user.is_empty());
-    if needs_none && connection.user.is_empty() {
-        return Ok(password.explicit(context).await?.unwrap_or_default());
-    }
-    password.required(context).await
-}
-
-fn tls_parser() -> impl clap::builder::TypedValueParser<Value = TlsMode> {
-    PossibleValuesParser::new(TlsMode::NAMES).map(|name| TlsMode::from_name(&name).unwrap_or_default())
-}
-
-fn certificates(path: PathBuf) -> Result<String, CliError> {
-    if path.as_os_str().is_empty() {
-        return Ok(String::new());
-    }
-    let text =
-        std::fs::read_to_string(&path).map_err(CliError::io(format!("--tls-ca {}", path.display())))?;
-    if text.contains("-----BEGIN CERTIFICATE-----") {
-        Ok(text)
-    } else {
-        Err(CliError::Usage(format!(
-            "--tls-ca {}: the file holds no PEM certificate",
-            path.display()
-        )))
-    }
-}
-
 pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result<Exit, CliError> {
     let out = &context.out;
     match command {
         DatasourceCommand::Create {
             name,
+            url,
             connection,
             password,
             remarks,
             region,
         } => {
-            let connection = connection.rest.connection(connection.kind, connection.host)?;
-            let password = password_of(&connection, &password, context).await?;
+            let (connection, password) = connection
+                .with_password(url.as_deref(), &password, context)
+                .await?;
             let request = CreateDataSourceRequest {
                 name,
                 connection: Some(connection),
@@ -258,14 +142,21 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
             connection,
             password,
         } => {
-            let mut request = TestDataSourceRequest {
-                name: name.unwrap_or_default(),
-                ..Default::default()
-            };
-            if let (Some(kind), Some(host)) = (connection.kind, connection.host) {
-                let connection = connection.rest.connection(kind, host)?;
-                request.password = password_of(&connection, &password, context).await?;
-                request.connection = Some(connection);
+            let mut request = TestDataSourceRequest::default();
+            match name {
+                Some(name) if !name.contains("://") => {
+                    if password.is_given() {
+                        let words = "a stored data source is tested with its stored password";
+                        return Err(CliError::Usage(words.to_owned()));
+                    }
+                    request.name = name;
+                }
+                url => {
+                    let (connection, password) = connection
+                        .with_password(url.as_deref(), &password, context)
+                        .await?;
+                    (request.connection, request.password) = (Some(connection), password);
+                }
             }
             let mut client = context.data_sources().await?;
             let tested = client
@@ -339,6 +230,17 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
             password,
             remarks,
         } => {
+            let (host, port) = match host {
+                Some(host) if host.contains(':') => {
+                    let request = GetDataSourceRequest { name: name.clone() };
+                    let stored = context.data_sources().await?.get_data_source(request).await;
+                    let connection = stored.map_err(context.failed())?.into_inner().connection;
+                    let kind = connection.unwrap_or_default().kind();
+                    let (host, port) = split_host(kind, &host, port).map_err(CliError::Usage)?;
+                    (Some(host), port)
+                }
+                host => (host, port),
+            };
             let request = UpdateDataSourceRequest {
                 name,
                 version: 0,
@@ -419,7 +321,7 @@ fn properties(d: &DataSource) -> Table {
     table.property("Kind", c.kind().name());
     table.property("Address", format!("{}:{}", c.host, c.port));
     table.property("User", &c.user);
-    if CONNECTORS.descriptor(c.kind()).is_ok_and(|d| d.sasl) && !c.user.is_empty() {
+    if c.kind().conventions().sasl && !c.user.is_empty() {
         table.property("SASL", c.sasl().name());
     }
     table.property("TLS", c.tls().name());

@@ -1,13 +1,13 @@
 //! `omsnode explain`.
 
 use clap::Args;
+use oms_proto::nearest;
 use oms_types::{Disposition, ErrorCode, catalogue};
 use serde::Serialize;
 
 use crate::{
     error::CliError,
     exit::Exit,
-    nearest::nearest,
     output::{Output, Table},
 };
 

@@ -101,7 +101,7 @@ fn host(address: &str) -> Option<IpAddr> {
 }
 
 pub(crate) fn run(arguments: &JoinArgs, out: &Output) -> Result<Exit, CliError> {
-    let config = arguments.config.load()?;
+    let config = arguments.config.load(out)?;
     if let Some(message) = unreachable(config.advertised(), &arguments.nodes) {
         let origin = "advertise".to_owned();
         return Err(ConfigError::Invalid { origin, message }.into());

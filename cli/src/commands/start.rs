@@ -1,9 +1,11 @@
 //! `omsnode start`: the daemon in the foreground.
 
+use std::path::PathBuf;
+
 use clap::Args;
 use oms_config::NodeConfig;
 use oms_node::{Daemon, JoinOptions, StopReason};
-use oms_telemetry::Options;
+use oms_telemetry::{Guard, Options};
 use oms_types::codes;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -20,34 +22,45 @@ pub(crate) struct StartArgs {
 }
 
 pub(crate) fn run(arguments: &StartArgs, out: &Output) -> Result<Exit, CliError> {
-    daemon(&arguments.config.load()?, None, out)
+    daemon(&arguments.config.load(out)?, None, out)
 }
 
 /// Runs a node until it is asked to stop or ends by itself; with `join`, one of an existing cluster.
 pub(super) fn daemon(config: &NodeConfig, join: Option<JoinOptions>, out: &Output) -> Result<Exit, CliError> {
+    on_runtime(Box::pin(serve(config, join, out)))
+}
+
+/// Runs work that has a node in it.
+pub(super) fn on_runtime(work: impl Future<Output = Result<Exit, CliError>>) -> Result<Exit, CliError> {
     // An error means that a provider is installed already, which serves as well.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .map_err(CliError::io("the runtime"))?;
-    let result = runtime.block_on(Box::pin(serve(config, join, out)));
+    let result = runtime.block_on(work);
     // What a second signal interrupted must not hold up the end.
     runtime.shutdown_background();
     result
 }
 
-async fn serve(config: &NodeConfig, join: Option<JoinOptions>, out: &Output) -> Result<Exit, CliError> {
-    let _telemetry = oms_telemetry::start(&Options {
+/// Logs to a file, or to standard error.
+pub(super) fn start_logging(config: &NodeConfig, file: Option<PathBuf>) -> Result<Guard, CliError> {
+    oms_telemetry::start(&Options {
         filter: config.telemetry.log.clone(),
         json: config.telemetry.format == "json",
+        file,
         otlp_endpoint: config.telemetry.otlp_endpoint.clone(),
         node: config.advertised().to_owned(),
     })
     .map_err(|e| CliError::Daemon {
         code: codes::config::INVALID,
         message: e.to_string(),
-    })?;
+    })
+}
+
+async fn serve(config: &NodeConfig, join: Option<JoinOptions>, out: &Output) -> Result<Exit, CliError> {
+    let _telemetry = start_logging(config, None)?;
     let mut signals = Signals::listen()?;
     let start = async {
         match join {
@@ -92,13 +105,14 @@ pub(super) fn message_of(error: &oms_node::DaemonError) -> String {
         .unwrap_or(text)
 }
 
-struct Signals {
+/// SIGINT and SIGTERM.
+pub(super) struct Signals {
     interrupt: Signal,
     terminate: Signal,
 }
 
 impl Signals {
-    fn listen() -> Result<Self, CliError> {
+    pub(super) fn listen() -> Result<Self, CliError> {
         let listen = |kind| signal(kind).map_err(CliError::io("signals"));
         Ok(Self {
             interrupt: listen(SignalKind::interrupt())?,
@@ -106,7 +120,7 @@ impl Signals {
         })
     }
 
-    async fn next(&mut self) {
+    pub(super) async fn next(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}

@@ -108,6 +108,15 @@ impl Output {
         writeln!(io::stderr(), "{}", printable(text)).map_err(CliError::Output)
     }
 
+    /// Warns of something that does not stop the command.
+    pub(crate) fn warning(&self, text: &str) -> Result<(), CliError> {
+        if self.is_json() {
+            self.note(&serde_json::json!({ "warning": text }).to_string())
+        } else {
+            self.note(&format!("warning: {text}"))
+        }
+    }
+
     /// Asks a question; the cursor stays behind it.
     pub(crate) fn prompt(&self, text: &str) -> Result<(), CliError> {
         let mut err = io::stderr().lock();

@@ -1,5 +1,6 @@
 //! Following a project until it gets somewhere.
 
+mod fresh;
 mod progress;
 mod until;
 mod view;
@@ -13,6 +14,7 @@ use tokio_stream::StreamExt as _;
 
 use crate::{client::Context, error::CliError, exit::Exit};
 
+pub(crate) use fresh::follow_resumed;
 pub(crate) use progress::{component_text, retrying_text, step_name};
 pub(crate) use until::Until;
 
@@ -79,7 +81,12 @@ pub(crate) async fn follow(
     let result = follow_into(context, name, from_version, arguments, &mut view).await;
     view.finish();
     let (verdict, project) = result?;
-    let shown = project.spec.as_ref().map_or(name, |spec| spec.name.as_str());
+    report(context, verdict, &project)
+}
+
+/// Says how a watch ended.
+fn report(context: &Context, verdict: Verdict, project: &Project) -> Result<Exit, CliError> {
+    let shown = project.spec.as_ref().map_or(&project.id, |spec| &spec.name);
     match verdict {
         Verdict::Reached(words) => {
             if !context.out.is_json() {

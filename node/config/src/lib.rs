@@ -1,7 +1,7 @@
 //! Node configuration: TOML file < environment < flags.
 //!
-//! Every key has a default, so that a node starts without any file. Unknown keys are refused: a
-//! misspelt setting must not be silently without effect.
+//! Every key has a default, so that a node starts without any file. A misspelt setting must not be silently without
+//! effect: unknown keys of the file are refused, unknown variables are reported.
 
 mod load;
 mod settings;

@@ -44,8 +44,7 @@ impl ConfigError {
 pub struct Source {
     /// A TOML file.
     pub file: Option<PathBuf>,
-    /// Environment variables: `OMSNODE_LISTEN`, `OMSNODE_TELEMETRY__LOG`, … Others are ignored unless
-    /// they begin with `OMSNODE_`.
+    /// Environment variables: `OMSNODE_LISTEN`, `OMSNODE_TELEMETRY__LOG`, … Others are ignored.
     pub environment: Vec<(String, String)>,
     /// Flags as dotted keys.
     pub flags: Vec<(String, String)>,
@@ -57,11 +56,38 @@ const NOT_SETTINGS: &[&str] = &[
     "OMSNODE_SERVER",
     "OMSNODE_OUTPUT",
     "OMSNODE_PASSWORD",
+    "OMSNODE_SOURCE_PASSWORD",
+    "OMSNODE_DESTINATION_PASSWORD",
     "OMSNODE_TOKEN",
     "OMSNODE_CREDENTIALS",
     "OMSNODE_SERVERS",
     "OMSNODE_BIN",
 ];
+
+impl Source {
+    /// The variables with our prefix that name no setting. They are ignored, because Kubernetes and Docker make such
+    /// variables of a service's name, but one may be a typing mistake.
+    pub fn unknown_variables(&self) -> impl Iterator<Item = &str> {
+        let names = self.environment.iter().map(|(name, _)| name.as_str());
+        names.filter(|name| key_of(name).is_some_and(|key| !is_setting(&key)))
+    }
+}
+
+/// The dotted key that a variable names.
+fn key_of(variable: &str) -> Option<String> {
+    let rest = variable.strip_prefix("OMSNODE_")?;
+    (!NOT_SETTINGS.contains(&variable)).then(|| rest.to_lowercase().replace("__", "."))
+}
+
+fn is_setting(key: &str) -> bool {
+    let defaults = Value::try_from(NodeConfig::default()).ok();
+    let found = defaults.and_then(|all| {
+        key.split('.')
+            .try_fold(&all, |group, part| group.get(part))
+            .cloned()
+    });
+    found.is_some_and(|value| !value.is_table())
+}
 
 /// Puts the layers together and checks the result.
 pub fn load(source: &Source) -> Result<NodeConfig, ConfigError> {
@@ -70,13 +96,9 @@ pub fn load(source: &Source) -> Result<NodeConfig, ConfigError> {
         None => Table::new(),
     };
     for (name, value) in &source.environment {
-        let Some(rest) = name
-            .strip_prefix("OMSNODE_")
-            .filter(|_| !NOT_SETTINGS.contains(&name.as_str()))
-        else {
+        let Some(key) = key_of(name).filter(|key| is_setting(key)) else {
             continue;
         };
-        let key = rest.to_lowercase().replace("__", ".");
         set(&mut table, &key, value).map_err(|message| ConfigError::Invalid {
             origin: name.clone(),
             message,
@@ -92,13 +114,14 @@ pub fn load(source: &Source) -> Result<NodeConfig, ConfigError> {
             .as_ref()
             .map_or_else(|| "configuration".to_owned(), |p| p.display().to_string())
     };
-    let config: NodeConfig =
+    let mut config: NodeConfig =
         Value::Table(table)
             .try_into()
             .map_err(|e: toml::de::Error| ConfigError::Invalid {
                 origin: origin(),
                 message: e.message().to_owned(),
             })?;
+    config.normalize(std::env::home_dir().as_deref());
     let problems = config.problems();
     if problems.is_empty() {
         Ok(config)
@@ -224,7 +247,7 @@ mod tests {
         let text = |r: Result<NodeConfig, ConfigError>| r.unwrap_err().to_string();
         let error = text(with_file("region = \"a\"\nlissten = \"x\"", &[], &[]));
         assert!(error.contains("line 2") && error.contains("lissten"), "{error}");
-        assert!(text(with_file("", &[("OMSNODE_REGOIN", "x")], &[])).contains("OMSNODE_REGOIN"));
+        assert!(text(with_file("", &[("OMSNODE_LEASE_MS", "x")], &[])).contains("OMSNODE_LEASE_MS"));
         assert!(text(with_file("", &[], &[("disk_reserve_mb", "many")])).contains("--disk-reserve-mb"));
         assert!(text(with_file("listen = \"nowhere\"", &[], &[])).contains("HOST:PORT"));
         let missing = load(&Source {
@@ -232,5 +255,39 @@ mod tests {
             ..Source::default()
         });
         assert_eq!(missing.unwrap_err().code(), codes::config::UNREADABLE);
+    }
+
+    #[test]
+    fn unknown_variables_are_named_and_stop_nothing() {
+        let names = [
+            "OMSNODE_PORT",
+            "OMSNODE_REGION",
+            "OMSNODE_TELEMETRY__LGO",
+            "OMSNODE_SERVER",
+            "PATH",
+        ];
+        let source = Source {
+            environment: names.map(|name| (name.to_owned(), "x".to_owned())).into(),
+            ..Source::default()
+        };
+        assert_eq!(load(&source).unwrap().region, "x");
+        let unknown: Vec<&str> = source.unknown_variables().collect();
+        assert_eq!(unknown, ["OMSNODE_PORT", "OMSNODE_TELEMETRY__LGO"]);
+    }
+
+    #[test]
+    fn values_may_be_written_as_people_do() {
+        let file = "data_dir = '~/oms'
+clients = 'Known'
+[telemetry]
+format = 'JSON'
+log = 'Warning,sled=warning'";
+        let c = with_file(file, &[], &[]).unwrap();
+        assert_eq!(c.data_dir, std::env::home_dir().unwrap().join("oms"));
+        assert_eq!(
+            (c.clients.as_str(), c.telemetry.format.as_str()),
+            ("known", "json")
+        );
+        assert_eq!(c.telemetry.log, "warn,sled=warn");
     }
 }

@@ -1,6 +1,6 @@
 //! The settings and their defaults.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
@@ -69,6 +69,27 @@ impl Default for TelemetryConfig {
 }
 
 impl NodeConfig {
+    /// Gives values their one spelling.
+    pub(crate) fn normalize(&mut self, home: Option<&Path>) {
+        self.clients.make_ascii_lowercase();
+        self.telemetry.format.make_ascii_lowercase();
+        // The log's filter would take `warning` for the name of a module, and log nothing else.
+        let directives = self.telemetry.log.split(',').map(|directive| {
+            let level = directive.rsplit('=').next().unwrap_or_default();
+            match directive.strip_suffix(level) {
+                Some(target) if level.trim().eq_ignore_ascii_case("warning") => format!("{target}warn"),
+                _ => directive.to_owned(),
+            }
+        });
+        self.telemetry.log = directives.collect::<Vec<String>>().join(",");
+        // A node that has its data under a directory named `~` keeps it.
+        if let (Some(home), Ok(rest)) = (home, self.data_dir.strip_prefix("~"))
+            && !self.data_dir.exists()
+        {
+            self.data_dir = home.join(rest);
+        }
+    }
+
     /// Checks what types alone cannot say. Returns every problem.
     pub fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();

@@ -31,13 +31,15 @@ fn unknown(id: &str) -> Failure {
     )
 }
 
-/// A component and its project, by the component's id.
+/// A component and its project, by the component's id, in which the project's name may stand for its id.
 fn find<'s>(
     state: &'s MetaState,
     id: &str,
 ) -> Result<(ComponentId, &'s ProjectRecord, &'s ComponentRecord), Failure> {
-    let key: ComponentId = id.parse().map_err(|_| unknown(id))?;
-    let project = state.project(key.project().as_str()).ok_or_else(|| unknown(id))?;
+    let (project, kind) = id.rsplit_once('.').ok_or_else(|| unknown(id))?;
+    let project = state.project(project).ok_or_else(|| unknown(id))?;
+    let public = project.public.as_ref().ok_or_else(|| unknown(id))?;
+    let key: ComponentId = format!("{}.{kind}", public.id).parse().map_err(|_| unknown(id))?;
     let kind = key.kind().as_str();
     let component = project
         .components

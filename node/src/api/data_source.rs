@@ -5,6 +5,7 @@ use std::time::Instant;
 use oms_core::{Failure, Secret, codes};
 use oms_meta::{MetaCommand, MetaState, RECORDS_CAPABILITIES};
 use oms_proto::{
+    did_you_mean,
     meta::{CreateDataSource, DataSourceRecord, DeleteDataSource, UpdateDataSource},
     v1::{
         Connection, CopyDataSourceRequest, CreateDataSourceRequest, DataSource, DataSourceKind,
@@ -137,9 +138,11 @@ pub(crate) fn find(state: &MetaState, name: &str) -> Result<DataSource, Failure>
         .data_source(name)
         .and_then(|r| r.public.clone())
         .ok_or_else(|| {
+            let all = state.data_sources().filter_map(|r| r.public.as_ref());
+            let hint = did_you_mean(name, all.map(|d| d.name.as_str()));
             Failure::new(
                 codes::api::NOT_FOUND,
-                format!("data source {name:?} does not exist"),
+                format!("data source {name:?} does not exist{hint}"),
             )
         })
 }

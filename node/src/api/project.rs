@@ -84,6 +84,16 @@ impl Projects {
         work.await.map(Response::new).map_err(status)
     }
 
+    /// The present position of a project's source.
+    async fn end_of_log(&self, name: &str) -> Result<String, Failure> {
+        let state = self.0.metadata.latest().await?;
+        let source = self
+            .0
+            .data_source(&state, &find(&state, name)?.source_id)?
+            .reader()?;
+        Ok(source.current_position().await?.encode())
+    }
+
     async fn simple(&self, name: &str, change: ProjectChange) -> Result<Response<Project>, Status> {
         self.change(
             name,
@@ -164,8 +174,15 @@ impl ProjectService for Projects {
         &self,
         request: Request<ResumeProjectRequest>,
     ) -> Result<Response<Project>, Status> {
-        self.simple(&request.into_inner().project, ProjectChange::Resume)
-            .await
+        let r = request.into_inner();
+        let mut change = ChangeProject {
+            change: ProjectChange::Resume as i32,
+            ..Default::default()
+        };
+        if r.safe_mode {
+            change.safe_mode_until = self.end_of_log(&r.project).await.map_err(status)?;
+        }
+        self.change(&r.project, change).await
     }
 
     async fn release_project(

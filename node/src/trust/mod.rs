@@ -1,7 +1,7 @@
 //! Who talks to this node: encrypted connections between nodes, and what a caller may call.
 //!
 //! All of it follows from the cluster's key, which every member has and nobody else
-//! (`node/docs/encryption.md`): there is nothing to distribute, to renew or to lose besides that key.
+//! (`node/docs/design/encryption.md`): there is nothing to distribute, to renew or to lose besides that key.
 
 mod authority;
 mod caller;

@@ -1,14 +1,19 @@
 //! Logs and traces of the daemon.
 
-use std::io::IsTerminal as _;
+mod one_line;
+
+use std::{fs::File, io::IsTerminal as _, path::PathBuf, sync::Arc};
 
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_otlp::WithExportConfig as _;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use thiserror::Error;
 use tracing_subscriber::{
-    EnvFilter, Layer, Registry, layer::SubscriberExt as _, util::SubscriberInitExt as _,
+    EnvFilter, Layer, Registry, fmt::writer::BoxMakeWriter, layer::SubscriberExt as _,
+    util::SubscriberInitExt as _,
 };
+
+use crate::one_line::OneLine;
 
 /// Why telemetry could not be set up.
 #[derive(Debug, Error)]
@@ -19,6 +24,9 @@ pub enum TelemetryError {
     /// The collector's endpoint is not usable.
     #[error("traces cannot be exported to {0:?}: {1}")]
     Exporter(String, String),
+    /// The log's file cannot be opened.
+    #[error("cannot write the log to {0:?}: {1}")]
+    File(PathBuf, std::io::Error),
     /// Called twice in one process.
     #[error("logging is set up already")]
     Again,
@@ -31,6 +39,8 @@ pub struct Options {
     pub filter: String,
     /// JSON lines instead of text.
     pub json: bool,
+    /// The file to which the log is appended; none: standard error.
+    pub file: Option<PathBuf>,
     /// OTLP collector for traces; empty: none.
     pub otlp_endpoint: String,
     /// Attribute of exported traces.
@@ -52,22 +62,30 @@ impl Drop for Guard {
     }
 }
 
-/// Sets up logging to standard error, and tracing if a collector is named. Call once, inside a tokio runtime.
+/// Sets up logging, and tracing if a collector is named. Call once, inside a tokio runtime.
 pub fn start(options: &Options) -> Result<Guard, TelemetryError> {
     let filter = EnvFilter::try_new(&options.filter)
         .map_err(|e| TelemetryError::Filter(options.filter.clone(), e.to_string()))?;
+    let writer = match &options.file {
+        None => BoxMakeWriter::new(|| OneLine(std::io::stderr())),
+        Some(path) => {
+            let file = File::options().create(true).append(true).open(path);
+            let file = Arc::new(file.map_err(|e| TelemetryError::File(path.clone(), e))?);
+            BoxMakeWriter::new(move || OneLine(Arc::clone(&file)))
+        }
+    };
     let lines: Box<dyn Layer<Registry> + Send + Sync> = if options.json {
         Box::new(
             tracing_subscriber::fmt::layer()
                 .json()
-                .with_writer(std::io::stderr)
+                .with_writer(writer)
                 .with_filter(filter),
         )
     } else {
         Box::new(
             tracing_subscriber::fmt::layer()
-                .with_writer(std::io::stderr)
-                .with_ansi(std::io::stderr().is_terminal())
+                .with_writer(writer)
+                .with_ansi(options.file.is_none() && std::io::stderr().is_terminal())
                 .with_target(false)
                 .with_filter(filter),
         )

@@ -12,7 +12,7 @@ use crate::{MetaCommand, RECORDS_CAPABILITIES, capabilities_of};
 
 /// What this binary can do. Rises when a command, or a field that changes what a command does, is added.
 ///
-/// Every node puts it into what it registers. `node/docs/upgrades.md` lists what each level brings.
+/// Every node puts it into what it registers. `node/docs/design/upgrades.md` lists what each level brings.
 pub const FEATURE_LEVEL: u32 = 7;
 
 /// Whether a project chooses rows, columns or changes of its tables, and does not move all of them as they are.
@@ -110,6 +110,7 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         Body::AssignComponent(a) if a.step() == StepKind::TransferAppSwitch => 5,
         Body::AssignComponent(a) if a.by_user || a.avoid_former || !a.waiting.is_empty() => 2,
         Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| f.shares_log) => 6,
+        Body::ChangeProject(c) if !c.safe_mode_until.is_empty() => 7,
         Body::StartSwitchover(c) if c.moves_programs || c.move_accounts => 7,
         Body::ReportSwitchover(c) if reports_programs(c) => 7,
         Body::StartSwitchover(c) if c.way_back.is_some() => 6,

@@ -122,7 +122,13 @@ impl MetaState {
                 project.started_at_ms = now;
             }
             ProjectChange::Pause => suspend(record),
-            ProjectChange::Resume => resume(record),
+            ProjectChange::Resume => {
+                if !c.safe_mode_until.is_empty() {
+                    refuse_needless_safe_mode(project)?;
+                    project.safe_mode_until.clone_from(&c.safe_mode_until);
+                }
+                resume(record);
+            }
             ProjectChange::Release => {
                 abandon(record, now);
                 release(record, c.force);
@@ -358,6 +364,21 @@ pub(crate) fn release(record: &mut ProjectRecord, force: bool) {
     for component in &mut record.components {
         component.set_desired(Desired::Remove);
     }
+}
+
+/// Safe mode hides what others wrote at the destination, so it is only for a project that has met such a row.
+fn refuse_needless_safe_mode(project: &Project) -> Outcome {
+    let [missing, exists] = [codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS].map(|code| code.as_str());
+    if project
+        .error
+        .as_ref()
+        .is_some_and(|e| e.code == missing || e.code == exists)
+    {
+        return Ok(0);
+    }
+    let words =
+        format!("safe mode is for a project that has failed with {missing} or {exists}; resume without it");
+    refuse(codes::api::WRONG_STATE, words)
 }
 
 /// Refuses what would come in the way of a switchover, or what has no meaning behind it.

@@ -1,4 +1,4 @@
-//! Projects that bring changes back. The argument is in `node/docs/reverse-and-loops.md`.
+//! Projects that bring changes back. The argument is in `node/docs/design/reverse-and-loops.md`.
 
 use oms_proto::{
     meta::{ProjectRecord, QualifiedName, SelectedObject},

@@ -1,4 +1,4 @@
-//! Change logs that several projects read. The argument is in `node/docs/change-log.md`.
+//! Change logs that several projects read. The argument is in `node/docs/design/change-log.md`.
 //!
 //! Such a log belongs to none of its readers: a project of its own keeps it, which has a Store and nothing else. It begins when
 //! the first of them starts, and is released when the last of them is.

@@ -233,6 +233,7 @@ fn token() -> TokenRecord {
 fn project() -> ProjectRecord {
     ProjectRecord {
         public: Some(v1::Project {
+            safe_mode_until: String::new(),
             id: "p_1".into(),
             spec: Some(v1::ProjectSpec {
                 name: "move".into(),
@@ -439,6 +440,7 @@ fn commands() -> Vec<(&'static str, command::Body)> {
         (
             "change_project",
             B::ChangeProject(ChangeProject {
+                safe_mode_until: String::new(),
                 id: project_name(),
                 change: ProjectChange::Verify as i32,
                 verify_scope: v1::VerifyScope::All as i32,

@@ -1,4 +1,4 @@
-//! Holding an import back by the destination's own signals (`node/docs/back-pressure.md`).
+//! Holding an import back by the destination's own signals (`node/docs/design/back-pressure.md`).
 
 use std::{convert::Infallible, time::Duration};
 
@@ -196,10 +196,7 @@ mod tests {
             lagging(Ok(lags.iter().map(replica).collect()), most)
         };
         assert_eq!(of(&[Some(0), Some(5)]), None);
-        assert_eq!(
-            of(&[Some(0), Some(6)]).as_deref(),
-            Some("replica r:1 lags 6 s")
-        );
+        assert_eq!(of(&[Some(0), Some(6)]).as_deref(), Some("replica r:1 lags 6 s"));
         assert!(of(&[Some(0), None]).is_some() && of(&[]).is_some());
         assert!(lagging(Err(Failure::new(codes::dst::TRANSIENT, "")), most).is_some());
     }

@@ -2,7 +2,7 @@
 //!
 //! [`KafkaSettings`] say where and as whom. With the feature `client` (librdkafka, which is C) [`KafkaSink`] writes: exactly
 //! once for consumers that read committed messages, in order per partition. The argument is on the page
-//! `node/docs/kafka-delivery.md`.
+//! `node/docs/design/kafka-delivery.md`.
 
 #[cfg(feature = "client")]
 mod client;

@@ -1,5 +1,5 @@
 //! The fuzz target's entry point on seeded damage of kept logs: a moment of what
-//! `node/docs/fuzzing.md` describes.
+//! `node/docs/design/fuzzing.md` describes.
 
 #[path = "../fuzz/any_log.rs"]
 mod any_log;

@@ -158,8 +158,8 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
         !item.message.contains("CREATE ON") && !item.message.contains("INDEX ON"),
         "{item:?}"
     );
-    let wanted = item.action.split("Run at the destination: ").nth(1).unwrap();
-    let grant = wanted.split(" Or set").next().unwrap().trim_end_matches(';');
+    let wanted = item.action.split("run at the destination:\n").nth(1).unwrap();
+    let grant = wanted.trim_end_matches(';');
     assert!(grant.starts_with("GRANT ALTER, DROP"), "{grant}");
     there.query_drop(grant).await.unwrap();
     let items = run(&s, &poor, &plan(&[("a", "a")], &[])).await;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use oms_codec::DbType;
-use oms_connector::{Connector, Database, Descriptor, SinkSettings, SourceOptions};
+use oms_connector::{Connector, Database, Descriptor, GrantRequest, SinkSettings, SourceOptions};
 use oms_core::{Capabilities, Failure, LoopPrevention, Secret, Sink, Source};
 use oms_mysql::connection::{Endpoint, Flavor};
-use oms_mysql_control::{FamilyMember, is_system_database, open};
+use oms_mysql_control::{FamilyMember, grants, is_system_database, open};
 use oms_plan::MessageOrigin;
-use oms_proto::v1::{Connection, DataSourceKind, TlsMode};
+use oms_proto::v1::{Connection, DataSourceKind};
 
 use crate::{OceanBaseSink, OceanBaseSource};
 
@@ -24,10 +24,6 @@ const DESCRIPTOR: Descriptor = Descriptor {
         is_system_database,
         ..Capabilities::NONE
     },
-    default_port: 2881,
-    default_user: "root",
-    default_tls: TlsMode::Prefer,
-    sasl: false,
 };
 
 /// The connector of OceanBase in MySQL mode, seekdb included.
@@ -41,6 +37,10 @@ impl Connector for OceanBaseConnector {
 
     fn open(&self, connection: &Connection, password: &Secret) -> Result<Arc<dyn Database>, Failure> {
         open(Arc::new(Self), connection, password)
+    }
+
+    fn grants(&self, request: &GrantRequest) -> Option<Vec<String>> {
+        Some(grants(Flavor::OceanBase, request))
     }
 }
 

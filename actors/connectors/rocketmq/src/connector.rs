@@ -21,10 +21,6 @@ const DESCRIPTOR: Descriptor = Descriptor {
         messages: Some(MessageSection::Rocketmq),
         ..Capabilities::NONE
     },
-    default_port: 9876,
-    default_user: "",
-    default_tls: TlsMode::Disable,
-    sasl: false,
 };
 
 /// The connector of RocketMQ.

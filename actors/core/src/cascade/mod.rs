@@ -1,4 +1,4 @@
-//! Foreign keys with CASCADE and SET NULL. `node/docs/foreign-keys.md` says how their actions are reproduced.
+//! Foreign keys with CASCADE and SET NULL. `node/docs/design/foreign-keys.md` says how their actions are reproduced.
 
 mod graph;
 mod rule;

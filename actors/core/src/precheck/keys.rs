@@ -1,7 +1,7 @@
 //! The items that there are.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 45] = [
+pub const PRECHECK_KEYS: [&str; 46] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
@@ -40,6 +40,7 @@ pub const PRECHECK_KEYS: [&str; 45] = [
     "MQ_CONNECT",
     "MQ_FORMAT",
     "MQ_MESSAGE_SIZE",
+    "MQ_REGISTRY",
     "MQ_TOPIC_EXIST",
     "MQ_TOPIC_SHARED",
     "RDB_CONNECT",

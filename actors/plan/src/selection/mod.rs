@@ -10,4 +10,4 @@ pub use new_tables::NewTables;
 pub use resolve::{Resolved, databases, resolve};
 pub(crate) use rule::Rule;
 pub(crate) use transforms::check_transforms;
-pub use transforms::{check_against, transforms};
+pub use transforms::{check_against, check_expression_level, transforms};

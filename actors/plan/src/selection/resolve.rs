@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{CatalogObject, Failure, ObjectType, codes};
 use oms_proto::{
+    did_you_mean,
     meta::{QualifiedName, SelectedObject},
     v1::{DatabaseSelection, MatchRules, ProjectSpec, UnselectedObject},
 };
@@ -73,10 +74,13 @@ pub fn databases(spec: &ProjectSpec) -> Vec<String> {
     names
 }
 
+/// Missing objects that an error names.
+const SHOWN: usize = 20;
+
 /// The objects that a spec, which has been checked, selects among those that exist.
 ///
 /// # Errors
-/// `OMS-SRC-0011` names every selected or excluded object and every database that does not exist; `OMS-API-0001` names
+/// `OMS-SRC-0011` names the selected or excluded objects and the databases that do not exist; `OMS-API-0001` names
 /// two objects that would get one name, rules that contradict each other, rules that select nothing, or says that the
 /// whole selection matches nothing.
 pub fn resolve(
@@ -96,9 +100,17 @@ pub fn resolve(
         by_rules(rules, existing, &mut resolved, &mut missing, &mut problems)?;
     }
     if !missing.is_empty() {
+        let more = match missing.len().saturating_sub(SHOWN) {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        missing.truncate(SHOWN);
         return Err(Failure::new(
             codes::src::TABLE_MISSING,
-            format!("{} not found, or not visible to this account", missing.join(", ")),
+            format!(
+                "{}{more} not found, or not visible to this account",
+                missing.join(", ")
+            ),
         ));
     }
     problems.extend(collisions(&resolved.selected, spec.merge_tables));
@@ -172,7 +184,10 @@ fn by_name(
         .chain(database.tables.iter().map(|t| &t.name))
     {
         if !exists.contains(name.as_str()) {
-            missing.push(format!("`{}`.`{name}`", database.name));
+            // Comparing costs time, and only the first few are shown.
+            let candidates = exists.iter().copied().filter(|_| missing.len() < SHOWN);
+            let hint = did_you_mean(name, candidates);
+            missing.push(format!("`{}`.`{name}`{hint}", database.name));
         }
     }
     for object in objects {

@@ -1,4 +1,4 @@
-//! Following the definitions of the source through its log (`node/docs/ddl-synchronization.md`).
+//! Following the definitions of the source through its log (`node/docs/design/ddl-synchronization.md`).
 
 mod archive;
 mod destination_tables;

@@ -39,7 +39,11 @@ pub(crate) fn scope(spec: &ProjectSpec, selection: &[SelectedObject]) -> Cascade
         choices: transforms(spec, selection),
         merged: merged.iter().flat_map(|(_, all)| all.iter().cloned()).collect(),
         obstacle,
-        accepted: spec.precheck.iter().flat_map(|p| &p.skip).any(|key| key == KEY),
+        accepted: spec
+            .precheck
+            .iter()
+            .flat_map(|p| &p.skip)
+            .any(|key| key.eq_ignore_ascii_case(KEY)),
     }
 }
 

@@ -5,6 +5,7 @@ mod decisions;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use decisions::{Key, begun, is, is_due, is_there, key_of, overlay, plain, stop_at_losses};
 use oms_connector::{CreateError, DataSource, DdlWait, Route, SchemaPlan};
 use oms_core::{Failure, TableName, codes};
 use oms_meta::MetaCommand;
@@ -14,8 +15,7 @@ use oms_proto::{
     v1::{self, ErrorInfo, ObjectState, ProjectSpec, SchemaObject},
 };
 
-use crate::{Behavior, Completion, Context, Metadata};
-use decisions::{Key, begun, is, is_due, is_there, key_of, overlay, plain, stop_at_losses};
+use crate::{Behavior, Completion, Context, Metadata, components::plural::counted};
 
 /// A session that was killed is looked for when a statement takes this long, and again whenever as much time has passed.
 const LOOK_EVERY: Duration = Duration::from_secs(15);
@@ -195,7 +195,7 @@ impl Behavior for SchemaMigration {
         self.record(context, objects.clone(), true).await?;
         let total = objects.iter().filter(|o| is_due(o, self.phase)).count() as u64;
         context.progress.update(|p| p.total_objects = total);
-        context.log.info(format!("{total} objects"));
+        context.log.info(counted(total, "object"));
 
         let mut session = self.destination.as_destination()?.schema_session().await?;
         let mut changed = Vec::new();
@@ -299,7 +299,7 @@ fn finish(objects: &[SchemaObject], phase: Phase) -> Result<Completion, Failure>
     if open.is_empty() {
         let count = |s: ObjectState| mine().filter(|o| o.state() == s).count();
         return Ok(Completion::Done(format!(
-            "{} objects as they were, {} with conversion, {} skipped, {} removed",
+            "objects: {} as they were, {} with conversion, {} skipped, {} removed",
             count(ObjectState::Completed),
             count(ObjectState::Converted),
             count(ObjectState::Skipped),

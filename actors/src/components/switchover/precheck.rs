@@ -59,7 +59,7 @@ pub(super) async fn look(ends: &Ends) -> Result<Report, Failure> {
         return Ok(Report::of(Said::Done, ObjectsReport { summary, ..listed }));
     }
     let items = objects.items_for_user().await?;
-    let said = format!("{said}; {} items are left to the user", items.len());
+    let said = format!("{said}; items left to the user: {}", items.len());
     Ok(Report {
         items,
         ..Said::Done(said).into()

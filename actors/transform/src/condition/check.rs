@@ -8,6 +8,7 @@ use oms_core::{Column, ColumnType, TableSchema};
 use super::{
     Mistake,
     expression::{ColumnRead, Conversion, Expression, Op, TextForm, convert},
+    like,
     syntax::{Comparison, Node, NodeKind, Operator, Target},
     value::{Ty, Val},
 };
@@ -155,6 +156,12 @@ impl Checker<'_> {
                 let list: Vec<_> = list.iter().map(|n| self.expression(n)).collect();
                 let list: Vec<Expression> = list.into_iter().collect::<Option<_>>()?;
                 Some(negate(*negated, self.among(at, inner?, list)?))
+            }
+            NodeKind::Like(text, pattern, negated) => {
+                let text = self.text(text, "LIKE");
+                let pattern = like::compile(at, pattern).map_err(|m| self.mistakes.push(m)).ok();
+                let like = self::made(at, Ty::Truth, Op::Like(Box::new(text?), pattern?));
+                Some(negate(*negated, like))
             }
             NodeKind::Arithmetic(operator, left, right) => {
                 let symbol = symbol(*operator);

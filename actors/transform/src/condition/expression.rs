@@ -46,6 +46,8 @@ pub(super) enum Op {
     Compare(Comparison, Box<Expression>, Box<Expression>),
     /// Integers, sorted.
     Among(Box<Expression>, Vec<i128>),
+    /// Whether a text matches the pattern.
+    Like(Box<Expression>, regex::Regex),
     Negate(Box<Expression>),
     Invert(Box<Expression>),
     Arithmetic(Operator, Box<Expression>, Box<Expression>),
@@ -175,6 +177,9 @@ impl Expression {
                 Val::Integer(n) => Val::Truth(list.binary_search(&n).is_ok()),
                 _ => Val::Truth(false),
             },
+            Op::Like(inner, pattern) => {
+                Val::Truth(matches!(inner.value(r)?, Val::Text(text) if pattern.is_match(&text)))
+            }
             Op::Negate(inner) => match inner.value(r)? {
                 Val::Integer(n) => Val::Integer(in_range(-n).ok_or_else(|| self.no_value(OUT_OF_RANGE))?),
                 Val::Decimal(n) => match n.strip_prefix('-') {

@@ -2,11 +2,12 @@
 //!
 //! A text is read into a tree ([`syntax`]), the tree is checked against a table's columns ([`check`]), and what comes
 //! out is evaluated on rows ([`expression`]) from the snapshot and from the log alike. What the language means is in
-//! `node/docs/row-and-column-filters.md`.
+//! `node/docs/design/row-and-column-filters.md`.
 
 mod check;
 mod decimal;
 mod expression;
+mod like;
 mod mistake;
 mod parse;
 mod push_down;
@@ -24,6 +25,7 @@ use oms_core::{CivilDateTime, ColumnType, Duration, Row, RowBuilder, RowConditio
 use value::{Ty, Val};
 
 pub(crate) use expression::NoValue;
+pub use like::uses_like;
 pub use mistake::Mistake;
 
 /// Reads a condition or expression and says where its syntax is wrong, without knowing any table.
@@ -113,6 +115,7 @@ fn columns_of(expression: &Expression, columns: &mut Vec<usize>) {
         | Op::IsNull(a)
         | Op::IsTruth(a, _)
         | Op::Among(a, _)
+        | Op::Like(a, _)
         | Op::Negate(a)
         | Op::Invert(a)
         | Op::ReplacePattern(a, ..)

@@ -200,7 +200,15 @@ impl Parser<'_> {
                 left = node(at, NodeKind::In(Box::new(left), list, negated));
                 continue;
             }
-            for other in ["like", "rlike", "regexp", "div", "mod", "sounds", "collate"] {
+            if self.word("like") {
+                let Some(TokenKind::Text(pattern)) = self.peek().cloned() else {
+                    return Err(Mistake::new(self.at(), "the pattern must be a text in quotes"));
+                };
+                self.next += 1;
+                left = node(at, NodeKind::Like(Box::new(left), pattern, negated));
+                continue;
+            }
+            for other in ["rlike", "regexp", "div", "mod", "sounds", "collate"] {
                 if self.word(other) {
                     let name = other.to_uppercase();
                     return Err(Mistake::new(at, format!("{name} is not supported")));

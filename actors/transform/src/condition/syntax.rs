@@ -34,6 +34,7 @@ pub(super) enum NodeKind {
     IsTruth(Box<Node>, bool, Negated),
     Between(Box<Node>, Box<Node>, Box<Node>, Negated),
     In(Box<Node>, Vec<Node>, Negated),
+    Like(Box<Node>, String, Negated),
     Call(String, Vec<Node>),
     Cast(Box<Node>, Target),
 }
@@ -53,6 +54,7 @@ impl Node {
             | K::Plus(a)
             | K::Invert(a)
             | K::IsNull(a, _)
+            | K::Like(a, _, _)
             | K::IsTruth(a, _, _)
             | K::Cast(a, _) => vec![a],
             K::Xor(a, b) | K::Compare(_, a, b) | K::Arithmetic(_, a, b) => vec![a, b],

@@ -124,6 +124,31 @@ fn holds(text: &str) -> bool {
 }
 
 #[test]
+fn like_matches_characters_as_they_are() {
+    for (text, expected) in [
+        ("s LIKE 'Str%'", true),
+        ("s LIKE 'str%'", false),
+        ("s LIKE 'Stra_e__'", true),
+        ("s LIKE 'Straße'", false),
+        ("s NOT LIKE '%x%'", true),
+        ("l LIKE 'M_ller' AND e LIKE '%een'", true),
+        ("s LIKE '.*'", false),
+        (r"'50%' LIKE '50\%'", true),
+        (r"'500' LIKE '50\%'", false),
+        (r"'a-b' LIKE 'a\_b'", false),
+        ("'a\nb' LIKE 'a%b'", true),
+        (r"'it''s\\' LIKE 'it''s\\'", true),
+        ("NULL LIKE '%'", false),
+        ("NULL NOT LIKE '%'", true),
+    ] {
+        assert_eq!(holds(text), expected, "{text}");
+        assert!(uses_like(text) && condition(text).unwrap().push_down().is_none());
+    }
+    assert!(!uses_like("s = 'like' AND `like` = 1"));
+    assert_eq!(condition("s LIKE 'a%'").unwrap().columns(), [2]);
+}
+
+#[test]
 fn null_is_never_equal_greater_or_less() {
     for text in [
         "b = b",
@@ -343,7 +368,9 @@ fn mistakes_have_places() {
         ("SUBSTR(a, 1) = 'x'", 8, "SUBSTR takes texts, not an integer"),
         ("REGEXP_REPLACE(s, '(', '') = ''", 19, "not a regular expression"),
         ("REGEXP_REPLACE(s, s, '') = ''", 19, "a text in quotes"),
-        ("s LIKE 'x%'", 3, "LIKE is not supported"),
+        ("s RLIKE 'x'", 3, "RLIKE is not supported"),
+        ("s LIKE s", 8, "the pattern must be a text in quotes"),
+        ("a LIKE '1%'", 1, "LIKE takes texts"),
         ("a <=> 1", 3, "<=> is not supported"),
         ("a = 1 || a = 2", 7, "OR on some servers"),
         ("a = \"x\"", 5, "double quotes"),

@@ -32,6 +32,12 @@ pub(super) struct Token {
     pub(super) at: usize,
 }
 
+impl Token {
+    pub(super) fn is_like(&self) -> bool {
+        matches!(&self.kind, TokenKind::Word(word) if word.eq_ignore_ascii_case("like"))
+    }
+}
+
 /// Longest first.
 const SYMBOLS: &[&str] = &[
     "<=>", "<<", ">>", "<=", ">=", "<>", "!=", "&&", "||", "/*", "(", ")", ",", ".", "=", "<", ">", "+", "-",
@@ -55,7 +61,14 @@ pub(super) fn tokenize(text: &str) -> Result<Vec<Token>, Mistake> {
         let start = tokenizer.lexer.offset();
         tokenizer.at += text.get(counted..start).map_or(0, |read| read.chars().count());
         counted = start;
-        let kind = tokenizer.next()?;
+        let mut kind = tokenizer.next()?;
+        // In a pattern the backslashes stay: they tell `\%` from `%`.
+        if let TokenKind::Text(decoded) = &mut kind
+            && tokens.last().is_some_and(Token::is_like)
+        {
+            let written = text.get(start + 1..tokenizer.lexer.offset() - 1);
+            *decoded = written.unwrap_or_default().replace("''", "'");
+        }
         let done = kind == TokenKind::End;
         tokens.push(Token {
             kind,

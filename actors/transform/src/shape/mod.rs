@@ -3,7 +3,7 @@
 //! [`ShapedSource`] stands between a source and everybody who reads it: definitions, rows of the snapshot and changes of
 //! the log come out of it as if the source had only the chosen rows and columns, under their names at the destination.
 //! Import, incremental synchronization and verification therefore need not know of the choice. Why that is right is in
-//! `node/docs/row-and-column-filters.md`.
+//! `node/docs/design/row-and-column-filters.md`.
 
 mod change;
 mod choices;

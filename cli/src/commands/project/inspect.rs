@@ -213,6 +213,9 @@ fn properties(project: &Project, human: &Human) -> Table {
         );
         table.property("Last change", words);
     }
+    if !project.safe_mode_until.is_empty() {
+        table.property("Safe mode", format!("up to {}", project.safe_mode_until));
+    }
     table.property("Source", &spec.source);
     table.property("Destination", &spec.destination);
     table.property("Labels", spec.labels.join(", "));
@@ -285,6 +288,32 @@ pub(super) async fn prechecks(context: &Context, name: String) -> Result<Exit, C
         context.out.table(&precheck_table(&list.items))?;
     }
     Ok(Exit::Ok)
+}
+
+/// Passes on how a watch ended. Where the precheck has failed, its failed items are shown first, each with what to do.
+pub(crate) async fn explain_prechecks(
+    context: &Context,
+    id: &str,
+    ended: Result<Exit, CliError>,
+) -> Result<Exit, CliError> {
+    if matches!(ended, Err(CliError::ProjectFailed { .. })) && !context.out.is_json() {
+        let request = ProjectRequest {
+            project: id.to_owned(),
+        };
+        // The project's failure is what must be reported, also when its items cannot be had.
+        if let Ok(mut client) = context.projects().await
+            && let Ok(list) = client.list_precheck_items(request).await
+        {
+            let items = list.into_inner().items;
+            for item in items.iter().filter(|i| i.status() == PrecheckStatus::Failed) {
+                let (key, side) = (&item.key, item.side().name());
+                context
+                    .out
+                    .note(&format!("{key} ({side}): {}\n{}", item.message, item.action))?;
+            }
+        }
+    }
+    ended
 }
 
 /// Items with what to do about those that did not pass.

@@ -6,14 +6,20 @@ use oms_proto::v1::{
 };
 use oms_types::codes;
 
-use super::{Watching, inspect::precheck_table, several::with_template, spec_file::SpecFile};
+use super::{
+    Watching,
+    inspect::{explain_prechecks, precheck_table},
+    several::with_template,
+    spec_file::SpecFile,
+};
 use crate::{
     client::Context,
     confirm::confirm,
     error::CliError,
     exit::Exit,
     output::amount,
-    watch::{FollowArgs, Until, follow},
+    timeout::Timeout,
+    watch::{FollowArgs, Until, follow, follow_resumed},
 };
 
 pub(super) fn name_of(project: &Project) -> &str {
@@ -26,7 +32,11 @@ pub(super) fn name_of(project: &Project) -> &str {
 /// Shows what became of a project, or follows it.
 async fn show_or_follow(context: &Context, project: &Project, watching: &Watching) -> Result<Exit, CliError> {
     match watching.wanted() {
-        Some(arguments) => follow(context, &project.id, project.version, &arguments).await,
+        Some(arguments) => {
+            let following = follow(context, &project.id, project.version, &arguments);
+            let ended = watching.timeout.limit(name_of(project), following).await;
+            explain_prechecks(context, &project.id, ended).await
+        }
         None => {
             context.out.done(
                 project,
@@ -137,7 +147,27 @@ pub(super) async fn pause(context: &Context, name: String) -> Result<Exit, CliEr
     Ok(Exit::Ok)
 }
 
-pub(super) async fn resume(context: &Context, name: String, watching: &Watching) -> Result<Exit, CliError> {
+pub(super) async fn resume(
+    context: &Context,
+    name: String,
+    safe_mode: bool,
+    watching: &Watching,
+) -> Result<Exit, CliError> {
+    let project = resume_confirmed(context, name, safe_mode).await?;
+    let Some(arguments) = watching.wanted() else {
+        return show_or_follow(context, &project, watching).await;
+    };
+    let following = follow_resumed(context, &project, &arguments);
+    let ended = watching.timeout.limit(name_of(&project), following).await;
+    explain_prechecks(context, &project.id, ended).await
+}
+
+/// Resumes a project, after a confirmation where that accepts rows of others.
+pub(crate) async fn resume_confirmed(
+    context: &Context,
+    name: String,
+    safe_mode: bool,
+) -> Result<Project, CliError> {
     let mut client = context.projects().await?;
     let request = GetProjectRequest {
         project: name.clone(),
@@ -150,25 +180,28 @@ pub(super) async fn resume(context: &Context, name: String, watching: &Watching)
     let not_empty = codes::import::DESTINATION_NOT_EMPTY.as_str();
     if before.error.as_ref().is_some_and(|e| e.code == not_empty) {
         let what = format!(
-            "The destination tables of project {name} hold rows that it did not write; resuming accepts them, and \
-             full import writes beside them"
+            "The destination tables of project {name} hold rows that it did not write; resuming accepts them in all \
+             tables: rows with a key of the source are overwritten, and tables without a key are emptied"
         );
         confirm(context, &what, &name).await?;
     }
-    let request = ResumeProjectRequest { project: name };
+    let request = ResumeProjectRequest {
+        project: name,
+        safe_mode,
+    };
     let project = client
         .resume_project(request)
         .await
         .map_err(context.failed())?
         .into_inner();
-    show_or_follow(context, &project, watching).await
+    Ok(project)
 }
 
 pub(super) async fn release(
     context: &Context,
     name: String,
     force: bool,
-    watch: bool,
+    watch: Option<Timeout>,
 ) -> Result<Exit, CliError> {
     let given_up = if force {
         "; what cannot be removed now is given up and stays where it is"
@@ -187,12 +220,13 @@ pub(super) async fn release(
         .await
         .map_err(context.failed())?
         .into_inner();
-    if watch {
+    if let Some(timeout) = watch {
         let arguments = FollowArgs {
             until: Until::Released,
             ..FollowArgs::default()
         };
-        return follow(context, &project.id, project.version, &arguments).await;
+        let following = follow(context, &project.id, project.version, &arguments);
+        return timeout.limit(name_of(&project), following).await;
     }
     context.out.done(
         &project,

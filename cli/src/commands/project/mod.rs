@@ -5,6 +5,7 @@ mod conflicts;
 mod ddl;
 mod inspect;
 mod lifecycle;
+mod logs;
 mod objects;
 mod preview;
 mod several;
@@ -16,15 +17,22 @@ mod wait;
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand, builder::PossibleValuesParser, builder::TypedValueParser as _};
+use clap::{
+    Args, Subcommand,
+    builder::{PossibleValuesParser, TypedValueParser as _},
+};
 use oms_proto::v1::{ObjectState, ProjectState, VerifyScope};
 
 use crate::{
     client::Context,
     error::CliError,
     exit::Exit,
+    timeout::Timeout,
     watch::{self, FollowArgs, Until},
 };
+
+#[cfg(feature = "daemon")]
+pub(crate) use {inspect::explain_prechecks, lifecycle::resume_confirmed};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ProjectCommand {
@@ -75,6 +83,9 @@ pub(crate) enum ProjectCommand {
     Resume {
         /// Name or id
         name: String,
+        /// After a missing or duplicate row: let the changes that are in the source's log now overwrite the destination's rows
+        #[arg(long)]
+        safe_mode: bool,
         #[command(flatten)]
         watching: Watching,
     },
@@ -89,6 +100,8 @@ pub(crate) enum ProjectCommand {
         /// Wait until it is released
         #[arg(short, long)]
         watch: bool,
+        #[command(flatten)]
+        timeout: Timeout,
     },
     /// Delete a project that was never started or is released
     #[command(visible_alias = "rm")]
@@ -110,6 +123,8 @@ pub(crate) enum ProjectCommand {
         name: String,
         #[command(flatten)]
         follow: FollowArgs,
+        #[command(flatten)]
+        timeout: Timeout,
     },
     /// Wait until everything that is in the source's log now is at the destination
     Wait {
@@ -122,6 +137,8 @@ pub(crate) enum ProjectCommand {
         #[arg(long, value_name = "DURATION", value_parser = watch::duration)]
         timeout: Option<Duration>,
     },
+    /// Show the latest log lines of a project's components
+    Logs(logs::LogsArgs),
     /// Verify again
     Verify {
         /// Name or id
@@ -132,6 +149,8 @@ pub(crate) enum ProjectCommand {
         /// Wait for the result: exit code 3 if both sides differ
         #[arg(short, long)]
         wait: bool,
+        #[command(flatten)]
+        timeout: Timeout,
     },
     /// End a running or failed verification without a result
     SkipVerification {
@@ -217,6 +236,8 @@ pub(crate) struct Watching {
     /// Watch the project until this point
     #[arg(long, value_enum)]
     until: Option<Until>,
+    #[command(flatten)]
+    timeout: Timeout,
 }
 
 impl Watching {
@@ -258,21 +279,44 @@ pub(crate) async fn run(command: ProjectCommand, context: &Context) -> Result<Ex
         } => lifecycle::create(context, &file, template, start, &watching).await,
         C::Start { name, watching } => lifecycle::start(context, name, &watching).await,
         C::Pause { name } => lifecycle::pause(context, name).await,
-        C::Resume { name, watching } => lifecycle::resume(context, name, &watching).await,
-        C::Release { name, force, watch } => lifecycle::release(context, name, force, watch).await,
+        C::Resume {
+            name,
+            safe_mode,
+            watching,
+        } => lifecycle::resume(context, name, safe_mode, &watching).await,
+        C::Release {
+            name,
+            force,
+            watch,
+            timeout,
+        } => lifecycle::release(context, name, force, watch.then_some(timeout)).await,
         C::Delete { name } => lifecycle::delete(context, name).await,
         C::Label { name, add, remove } => lifecycle::label(context, name, add, remove).await,
         C::Tune(arguments) => tune::tune(context, arguments).await,
         C::List(arguments) => inspect::list(context, arguments).await,
         C::Show { name } => inspect::show(context, name).await,
         C::Prechecks { name } => inspect::prechecks(context, name).await,
-        C::Watch { name, follow } => watch::follow(context, &name, 0, &follow).await,
+        C::Watch {
+            name,
+            follow,
+            timeout,
+        } => {
+            timeout
+                .limit(&name, watch::follow(context, &name, 0, &follow))
+                .await
+        }
         C::Wait {
             name,
             caught_up: _,
             timeout,
         } => wait::caught_up(context, name, timeout).await,
-        C::Verify { name, scope, wait } => verify::verify(context, name, scope, wait).await,
+        C::Verify {
+            name,
+            scope,
+            wait,
+            timeout,
+        } => verify::verify(context, name, scope, wait.then_some(timeout)).await,
+        C::Logs(arguments) => logs::run(context, &arguments).await,
         C::SkipVerification { name } => verify::skip(context, name).await,
         C::VerifiedTables { name } => verify::tables(context, name).await,
         C::Diff(arguments) => verify::diff(context, arguments).await,

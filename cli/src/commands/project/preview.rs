@@ -16,7 +16,7 @@ use crate::{
     exit::Exit,
     object_list::write_object_list,
     output::{Table, amount, count},
-    spec::print_spec,
+    spec::{print_spec, with_explicit_selections},
 };
 
 #[derive(Args, Debug)]
@@ -114,7 +114,7 @@ pub(super) async fn preview(context: &Context, arguments: &PreviewArgs) -> Resul
         ))?;
         counted(context, summary.as_ref())?;
         context.out.note(
-            "triggers, routines and events never move; those that the source's account may see are among them",
+            "triggers, routines and events move at the switchover; those that the source's account may see are among them",
         )?;
     }
     let unfit = topics.iter().filter(|t| !t.problem.is_empty()).count() as u64;
@@ -291,7 +291,7 @@ pub(super) async fn export(context: &Context, name: String, effective: bool) -> 
             .unwrap_or_default()
     };
     if context.out.is_json() {
-        context.out.json(&spec)?;
+        context.out.json(&with_explicit_selections(spec))?;
     } else {
         let text = print_spec(&spec).map_err(|e| CliError::io("the spec")(std::io::Error::other(e)))?;
         context.out.raw(text.as_bytes())?;

@@ -18,6 +18,7 @@ use crate::{
     error::CliError,
     exit::Exit,
     output::{Human, Table, amount, duration_ms, timestamp},
+    timeout::Timeout,
 };
 
 #[derive(Subcommand, Debug)]
@@ -47,6 +48,8 @@ pub(crate) enum SwitchoverCommand {
         /// Watch it until it is done, or waits for you
         #[arg(short, long, conflicts_with = "dry_run")]
         watch: bool,
+        #[command(flatten)]
+        timeout: Timeout,
     },
     /// Show the last switchover of a project with its sub-steps
     Show {
@@ -58,6 +61,8 @@ pub(crate) enum SwitchoverCommand {
         /// Watch it until it is done, or waits for you
         #[arg(short, long, conflicts_with = "all")]
         watch: bool,
+        #[command(flatten)]
+        timeout: Timeout,
     },
     /// Confirm that nobody writes to the source any more
     Confirm {
@@ -142,6 +147,7 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
             move_accounts,
             dry_run,
             watch,
+            timeout,
         } => {
             let request = StartSwitchoverRequest {
                 project: name,
@@ -151,11 +157,14 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
                 without_way_back: without_way_back.unwrap_or_default(),
                 move_accounts,
             };
-            return start(context, request, watch).await;
+            return start(context, request, watch.then_some(timeout)).await;
         }
         C::Show {
-            name, watch: true, ..
-        } => return follow(context, name).await,
+            name,
+            watch: true,
+            timeout,
+            ..
+        } => return timeout.limit(&name, follow(context, name.clone())).await,
         C::Show { name, all, .. } => return show(context, name, all).await,
         C::Confirm { name, step } => DecideSwitchoverRequest {
             step: step as i32,
@@ -196,7 +205,11 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
     Ok(Exit::Ok)
 }
 
-async fn start(context: &Context, request: StartSwitchoverRequest, watch: bool) -> Result<Exit, CliError> {
+async fn start(
+    context: &Context,
+    request: StartSwitchoverRequest,
+    watch: Option<Timeout>,
+) -> Result<Exit, CliError> {
     let (name, dry_run) = (request.project.clone(), request.dry_run);
     let mut client = context.projects().await?;
     let plan = client
@@ -204,8 +217,8 @@ async fn start(context: &Context, request: StartSwitchoverRequest, watch: bool) 
         .await
         .map_err(context.failed())?
         .into_inner();
-    if watch {
-        return follow(context, name).await;
+    if let Some(timeout) = watch {
+        return timeout.limit(&name, follow(context, name.clone())).await;
     }
     if context.out.is_json() {
         context.out.json(&plan)?;
@@ -242,7 +255,7 @@ fn print_plan(context: &Context, plan: &SwitchoverPlan) -> Result<(), CliError> 
     context.out.line(&format!(
         "writes would be stopped for about {}, and for the time that people take; {} would be created",
         duration_ms(plan.write_stop_ms),
-        amount(plan.deferred_objects, "foreign key or check"),
+        amount(plan.deferred_objects, "constraint"),
     ))?;
     if plan.missing.is_empty() {
         context.out.line("nothing is missing; nothing was begun")

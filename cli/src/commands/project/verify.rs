@@ -13,6 +13,7 @@ use crate::{
     error::CliError,
     exit::Exit,
     output::{Table, amount, count},
+    timeout::Timeout,
     watch::{FollowArgs, Until, follow},
 };
 
@@ -42,7 +43,7 @@ pub(super) async fn verify(
     context: &Context,
     name: String,
     scope: VerifyScope,
-    wait: bool,
+    wait: Option<Timeout>,
 ) -> Result<Exit, CliError> {
     let mut client = context.projects().await?;
     let request = VerifyProjectRequest {
@@ -54,12 +55,13 @@ pub(super) async fn verify(
         .await
         .map_err(context.failed())?
         .into_inner();
-    if wait {
+    if let Some(timeout) = wait {
         let arguments = FollowArgs {
             until: Until::Verified,
             ..FollowArgs::default()
         };
-        return follow(context, &project.id, project.version, &arguments).await;
+        let following = follow(context, &project.id, project.version, &arguments);
+        return timeout.limit(name_of(&project), following).await;
     }
     let words = format!(
         "project {} is being verified; `omsnode project watch` shows it",

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use oms_core::{Failure, codes};
 use oms_meta::MetaCommand;
-use oms_plan::check_spec;
+use oms_plan::{check_expression_level, check_spec};
 use oms_proto::{
     meta::{AddObjects, DecideObjectChange, ProjectRecord, QualifiedName, RemoveObjects},
     v1::{
@@ -44,6 +44,7 @@ impl Projects {
         }
         spec.databases = beside(&spec, request.databases)?;
         check_spec(&spec, &capabilities(&state, &record.source_id))?;
+        check_expression_level(&spec.databases, state.feature_level())?;
         let (names, ids) = (spec.clone(), record);
         // By their ids: data sources may have got other names since.
         spec.source.clone_from(&ids.source_id);

@@ -7,9 +7,9 @@ use oms_connector::DataSource;
 use oms_core::{Capabilities, CatalogObject, ComponentKind, Failure, LoopPrevention, TableName, codes};
 use oms_meta::{MetaCommand, MetaState, switched_over};
 use oms_plan::{
-    Resolved, ReverseStart, WantedReverse, add_message_section, check_against, check_ends, check_spec,
-    databases, effective_spec, named_besides, published, published_to_rocketmq, resolve, reverse_record,
-    table_name, transforms,
+    Resolved, ReverseStart, WantedReverse, add_message_section, check_against, check_ends,
+    check_expression_level, check_spec, databases, effective_spec, named_besides, published,
+    published_to_rocketmq, resolve, reverse_record, table_name, transforms,
 };
 use oms_proto::{
     meta::{CreateProject, ProjectRecord, SelectedObject},
@@ -30,6 +30,7 @@ impl Projects {
         let state = self.0.metadata.latest().await?;
         let spec = &self.completed(&state, spec.clone(), offline).await?.spec;
         check_spec(spec, &capabilities(&state, &spec.source))?;
+        check_expression_level(&spec.databases, state.feature_level())?;
         let (source, destination) = self.ends(&state, spec)?;
         let effective_spec = Some(effective_spec(spec, source.capabilities()));
         if offline {
@@ -58,6 +59,7 @@ impl Projects {
         let state = self.0.metadata.latest().await?;
         let Completed { mut spec, reverse } = self.completed(&state, spec, false).await?;
         check_spec(&spec, &capabilities(&state, &spec.source))?;
+        check_expression_level(&spec.databases, state.feature_level())?;
         if state.project(&spec.name).is_some() {
             return Err(Failure::new(
                 codes::api::ALREADY_EXISTS,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::{Stream, stream};
 use oms_core::{Failure, codes};
-use oms_proto::v1::{CaughtUpProgress, ProjectSnapshot, ProjectState};
+use oms_proto::v1::{CaughtUpProgress, Project, ProjectSnapshot, ProjectState};
 use tonic::Status;
 
 use super::{Projects, Streaming, find, public};
@@ -57,6 +57,7 @@ impl Projects {
             project.state(),
             ProjectState::Running | ProjectState::RunningModifying | ProjectState::RunningMerging
         );
+        ensure_not_failed(&project)?;
         if !runs {
             return Err(Failure::new(
                 codes::api::WRONG_STATE,
@@ -77,16 +78,7 @@ impl Projects {
             let look = async {
                 let state = projects.0.metadata.state()?;
                 let project = public(find(&state, &id)?)?;
-                if project.state() == ProjectState::Failed {
-                    let words = project
-                        .error
-                        .map(|e| format!("{} {}", e.code, e.message))
-                        .unwrap_or_default();
-                    return Err(Failure::new(
-                        codes::api::WRONG_STATE,
-                        format!("the project failed: {words}"),
-                    ));
-                }
+                ensure_not_failed(&project)?;
                 Ok(projects.0.observer.applied(&project).await)
             };
             let applied = match look.await {
@@ -105,4 +97,19 @@ impl Projects {
         });
         Ok(Box::pin(stream) as std::pin::Pin<Box<dyn Stream<Item = _> + Send>>)
     }
+}
+
+/// Refuses to wait for a project that has failed, and says why it has.
+fn ensure_not_failed(project: &Project) -> Result<(), Failure> {
+    if project.state() != ProjectState::Failed {
+        return Ok(());
+    }
+    let cause = project
+        .error
+        .as_ref()
+        .map(|e| format!("{} {}", e.code, e.message));
+    Err(Failure::new(
+        codes::api::WRONG_STATE,
+        format!("the project failed: {}", cause.unwrap_or_default()),
+    ))
 }

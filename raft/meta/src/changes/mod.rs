@@ -1,4 +1,4 @@
-//! Objects that are added to projects and removed from them. The argument is in `node/docs/changing-projects.md`.
+//! Objects that are added to projects and removed from them. The argument is in `node/docs/design/changing-projects.md`.
 
 mod join;
 mod spec;

@@ -1,4 +1,4 @@
-//! The forward switchover of a project. The argument is in `node/docs/switchover.md`.
+//! The forward switchover of a project. The argument is in `node/docs/design/switchover.md`.
 
 mod advance;
 mod begin;

@@ -21,10 +21,6 @@ const DESCRIPTOR: Descriptor = Descriptor {
         messages: Some(MessageSection::Kafka),
         ..Capabilities::NONE
     },
-    default_port: 9092,
-    default_user: "",
-    default_tls: TlsMode::Disable,
-    sasl: true,
 };
 
 /// The connector of Kafka.

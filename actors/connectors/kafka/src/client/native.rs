@@ -1,4 +1,4 @@
-//! The calls of librdkafka that rdkafka does not offer. What they gain is in `node/docs/performance.md`.
+//! The calls of librdkafka that rdkafka does not offer. What they gain is in `node/docs/design/kafka-delivery.md`.
 #![expect(unsafe_code, reason = "every message and every transaction goes through them")]
 
 use std::{

@@ -7,6 +7,7 @@
 mod catalog;
 mod database;
 mod ddl;
+mod grants;
 mod loop_test;
 mod member;
 mod mysql;
@@ -21,5 +22,6 @@ mod traits;
 mod write_freeze;
 
 pub use database::open;
+pub use grants::grants;
 pub use member::{FamilyMember, is_system_database};
 pub use mysql::{MARIADB, MYSQL, MysqlConnector};

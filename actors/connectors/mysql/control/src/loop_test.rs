@@ -1,5 +1,5 @@
 //! The loop test: a marker of a project's family is written and must be seen again in the log.
-//! The argument is in `node/docs/reverse-and-loops.md`.
+//! The argument is in `node/docs/design/reverse-and-loops.md`.
 
 use std::{sync::Arc, time::Duration};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oms_connector::{Connector, Database, Descriptor, SinkSettings, SourceOptions};
+use oms_connector::{Connector, Database, Descriptor, GrantRequest, SinkSettings, SourceOptions};
 use oms_core::{Capabilities, Failure, LoopPrevention, Secret, Sink, Source};
 use oms_mysql::{
     MysqlSource,
@@ -11,9 +11,9 @@ use oms_mysql::{
     sink::MysqlSink,
 };
 use oms_plan::MessageOrigin;
-use oms_proto::v1::{Connection, DataSourceKind, TlsMode};
+use oms_proto::v1::{Connection, DataSourceKind};
 
-use crate::{FamilyMember, is_system_database, open};
+use crate::{FamilyMember, grants, is_system_database, open};
 
 /// The connector of MySQL.
 pub const MYSQL: MysqlConnector = MysqlConnector::new(DataSourceKind::Mysql, Flavor::Mysql, "MySQL");
@@ -44,10 +44,6 @@ impl MysqlConnector {
                 is_system_database,
                 ..Capabilities::NONE
             },
-            default_port: 3306,
-            default_user: "root",
-            default_tls: TlsMode::Prefer,
-            sasl: false,
         };
         Self { descriptor, flavor }
     }
@@ -60,6 +56,10 @@ impl Connector for MysqlConnector {
 
     fn open(&self, connection: &Connection, password: &Secret) -> Result<Arc<dyn Database>, Failure> {
         open(Arc::new(*self), connection, password)
+    }
+
+    fn grants(&self, request: &GrantRequest) -> Option<Vec<String>> {
+        Some(grants(self.flavor, request))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Finding out what a statement that was logged as text may write through triggers, views and stored routines.
 //!
-//! The rules, and what cannot be known, are in `node/docs/binary-log.md`.
+//! The rules, and what cannot be known, are in `node/docs/design/binary-log.md`.
 
 use std::{collections::BTreeSet, time::Duration};
 

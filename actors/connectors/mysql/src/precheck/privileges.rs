@@ -1,5 +1,7 @@
 //! Privileges, named one by one.
 
+use std::collections::BTreeMap;
+
 use mysql_async::{Conn, Error, Row, prelude::Queryable};
 use oms_core::{PrecheckPlan, PrecheckSide, TableName, TableSchema, codes};
 
@@ -24,6 +26,8 @@ pub(super) async fn source(
 ) -> Result<(), Error> {
     let side = PrecheckSide::Source;
     let grants = Grants::of(conn).await?;
+    let account = current_account(conn).await?;
+    let advice = |missing: &[String]| granting(missing, &account, "Run at the source:");
     let mut unreadable = Vec::new();
     let mut tried = 0;
     for (name, _) in plan.tables.iter().chain(&plan.views) {
@@ -37,14 +41,13 @@ pub(super) async fn source(
         }
         unreadable.push(format!("SELECT ON {name}"));
     }
-    let action = "Grant what is named, for example GRANT SELECT ON `db`.* TO the account.";
     ledger.none_of(
         "DB_ACCOUNT_FULL_READ_PRIVILEGE",
         side,
         codes::src::PRIVILEGE_MISSING,
         &unreadable,
         "missing privileges",
-        action,
+        &advice(&unreadable),
     );
     if plan.steps.schema && !plan.views.is_empty() {
         let views: Vec<String> = plan
@@ -59,7 +62,7 @@ pub(super) async fn source(
             codes::src::PRIVILEGE_MISSING,
             &views,
             "missing privileges",
-            action,
+            &advice(&views),
         );
     }
     // What OceanBase's rounds need is tried where they are checked.
@@ -85,7 +88,7 @@ pub(super) async fn source(
             codes::src::PRIVILEGE_MISSING,
             &missing,
             "missing privileges",
-            "Grant what is named: GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO the account.",
+            &advice(&missing),
         );
     }
     Ok(())
@@ -136,6 +139,7 @@ pub(super) async fn destination(
     ledger: &mut Ledger,
 ) -> Result<(), Error> {
     let side = PrecheckSide::Destination;
+    let account = current_account(conn).await?;
     let grants = Grants::of(conn).await?;
     let mut missing = Vec::new();
     for database in plan.destination_databases() {
@@ -168,7 +172,7 @@ pub(super) async fn destination(
         code,
         &missing,
         "missing privileges",
-        "Grant what is named. The second database holds the positions that make restarts exact.",
+        &granting(&missing, &account, "Run at the destination:"),
     );
     if plan.steps.follows_ddl {
         followed(conn, &grants, plan, ledger).await?;
@@ -197,7 +201,11 @@ pub(super) async fn destination(
             code,
             &missing,
             "missing privileges",
-            "Grant what is named, or create the objects by hand and leave schema migration out.",
+            &granting(
+                &missing,
+                &account,
+                "Create the objects by hand and leave schema migration out, or run at the destination:",
+            ),
         );
     }
     Ok(())
@@ -215,9 +223,8 @@ async fn followed(
 ) -> Result<(), Error> {
     // OceanBase does not ask for REFERENCES.
     let oceanbase = version(conn).await?.to_ascii_lowercase().contains("oceanbase");
-    let account: Option<String> = conn.query_first("SELECT CURRENT_USER()").await?;
-    let account = account_name(&account.unwrap_or_default());
-    let (mut missing, mut statements) = (Vec::new(), Vec::new());
+    let account = current_account(conn).await?;
+    let mut missing = Vec::new();
     for database in plan.destination_databases() {
         let lacking: Vec<&str> = FOLLOWED
             .into_iter()
@@ -229,7 +236,6 @@ async fn followed(
         }
         let scope = format!("{}.*", quoted(database));
         missing.extend(lacking.iter().map(|p| format!("{p} ON {scope}")));
-        statements.push(format!("GRANT {} ON {scope} TO {account};", lacking.join(", ")));
     }
     ledger.none_of(
         "DB_ACCOUNT_DDL_PRIVILEGE",
@@ -237,12 +243,40 @@ async fn followed(
         codes::dst::PRIVILEGE_MISSING,
         &missing,
         "missing privileges for DDL",
-        &format!(
-            "Run at the destination: {} Or set `incremental.ddl: stop`.",
-            statements.join(" ")
+        &granting(
+            &missing,
+            &account,
+            "Set `incremental.ddl: stop`, or run at the destination:",
         ),
     );
     Ok(())
+}
+
+/// Statements that an item's advice holds.
+const STATEMENTS: usize = 50;
+
+/// Advice with one GRANT a line, for privileges that are written `PRIVILEGE ON SCOPE`.
+fn granting(missing: &[String], account: &str, introduction: &str) -> String {
+    let mut scopes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (privilege, scope) in missing.iter().filter_map(|m| m.split_once(" ON ")) {
+        scopes.entry(scope).or_default().push(privilege);
+    }
+    let statements = scopes.iter().take(STATEMENTS);
+    let statements = statements
+        .map(|(scope, privileges)| format!("GRANT {} ON {scope} TO {account};", privileges.join(", ")));
+    let more = scopes.len().saturating_sub(STATEMENTS);
+    let more = (more > 0)
+        .then(|| format!("-- and {more} more; `omsnode grants` prints statements for whole databases"));
+    let lines: Vec<String> = std::iter::once(introduction.to_owned())
+        .chain(statements)
+        .chain(more)
+        .collect();
+    lines.join("\n")
+}
+
+async fn current_account(conn: &mut Conn) -> Result<String, Error> {
+    let account: Option<String> = conn.query_first("SELECT CURRENT_USER()").await?;
+    Ok(account_name(&account.unwrap_or_default()))
 }
 
 /// `user@host` as statements want it.

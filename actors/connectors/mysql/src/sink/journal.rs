@@ -2,7 +2,7 @@
 //!
 //! Each transaction adds rows to the hidden journal. The server numbers their commit as that of the rows it wrote, which tells those;
 //! their keys are listed, too, because a row that is gone has no number, and one that somebody else has changed since has another. The arguments are in
-//! `node/docs/reverse-and-loops.md` and `node/docs/conflicts.md`.
+//! `node/docs/design/reverse-and-loops.md` and `node/docs/design/conflicts.md`.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //!
 //! A hidden database at the destination holds the fences and the receipts ([`MetaTables`]). A
 //! [`MysqlSink`] hands out claims; appliers and chunk writers write only through one. How that
-//! keeps effects exactly once is argued in `node/docs/fencing-and-exactly-once.md`.
+//! keeps effects exactly once is argued in `node/docs/design/fencing-and-exactly-once.md`.
 //!
 //! Values travel as literals in multi-row statements of the text protocol, and in an import as the text of LOAD DATA
 //! or as parameters of one INSERT for many rows, where that is as exact. Every literal is exact:

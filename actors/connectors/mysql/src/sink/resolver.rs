@@ -1,4 +1,4 @@
-//! Conflicts: rows that others changed, too. Why both ends become equal is argued in `node/docs/conflicts.md`.
+//! Conflicts: rows that others changed, too. Why both ends become equal is argued in `node/docs/design/conflicts.md`.
 
 use std::{
     cmp::Ordering,

@@ -1,6 +1,6 @@
 //! The position of a snapshot of MySQL without GTID mode.
 //!
-//! The argument is in `node/docs/snapshot-and-log.md`.
+//! The argument is in `node/docs/design/snapshot-and-log.md`.
 
 use std::collections::BTreeSet;
 

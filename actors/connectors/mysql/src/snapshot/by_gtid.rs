@@ -1,6 +1,6 @@
 //! The position of a snapshot of MySQL with GTID mode on.
 //!
-//! The argument is in `node/docs/snapshot-and-log.md`.
+//! The argument is in `node/docs/design/snapshot-and-log.md`.
 
 use mysql_async::{Conn, prelude::Queryable};
 use oms_core::{Failure, Gtid, GtidState, MysqlGtidSet, Position};

@@ -1,6 +1,6 @@
 //! A consistent snapshot at a known log position, without locks where the engine has snapshots.
 //!
-//! The argument why the position is right is in `node/docs/snapshot-and-log.md`.
+//! The argument why the position is right is in `node/docs/design/snapshot-and-log.md`.
 
 mod locked;
 mod xa_commits;

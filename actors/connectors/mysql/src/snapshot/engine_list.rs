@@ -1,7 +1,7 @@
 //! The position of a snapshot of MySQL without GTID mode, from the list of InnoDB's transactions.
 //!
 //! The slow way, for servers whose engine status cannot be used. The argument is in
-//! `node/docs/snapshot-and-log.md`.
+//! `node/docs/design/snapshot-and-log.md`.
 
 use std::{
     collections::BTreeSet,

@@ -2,7 +2,7 @@
 //!
 //! Between the two moments of a round the other direction may have written a row that was changed here behind it. The other end
 //! then has what it wrote, not what the row was at the first moment; so the change is told against that. The argument is in
-//! `node/docs/conflicts.md`.
+//! `node/docs/design/conflicts.md`.
 
 use std::{
     collections::{BTreeMap, HashMap},

@@ -1,4 +1,4 @@
-//! OceanBase as a source, read in rounds between two moments. The argument is in `node/docs/oceanbase-source.md`.
+//! OceanBase as a source, read in rounds between two moments. The argument is in `node/docs/design/oceanbase-source.md`.
 
 mod baselines;
 mod batch;

@@ -3,13 +3,13 @@
 area! {
     ROW_MISSING = "OMS-APPLY-0001", StopAndAsk, "the row to change is not at the destination",
         "An update or delete of the source found no row, or another number of rows, at the destination.",
-        "Somebody else writes to the destination, or rows were removed there. Verify the table, repair it with the correction statements, then resume.";
+        "Stop whatever else writes to the destination. `omsnode project resume PROJECT --safe-mode --until verified` then writes the source's rows over it, and finds what still differs. In a table without a key, put the row back and resume.";
     ROW_EXISTS = "OMS-APPLY-0002", StopAndAsk, "the row to insert exists already",
         "An insert of the source met a row with the same key at the destination.",
-        "Somebody else writes to the destination. Verify the table, repair it with the correction statements, then resume.";
+        "Stop whatever else writes to the destination. `omsnode project resume PROJECT --safe-mode --until verified` then writes the source's rows over it, and finds what still differs.";
     DDL_NOT_FOLLOWED = "OMS-APPLY-0003", StopAndAsk, "a table of the project was changed by DDL",
         "The source executed a statement that changes the definition of a migrated table; this project does not replicate DDL.",
-        "Apply the change to the destination by hand if it is wanted, then recreate the project, or exclude the table.";
+        "Take the table out (`omsnode project objects remove PROJECT --table DB.TABLE`) and resume; to copy it again, drop it at the destination and add it (`project objects add`). Or make the project again with `incremental.ddl: follow`.";
     FENCED = "OMS-APPLY-0004", Fenced, "another owner has taken over",
         "A newer owner of this component has claimed the destination.",
         "Nothing: the newer owner continues. If no newer owner is running, restart the component.";

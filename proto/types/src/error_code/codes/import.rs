@@ -3,7 +3,7 @@
 area! {
     DESTINATION_NOT_EMPTY = "OMS-IMPORT-0001", StopAndAsk, "the destination table is not empty",
         "The policy for destination rows is `stop` and the table holds rows that this project did not write.",
-        "Empty the table, or resume to continue in spite of it, or set `full.on_existing_rows: ignore`.";
+        "Empty the table and resume. Resuming accepts the rows of all tables, and empties tables without a key. To keep all rows, make the project again with `full.on_existing_rows: ignore`.";
     SNAPSHOT_POSITION_UNKNOWN = "OMS-IMPORT-0002", StopAndAsk, "no consistent snapshot at a known position",
         "A table without a key must be read in one snapshot whose log position is known, and this source offers none without locking.",
         "Enable GTID mode at the source, pause the table's writers for some seconds, add a key to the table, or exclude it.";

@@ -1,4 +1,4 @@
-//! Reproducing the actions of foreign keys with statements of our own: `node/docs/foreign-keys.md`.
+//! Reproducing the actions of foreign keys with statements of our own: `node/docs/design/foreign-keys.md`.
 //!
 //! The destination's own keys are of no use for it: they may be missing until the switchover, and to let them act is to let
 //! them check, too.

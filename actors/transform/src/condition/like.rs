@@ -1,0 +1,29 @@
+//! The patterns of LIKE.
+
+use regex::{Regex, RegexBuilder};
+
+use super::{Mistake, token::tokenize};
+
+/// Whether a condition or expression has the operator, which nodes know from feature level 7.
+pub fn uses_like(text: &str) -> bool {
+    let mut tokens = tokenize(text).into_iter().flatten();
+    tokens.any(|token| token.is_like())
+}
+
+/// A regular expression that matches what the pattern does, in linear time.
+pub(super) fn compile(at: usize, text: &str) -> Result<Regex, Mistake> {
+    let literal = |character: char| regex::escape(&character.to_string());
+    let mut expression = String::from(r"(?s)\A");
+    let mut characters = text.chars();
+    while let Some(character) = characters.next() {
+        match character {
+            '%' => expression.push_str(".*"),
+            '_' => expression.push('.'),
+            '\\' => expression.push_str(&literal(characters.next().unwrap_or('\\'))),
+            other => expression.push_str(&literal(other)),
+        }
+    }
+    expression.push_str(r"\z");
+    let built = RegexBuilder::new(&expression).size_limit(1 << 20).build();
+    built.map_err(|_| Mistake::new(at, "the pattern is too long"))
+}

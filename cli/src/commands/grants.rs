@@ -1,0 +1,84 @@
+//! `omsnode grants`.
+
+use clap::{Args, ValueEnum};
+use oms_connector::{AccountRole, GrantRequest};
+use oms_node::CONNECTORS;
+use oms_proto::v1::{DataSourceKind, Steps};
+
+use crate::{connection::kind_parser, error::CliError, exit::Exit, output::Output};
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Role {
+    /// The account that reads
+    Source,
+    /// The account that writes
+    Destination,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Step {
+    /// Schema migration
+    Schema,
+    /// Full migration
+    Full,
+    /// Incremental synchronization
+    Incremental,
+    /// Verification
+    Verification,
+    /// Replication of DDL (`incremental.ddl: follow`)
+    Ddl,
+}
+
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Example: omsnode grants source --kind mysql --user oms --database shop | mysql -u root -p"
+)]
+pub(crate) struct GrantsArgs {
+    /// The end at which the account works
+    #[arg(value_enum)]
+    role: Role,
+    /// What the database is
+    #[arg(long, value_parser = kind_parser())]
+    kind: DataSourceKind,
+    /// The account, which must exist: NAME or NAME@HOST; for OceanBase without its tenant
+    #[arg(long, default_value = "oms")]
+    user: String,
+    /// A database that moves, by its name at this end; may be repeated
+    #[arg(long, required = true)]
+    database: Vec<String>,
+    /// The project's steps, between commas
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "schema,full,incremental,verification"
+    )]
+    steps: Vec<Step>,
+}
+
+pub(crate) fn run(arguments: GrantsArgs, out: &Output) -> Result<Exit, CliError> {
+    let has = |step| arguments.steps.contains(&step);
+    let request = GrantRequest {
+        role: match arguments.role {
+            Role::Source => AccountRole::Source,
+            Role::Destination => AccountRole::Destination,
+        },
+        steps: Steps {
+            schema: has(Step::Schema),
+            full: has(Step::Full),
+            incremental: has(Step::Incremental) || has(Step::Ddl),
+            verification: has(Step::Verification),
+        },
+        replicates_ddl: has(Step::Ddl),
+        account: arguments.user,
+        databases: arguments.database,
+    };
+    let statements = CONNECTORS
+        .grants(arguments.kind, &request)
+        .map_err(|failure| CliError::Usage(failure.detail().to_owned()))?;
+    out.done(
+        &serde_json::json!({ "statements": statements }),
+        &statements.join("\n"),
+    )?;
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,88 @@
+//! What the arguments of `omsnode migrate` ask for.
+
+use oms_proto::v1::{Connection, DatabaseSelection, ProjectSpec, Steps};
+
+use super::MigrateArgs;
+use crate::{client::Context, connection::ConnectionArgs, error::CliError, password::password_of_end};
+
+/// The name of the one project.
+pub(super) const PROJECT: &str = "migration";
+
+/// A data source that is named after its end.
+pub(super) struct End {
+    pub(super) name: &'static str,
+    pub(super) connection: Connection,
+    pub(super) password: String,
+}
+
+pub(super) struct Migration {
+    pub(super) ends: [End; 2],
+    pub(super) spec: ProjectSpec,
+}
+
+impl Migration {
+    /// Checks the arguments, then asks for the passwords that they lack.
+    pub(super) async fn of(arguments: &MigrateArgs, context: &Context) -> Result<Self, CliError> {
+        let read = |name: &str, url: &str| {
+            let read = ConnectionArgs::default().connection(Some(url));
+            read.map_err(|error| CliError::Usage(format!("the {name}: {error}")))
+        };
+        let mut source = read("source", &arguments.source)?;
+        let mut destination = read("destination", &arguments.destination)?;
+        let mut names = arguments.database.clone();
+        names.push(std::mem::take(&mut source.0.database));
+        names.retain(|name| !name.is_empty());
+        names.sort();
+        names.dedup();
+        let rename_to = std::mem::take(&mut destination.0.database);
+        if names.is_empty() {
+            let words = "name what moves: end the source's URL with /DATABASE, or give --database";
+            return Err(CliError::Usage(words.to_owned()));
+        }
+        if names.len() > 1 && !rename_to.is_empty() {
+            let words = "the destination's URL names one database, but several move: leave it out, and they keep their names";
+            return Err(CliError::Usage(words.to_owned()));
+        }
+        let databases = names.into_iter().map(|name| DatabaseSelection {
+            name,
+            rename_to: rename_to.clone(),
+            ..DatabaseSelection::default()
+        });
+        let spec = ProjectSpec {
+            name: PROJECT.to_owned(),
+            source: "source".to_owned(),
+            destination: "destination".to_owned(),
+            steps: Some(Steps {
+                schema: true,
+                full: true,
+                incremental: !arguments.no_incremental,
+                verification: true,
+            }),
+            databases: databases.collect(),
+            ..ProjectSpec::default()
+        };
+        let ends = [
+            End::new("source", source, context).await?,
+            End::new("destination", destination, context).await?,
+        ];
+        Ok(Self { ends, spec })
+    }
+}
+
+impl End {
+    async fn new(
+        name: &'static str,
+        (connection, password): (Connection, Option<String>),
+        context: &Context,
+    ) -> Result<Self, CliError> {
+        let password = match password {
+            Some(password) => password,
+            None => password_of_end(name, context).await?,
+        };
+        Ok(Self {
+            name,
+            connection,
+            password,
+        })
+    }
+}

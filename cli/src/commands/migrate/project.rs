@@ -1,0 +1,266 @@
+//! Brings the project of `omsnode migrate` from wherever it stands to a verdict.
+
+use oms_proto::v1::{
+    Connection, CreateDataSourceRequest, CreateProjectRequest, DecideObjectRequest, DeleteDataSourceRequest,
+    ListDataSourcesRequest, ListProjectsRequest, ObjectDecision, Project, ProjectRequest, ProjectSpec,
+    ProjectState, ReleaseProjectRequest, StepKind, StepState, UpdateDataSourceRequest,
+};
+use oms_types::codes;
+
+use super::{
+    MigrateArgs,
+    plan::{End, Migration, PROJECT},
+};
+use crate::{
+    client::Context,
+    commands::project::{explain_prechecks, resume_confirmed},
+    confirm::confirm,
+    error::CliError,
+    exit::Exit,
+    watch::{FollowArgs, Until, follow, follow_resumed},
+};
+
+pub(super) async fn carry_out(
+    context: &Context,
+    migration: Migration,
+    arguments: &MigrateArgs,
+) -> Result<Exit, CliError> {
+    let mut client = context.projects().await?;
+    let listed = client.list_projects(ListProjectsRequest::default()).await;
+    let mut stored = listed.map_err(context.failed())?.into_inner().projects;
+    let is_ours = |project: &Project| project.spec.as_ref().is_some_and(|spec| spec.name == PROJECT);
+    if !stored.iter().all(is_ours) {
+        return Err(another_migration("other projects"));
+    }
+    let mut stored = stored.pop();
+    if arguments.release && stored.is_none() {
+        return Err(CliError::Usage(
+            "the data directory holds no migration to release".to_owned(),
+        ));
+    }
+    // Nothing has been written before the precheck has passed, so the arguments may still change.
+    if let Some(project) = stored.take_if(|project| !arguments.release && is_before_schema(project)) {
+        discard(context, &project).await?;
+    }
+    if stored
+        .as_ref()
+        .is_some_and(|project| !is_same(project, &migration.spec))
+    {
+        return Err(another_migration("a migration of other databases or steps"));
+    }
+    for end in migration.ends {
+        register(context, end, stored.is_some()).await?;
+    }
+    let mut project = match stored {
+        Some(project) if arguments.release => {
+            confirm(
+                context,
+                "The migration will be released and cannot go on afterwards",
+                PROJECT,
+            )
+            .await?;
+            return release(context, &project).await;
+        }
+        Some(project) => project,
+        None => {
+            let request = CreateProjectRequest {
+                spec: Some(migration.spec),
+            };
+            client
+                .create_project(request)
+                .await
+                .map_err(context.failed())?
+                .into_inner()
+        }
+    };
+    match project.state() {
+        ProjectState::Init => {
+            let started = client.start_project(ProjectRequest { project: project.id }).await;
+            project = started.map_err(context.failed())?.into_inner();
+        }
+        ProjectState::Suspend | ProjectState::Failed => {
+            retry_objects(context, &project).await?;
+            project = resume_confirmed(context, PROJECT.to_owned(), false).await?;
+        }
+        ProjectState::Releasing | ProjectState::Released => {
+            return Err(another_migration("a released migration"));
+        }
+        _ => {}
+    }
+    let ended = follow_resumed(context, &project, &until(Until::Verified)).await;
+    let exit = explain_prechecks(context, &project.id, ended).await?;
+    if exit != Exit::Ok || arguments.no_incremental {
+        return Ok(exit);
+    }
+    if arguments.keep_running {
+        return follow(context, &project.id, 0, &until(Until::Finished)).await;
+    }
+    if !context.out.is_json() {
+        context.out.note(
+            "changes are no longer applied; stop writing to the source and run the same command again for a last verdict",
+        )?;
+    }
+    Ok(exit)
+}
+
+fn until(until: Until) -> FollowArgs {
+    FollowArgs {
+        until,
+        ..FollowArgs::default()
+    }
+}
+
+fn another_migration(what: &str) -> CliError {
+    CliError::Usage(format!(
+        "the data directory holds {what}; name another with --data-dir"
+    ))
+}
+
+fn is_before_schema(project: &Project) -> bool {
+    let mut steps = project.steps.iter();
+    steps.any(|step| step.kind() == StepKind::TransferPrecheck && step.state() == StepState::Failed)
+        && project.state() == ProjectState::Failed
+}
+
+fn is_same(project: &Project, wanted: &ProjectSpec) -> bool {
+    let stored = project.spec.as_ref();
+    stored.is_some_and(|stored| stored.databases == wanted.databases && stored.steps == wanted.steps)
+}
+
+/// Stores a data source. One that a migration uses may get another account, but stays the same server: the checkpoints mean
+/// nothing at another.
+async fn register(context: &Context, end: End, is_used: bool) -> Result<(), CliError> {
+    let mut client = context.data_sources().await?;
+    let listed = client.list_data_sources(ListDataSourcesRequest::default()).await;
+    let all = listed.map_err(context.failed())?.into_inner().data_sources;
+    let stored = all
+        .into_iter()
+        .find(|d| d.name == end.name)
+        .and_then(|d| d.connection);
+    let name = end.name.to_owned();
+    let naming_the_end = |status| match context.failed()(status) {
+        CliError::Api(error) => CliError::MigrationEnd { end: end.name, error },
+        other => other,
+    };
+    let server = |c: &Connection| {
+        (
+            c.kind,
+            c.host.clone(),
+            c.port,
+            c.user.split_once('@').map(|(_, tenant)| tenant.to_owned()),
+        )
+    };
+    if let Some(stored) = stored {
+        if is_used && server(&stored) != server(&end.connection) {
+            return Err(another_migration(&format!("a migration with another {name}")));
+        }
+        if is_used {
+            let request = UpdateDataSourceRequest {
+                name,
+                user: Some(end.connection.user),
+                password: Some(end.password),
+                tls: Some(end.connection.tls),
+                ..UpdateDataSourceRequest::default()
+            };
+            return client
+                .update_data_source(request)
+                .await
+                .map(drop)
+                .map_err(naming_the_end);
+        }
+        let request = DeleteDataSourceRequest { name: name.clone() };
+        client
+            .delete_data_source(request)
+            .await
+            .map_err(context.failed())?;
+    }
+    let request = CreateDataSourceRequest {
+        name,
+        connection: Some(end.connection),
+        password: end.password,
+        ..CreateDataSourceRequest::default()
+    };
+    client
+        .create_data_source(request)
+        .await
+        .map(drop)
+        .map_err(naming_the_end)
+}
+
+/// Lets schema migration try the objects again at which it has failed; resuming alone would stop at them.
+async fn retry_objects(context: &Context, project: &Project) -> Result<(), CliError> {
+    if project
+        .error
+        .as_ref()
+        .is_none_or(|e| e.code != codes::schema::OBJECT_FAILED.as_str())
+    {
+        return Ok(());
+    }
+    let request = DecideObjectRequest {
+        project: project.id.clone(),
+        decision: ObjectDecision::Retry as i32,
+        ..DecideObjectRequest::default()
+    };
+    let retried = context.projects().await?.decide_object(request).await;
+    // The user may have decided about all of them already.
+    match retried.map_err(context.failed()) {
+        Err(error) if error.is_lost() => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Removes a project that has written nothing.
+async fn discard(context: &Context, project: &Project) -> Result<(), CliError> {
+    let mut client = context.projects().await?;
+    let request = ReleaseProjectRequest {
+        project: project.id.clone(),
+        force: true,
+    };
+    client.release_project(request).await.map_err(context.failed())?;
+    let request = ProjectRequest {
+        project: project.id.clone(),
+    };
+    let mut snapshots = client
+        .watch_project(request.clone())
+        .await
+        .map_err(context.failed())?
+        .into_inner();
+    while let Some(snapshot) = snapshots.message().await.map_err(context.failed())? {
+        if snapshot
+            .project
+            .is_some_and(|p| p.state() == ProjectState::Released)
+        {
+            break;
+        }
+    }
+    client
+        .delete_project(request)
+        .await
+        .map(drop)
+        .map_err(context.failed())
+}
+
+async fn release(context: &Context, project: &Project) -> Result<Exit, CliError> {
+    let mut client = context.projects().await?;
+    let id = || project.id.clone();
+    if project.state() == ProjectState::Running {
+        client
+            .pause_project(ProjectRequest { project: id() })
+            .await
+            .map_err(context.failed())?;
+    }
+    let mut version = project.version;
+    if !matches!(project.state(), ProjectState::Releasing | ProjectState::Released) {
+        let request = ReleaseProjectRequest {
+            project: id(),
+            force: false,
+        };
+        version = client
+            .release_project(request)
+            .await
+            .map_err(context.failed())?
+            .into_inner()
+            .version;
+    }
+    follow(context, &project.id, version, &until(Until::Released)).await
+}

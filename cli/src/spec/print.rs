@@ -1,0 +1,49 @@
+//! Writing a spec file.
+
+use oms_proto::v1::{DmlSelection, ProjectSpec, Steps};
+
+/// The same spec without groups in which all is false. To the API these mean "all", but in a file `false` means false.
+pub(crate) fn with_explicit_selections(mut spec: ProjectSpec) -> ProjectSpec {
+    spec.steps = spec.steps.filter(|steps| *steps != Steps::default());
+    let tables = spec.databases.iter_mut().flat_map(|d| &mut d.tables);
+    let filters = tables
+        .map(|t| &mut t.dml)
+        .chain(spec.incremental.iter_mut().map(|i| &mut i.dml));
+    for dml in filters.flatten().filter(|dml| **dml == DmlSelection::default()) {
+        *dml = DmlSelection {
+            insert: true,
+            update: true,
+            delete: true,
+        };
+    }
+    spec
+}
+
+/// A spec as a YAML file that [`super::parse_spec`] reads again. What has its default is left out.
+pub(crate) fn print_spec(spec: &ProjectSpec) -> Result<String, serde_yaml_ng::Error> {
+    let mut value = serde_yaml_ng::to_value(with_explicit_selections(spec.clone()))?;
+    leave_defaults_out(&mut value);
+    serde_yaml_ng::to_string(&value)
+}
+
+/// Removes fields that say what their absence says. Answers whether nothing is left.
+fn leave_defaults_out(value: &mut serde_yaml_ng::Value) -> bool {
+    use serde_yaml_ng::Value;
+    match value {
+        Value::Null => true,
+        Value::Bool(on) => !*on,
+        Value::Number(n) => n.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Sequence(items) => {
+            for item in items.iter_mut() {
+                leave_defaults_out(item);
+            }
+            items.is_empty()
+        }
+        Value::Mapping(fields) => {
+            fields.retain(|_, field| !leave_defaults_out(field));
+            fields.is_empty()
+        }
+        Value::Tagged(_) => false,
+    }
+}

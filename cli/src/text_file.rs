@@ -1,0 +1,46 @@
+//! The characters of a file that a user saved.
+
+use std::borrow::Cow;
+
+/// Where a file stops being text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct NotText {
+    /// From 1.
+    pub(crate) line: usize,
+    /// From 1.
+    pub(crate) column: usize,
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark, which Windows writes. Code pages are not guessed: a wrong guess would
+/// change names and filters.
+pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes).map(Cow::Owned),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes).map(Cow::Owned),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => std::str::from_utf8(rest)
+            .map(Cow::Borrowed)
+            .map_err(|error| after(rest.get(..error.valid_up_to()).unwrap_or_default())),
+    }
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
+    let mut text = String::new();
+    let pairs = bytes.chunks_exact(2).filter_map(|pair| pair.try_into().ok());
+    for character in char::decode_utf16(pairs.map(unit)) {
+        let character = character.map_err(|_| after(text.as_bytes()))?;
+        text.push(character);
+    }
+    if bytes.len().is_multiple_of(2) {
+        Ok(text)
+    } else {
+        Err(after(text.as_bytes()))
+    }
+}
+
+fn after(valid: &[u8]) -> NotText {
+    let lines = valid.split(|byte| *byte == b'\n');
+    NotText {
+        line: lines.clone().count(),
+        column: lines.clone().next_back().map_or(0, <[u8]>::len) + 1,
+    }
+}

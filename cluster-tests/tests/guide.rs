@@ -1,0 +1,208 @@
+//! The commands of the guides work as they are written, with exactly the documented grants.
+
+use std::{
+    collections::BTreeSet,
+    io::{BufRead as _, BufReader},
+    path::Path,
+    process::{Command, Output, Stdio},
+};
+
+use oms_testbed::{OmsNode, Scenario, Server, ServerKind};
+use rustix::process::{Pid, Signal, kill_process};
+
+const SHOP: [&str; 7] = [
+    "CREATE DATABASE shop",
+    "CREATE TABLE shop.customers (id INT PRIMARY KEY, name VARCHAR(20), KEY (name))",
+    "CREATE TABLE shop.orders (id INT PRIMARY KEY, customer INT, FOREIGN KEY (customer) REFERENCES shop.customers (id))",
+    "CREATE VIEW shop.names AS SELECT name FROM shop.customers",
+    "INSERT INTO shop.customers VALUES (1, 'a'), (2, 'b')",
+    "INSERT INTO shop.orders VALUES (1, 1), (2, 2)",
+    "UPDATE shop.customers SET name = 'c' WHERE id = 2",
+];
+const TABLES: [&str; 2] = ["customers", "orders"];
+
+/// The blocks of a language in the section of a guide that has this heading.
+fn blocks(page: &str, heading: &str, language: &str) -> Vec<String> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../node/docs/guide")
+        .join(page);
+    let text = std::fs::read_to_string(path).unwrap();
+    let (_, section) = text.split_once(&format!("# {heading}\n")).unwrap();
+    let fenced = section
+        .split("\n##")
+        .next()
+        .unwrap()
+        .split("```")
+        .skip(1)
+        .step_by(2);
+    let found: Vec<String> = fenced
+        .filter_map(|block| Some(block.strip_prefix(language)?.strip_prefix('\n')?.to_owned()))
+        .collect();
+    assert!(!found.is_empty(), "{heading}");
+    found
+}
+
+/// Gives the server the documented account, whose grants are those that `omsnode grants` prints.
+async fn prepare(server: &Server, role: &str, product: &str) {
+    let grants = blocks("prepare-databases.md", &format!("{role}: {product}"), "sql").concat();
+    let mut command = Command::new(OmsNode::binary().unwrap());
+    command.args(["grants", &role.to_lowercase(), "--kind", &product.to_lowercase()]);
+    let printed = command
+        .args(["--user", "migrator@%", "--database", "shop"])
+        .output()
+        .unwrap();
+    assert_eq!(String::from_utf8(printed.stdout).unwrap(), grants);
+    let statements = blocks("prepare-databases.md", "Accounts", "sql").concat() + &grants;
+    run(server, &statements.lines().collect::<Vec<_>>()).await;
+}
+
+async fn run(server: &Server, statements: &[&str]) {
+    server.client().await.unwrap().run_all(statements).await.unwrap();
+}
+
+fn address(server: &Server) -> String {
+    format!("{}:{}", server.host(), server.port())
+}
+
+/// A shell in `directory`, with the addresses of the scenario in place of those of the examples.
+fn shell(scenario: &Scenario, directory: &Path, script: &str) -> Command {
+    let script = script
+        .replace("10.0.0.5:3306", &address(&scenario.source))
+        .replace("10.0.0.9:2881", &address(&scenario.destination));
+    let binary = OmsNode::binary().unwrap();
+    let path = format!(
+        "{}:{}",
+        binary.parent().unwrap().display(),
+        std::env::var("PATH").unwrap()
+    );
+    let mut command = Command::new("bash");
+    command
+        .args(["-e", "-c", &script])
+        .current_dir(directory)
+        .stdin(Stdio::null());
+    command
+        .env("PATH", path)
+        .env("OMSNODE_SERVER", scenario.node.advertised());
+    command
+}
+
+fn ended(mut command: Command, code: i32) -> String {
+    let Output {
+        status,
+        stdout,
+        stderr,
+    } = command.output().unwrap();
+    let said = String::from_utf8([stdout, stderr].concat()).unwrap();
+    assert_eq!(status.code(), Some(code), "{said}");
+    said
+}
+
+async fn shop(source: (ServerKind, &str), destination: (ServerKind, &str)) -> Scenario {
+    let scenario = Scenario::start(source.0, destination.0).await.unwrap();
+    run(&scenario.source, &SHOP).await;
+    prepare(&scenario.source, "Source", source.1).await;
+    prepare(&scenario.destination, "Destination", destination.1).await;
+    scenario
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_migration_guide_works_as_written() {
+    let scenario = shop(
+        (ServerKind::MariaDb, "MariaDB"),
+        (ServerKind::SeekDb, "OceanBase"),
+    )
+    .await;
+    let directory = tempfile::tempdir().unwrap();
+    let commands = blocks("migrate.md", "With one command", "sh");
+    let exported = commands[0].lines().next().unwrap();
+    let step = |i: usize| {
+        ended(
+            shell(
+                &scenario,
+                directory.path(),
+                &format!("{exported}\n{}", commands[i]),
+            ),
+            0,
+        )
+    };
+    assert!(step(0).contains("4 rows in 2 tables are equal"));
+    run(&scenario.source, &["INSERT INTO shop.orders VALUES (3, 1)"]).await;
+    assert!(step(1).contains("5 rows in 2 tables are equal"));
+    assert!(step(2).contains("RELEASED"));
+    assert_eq!(commands.len(), 3);
+    assert_eq!(scenario.assert_equal("shop", &TABLES).await.unwrap(), 5);
+
+    run(&scenario.destination, &["DROP DATABASE shop"]).await;
+    let script = blocks("migrate.md", "As a project", "sh").concat();
+    let said = ended(shell(&scenario, directory.path(), &script), 0);
+    assert_eq!(said.matches("5 rows in 2 tables are equal").count(), 2, "{said}");
+    let about_privileges = said.lines().filter(|line| line.contains("_PRIVILEGE "));
+    let states: BTreeSet<_> = about_privileges
+        .map(|line| line.split_whitespace().nth(2))
+        .collect();
+    assert_eq!(states, [Some("passed")].into(), "{said}");
+    assert_eq!(scenario.assert_equal("shop", &TABLES).await.unwrap(), 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn migrate_goes_on_after_an_interruption_and_never_repeats_a_verdict() {
+    let scenario = shop((ServerKind::Mysql84, "MySQL"), (ServerKind::Mysql80, "MySQL")).await;
+    let directory = tempfile::tempdir().unwrap();
+    let migrate = |rest: &str| {
+        let ends = "mysql://migrator:secret@10.0.0.5:3306/shop mysql://migrator:secret@10.0.0.9:2881";
+        shell(
+            &scenario,
+            directory.path(),
+            &format!("exec omsnode migrate {ends}{rest}"),
+        )
+    };
+
+    let wrong =
+        "omsnode migrate mysql://migrator:wrong@10.0.0.5:3306/shop mysql://migrator:secret@10.0.0.9:2881";
+    assert!(ended(shell(&scenario, directory.path(), wrong), 1).contains("Check the source's URL"));
+
+    // The account has no privileges on another name. Nothing is written, so the arguments may change afterwards.
+    let said = ended(migrate("/other"), 1);
+    let grant = "\nGRANT SELECT, INSERT, UPDATE, DELETE ON `other`.* TO 'migrator'@'%';\n";
+    assert!(said.contains(grant), "{said}");
+
+    let mut running = migrate("").stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(running.stdout.take().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().contains("  schema ")));
+    kill_process(Pid::from_child(&running), Signal::INT).unwrap();
+    assert_eq!(running.wait().unwrap().code(), Some(130));
+    run(&scenario.source, &["DELETE FROM shop.orders WHERE id = 1"]).await;
+    assert!(ended(migrate(""), 0).contains("3 rows in 2 tables are equal"));
+    assert_eq!(scenario.assert_equal("shop", &TABLES).await.unwrap(), 3);
+
+    assert!(ended(migrate("/other"), 2).contains("a migration of other databases"));
+    run(
+        &scenario.destination,
+        &["UPDATE shop.customers SET name = 'x' WHERE id = 1"],
+    )
+    .await;
+    assert!(ended(migrate(""), 3).contains("both sides differ"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_grants_suffice_from_oceanbase_to_mariadb() {
+    let scenario = shop(
+        (ServerKind::SeekDb, "OceanBase"),
+        (ServerKind::MariaDb, "MariaDB"),
+    )
+    .await;
+    let directory = tempfile::tempdir().unwrap();
+    let script = "omsnode migrate oceanbase://migrator:secret@10.0.0.5:3306/shop mariadb://migrator:secret@10.0.0.9:2881";
+    // What the first run has failed at is tried again by the second.
+    run(
+        &scenario.destination,
+        &["CREATE DATABASE shop", "CREATE TABLE shop.orders (other INT)"],
+    )
+    .await;
+    assert!(ended(shell(&scenario, directory.path(), script), 1).contains("OMS-"));
+    run(&scenario.destination, &["DROP TABLE shop.orders"]).await;
+    ended(shell(&scenario, directory.path(), script), 0);
+    run(&scenario.source, &["INSERT INTO shop.orders VALUES (3, 1)"]).await;
+    assert!(ended(shell(&scenario, directory.path(), script), 0).contains("5 rows in 2 tables are equal"));
+    assert_eq!(scenario.assert_equal("shop", &TABLES).await.unwrap(), 5);
+}

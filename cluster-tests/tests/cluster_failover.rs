@@ -323,21 +323,33 @@ async fn the_destination_refuses_a_former_owner() {
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();
     let leader = d.cluster.leader(1).await.unwrap();
     let followers: Vec<u8> = d.cluster.numbers().into_iter().filter(|n| *n != leader).collect();
-    give(&d, leader, followers[0]).await;
+    // Placement goes by load. On a node that stands still, the Store would stay for the whole lease.
+    give(&d, "store", leader, leader).await;
+    give(&d, "incr-sync", leader, followers[0]).await;
     d.flows(&bank, PATIENCE).await.unwrap();
     let mut refused = 0;
-    // The moment at which it stands still is not ours: it may have been between two transactions, and hears of its
-    // successor before it begins the next.
-    for round in 0..30 {
+    for round in 0..10 {
         let (former, next) = (followers[round % 2], followers[(round + 1) % 2]);
         d.cluster.node_mut(former).freeze().unwrap();
-        give(&d, leader, next).await;
+        // It wakes with changes to apply, and without news of its successor, which would stop it before it writes.
+        bank.more(50).await;
+        d.cluster.lan().cut_from_peers(former).unwrap();
+        give(&d, "incr-sync", leader, next).await;
         d.flows(&bank, PATIENCE).await.unwrap();
         let log = d.cluster.node(former).log().len();
         d.cluster.node_mut(former).thaw().unwrap();
-        bank.more(200).await;
+        bank.more(600).await;
+        d.cluster.lan().heal().unwrap();
+        let ended = d.cluster.wait("the end of the former owner", async || {
+            let said = d.cluster.node(former).log().split_off(log);
+            ensure!(
+                said.contains("ended as fenced") || said.contains("stopped"),
+                "{said}"
+            );
+            Ok(said)
+        });
+        let said = ended.await.unwrap();
         d.flows(&bank, PATIENCE).await.unwrap();
-        let said = d.cluster.node(former).log().split_off(log);
         if let Some(line) = said.lines().find(|line| line.contains("ended as fenced")) {
             println!("round {round}: {line}");
             assert!(line.contains("OMS-APPLY-0004"), "{line}");
@@ -353,10 +365,10 @@ async fn the_destination_refuses_a_former_owner() {
     d.settle_bank(bank, leader).await.unwrap();
 }
 
-/// Moves incr-sync to a node and waits until it is there.
-async fn give(d: &Deployment, asked: u8, to: u8) {
+/// Moves a component to a node and waits until it is there.
+async fn give(d: &Deployment, kind: &str, asked: u8, to: u8) {
     let cluster = &d.cluster;
-    let (owner, component) = cluster.owner(asked, "incr-sync").await.unwrap();
+    let (owner, component) = cluster.owner(asked, kind).await.unwrap();
     if owner == to {
         return;
     }
@@ -367,8 +379,8 @@ async fn give(d: &Deployment, asked: u8, to: u8) {
     };
     let mut client = cluster.node(asked).components().await.unwrap();
     client.move_component(request).await.unwrap();
-    let moved = cluster.wait("incr-sync where it was moved to", async || {
-        let (owner, component) = cluster.owner(asked, "incr-sync").await?;
+    let moved = cluster.wait("the component where it was moved to", async || {
+        let (owner, component) = cluster.owner(asked, kind).await?;
         ensure!(owner == to, "{component:?}");
         Ok(())
     });

@@ -422,7 +422,9 @@ async fn refuses_what_rounds_cannot_do() {
     };
     let refused = client.add_objects(request).await.unwrap_err();
     assert!(
-        refused.message().contains("OceanBase source"),
+        refused
+            .message()
+            .contains("tables of OceanBase are captured is fixed"),
         "{}",
         refused.message()
     );

@@ -1,4 +1,4 @@
-//! statements that define neither tables nor databases nor views.
+//! Statements other than the DDL of tables, databases and views.
 
 use std::collections::BTreeSet;
 

@@ -128,7 +128,7 @@ impl ReverseStep<'_> {
         let own = self.ends.scope.record.public.clone().unwrap_or_default();
         let before = writes_before(&state, &own);
         let Some(back) = state.way_back(&own).and_then(|r| r.public.as_ref()) else {
-            // Where the reverse project begins is noted: what applications write from here on is behind it.
+            // Where the reverse project begins is noted: what applications write from here on comes after it.
             if let Some(before) = &before {
                 self.ends.destination.write_freeze()?.restore(before).await?;
             }

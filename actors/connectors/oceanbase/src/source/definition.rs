@@ -1,4 +1,4 @@
-//! Statements that define as bytes of the change log. Pure.
+//! DDL as bytes of the change log. Pure.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

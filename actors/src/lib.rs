@@ -24,11 +24,11 @@ mod components;
 pub use behavior::{Behavior, Completion};
 pub use clock::{Clock, SystemClock};
 pub use components::{
-    Alone, AsOf, DdlDecision, DdlEntry, EntryState, EntryStep, FollowSettings, FollowedSelection, FullImport,
-    FullImportSettings, FullVerification, FullVerificationSettings, History, IncrSync, IncrSyncSettings,
-    LogConsumer, LogReaders, LogRegistry, LogStart, LogStream, LoopCount, NewTables, OpenLog, OtherNodes,
-    Reconciling, Registration, Settle, SharedStore, Store, StoreSettings, StoreSite, load_pairs_each,
-    log_consumer,
+    Alone, AsOf, DdlDecision, DdlEntry, DdlPosition, EntryState, EntryStep, FailedChange, FollowSettings,
+    FollowedSelection, FullImport, FullImportSettings, FullVerification, FullVerificationSettings, History,
+    IncrSync, IncrSyncSettings, Interventions, LogConsumer, LogReaders, LogRegistry, LogStart, LogStream,
+    LoopCount, NewTables, OpenLog, OtherNodes, Reconciling, Registration, Settle, SharedStore, Store,
+    StoreSettings, StoreSite, load_pairs_each, log_consumer,
 };
 pub use components::{Ends, precheck_items, reverse_missing, shared_topics, sub_step};
 pub use context::Context;
@@ -37,5 +37,5 @@ pub use live::Live;
 pub use log::{ComponentLog, LogLevel, LogLine};
 pub use metadata::{Metadata, MetadataStore};
 pub use observation::{Observation, Progress, ProgressCell, Retrying, RunState, Trouble};
-pub use reporter::{Facts, Reporter};
+pub use reporter::{Blocker, Facts, Reporter};
 pub use supervision::{ComponentHost, HostError, RestartPolicy};

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use oms_core::{Failure, Mapping, Position, TableName};
 use oms_verify::{RunSummary, TableResult};
 
-use crate::RunState;
+use crate::{DdlPosition, RunState};
 
 /// Facts that later steps, later owners or users need.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,6 +34,8 @@ pub enum Facts {
         /// Tables that are gone.
         gone: Vec<TableName>,
     },
+    /// Incremental synchronization is about to fail at this.
+    Blocked(Blocker),
     /// Incremental synchronization has caught up once.
     CaughtUp,
     /// A verification run has ended.
@@ -42,6 +44,27 @@ pub enum Facts {
         summary: RunSummary,
         /// The results of its tables.
         tables: Vec<TableResult>,
+    },
+}
+
+/// What incremental synchronization cannot pass without a decision. Descriptions hold no row values.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Blocker {
+    /// The destination refuses a change of this transaction.
+    Transaction {
+        /// Its number in the component.
+        number: u64,
+        /// The source table of the change.
+        table: TableName,
+        /// For people.
+        description: String,
+    },
+    /// A statement that is not replicated.
+    Ddl {
+        /// Where it is.
+        at: DdlPosition,
+        /// For people.
+        description: String,
     },
 }
 

@@ -163,7 +163,7 @@ fn the_calls_are_current() {
     let pool = DescriptorPool::decode(oms_proto::DESCRIPTORS).unwrap();
     let mut page = "# gRPC\n\nEvery node serves the API, with reflection; the messages are in `proto/oms/v1`. An error has its \
                     [code](errors.md) in the metadata `oms-code`, and in a `google.rpc.ErrorInfo` as `reason`, with the advice under \
-                    `action`.\n"
+                    `action`. See the [example in Python](grpc-python.md).\n"
         .to_owned();
     for service in pool
         .services()

@@ -192,7 +192,7 @@ async fn shapes_and_keys_that_do_not_fit_are_told() {
     root.run_all(&mend).await.unwrap();
     let resume = || ResumeProjectRequest {
         project: project.name.clone(),
-        safe_mode: false,
+        ..Default::default()
     };
     client.resume_project(resume()).await.unwrap();
     let keys = |p: &Project| {

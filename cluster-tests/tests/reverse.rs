@@ -178,7 +178,7 @@ struct Run {
 async fn run(node: &OmsNode, project: &ProjectClient) -> Run {
     let component = incr_sync(node, project).await;
     let progress = component.progress.unwrap_or_default();
-    let words = "transactions of the other direction left out";
+    let words = " of the other direction left out";
     let left_out = progress
         .detail
         .split(", ")

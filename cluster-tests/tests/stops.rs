@@ -1,14 +1,11 @@
 //! What the command line says when a project stops, or cannot be made.
 
-use std::{
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::process::Command;
 
 use oms_testbed::{OmsNode, Scenario, ServerKind};
 
 /// The exit code of a command, and all that it wrote.
-fn omsnode(scenario: &Scenario, words: &str) -> (i32, String) {
+pub(crate) fn omsnode(scenario: &Scenario, words: &str) -> (i32, String) {
     let mut command = Command::new(OmsNode::binary().unwrap());
     command
         .args(["--server", scenario.node.advertised()])
@@ -18,7 +15,7 @@ fn omsnode(scenario: &Scenario, words: &str) -> (i32, String) {
     (output.status.code().unwrap(), said)
 }
 
-async fn scenario() -> Scenario {
+pub(crate) async fn scenario() -> Scenario {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();
@@ -39,7 +36,7 @@ async fn scenario() -> Scenario {
 }
 
 /// Runs `project create` for a spec that has the scenario's ends and these lines.
-fn create(scenario: &Scenario, lines: &str, options: &str) -> (i32, String) {
+pub(crate) fn create(scenario: &Scenario, lines: &str, options: &str) -> (i32, String) {
     let ends = scenario.spec(&[]);
     let file = tempfile::NamedTempFile::new().unwrap();
     let text = format!(
@@ -153,87 +150,4 @@ async fn mistakes_arrive_whatever_their_number_and_say_what_was_meant() {
             "{said}"
         );
     }
-}
-
-/// The command that the advice of a failure names, for the project `p`.
-fn advised(said: &str) -> String {
-    let (_, advice) = said.split_once("what to do:").unwrap();
-    let command = advice
-        .split('`')
-        .find_map(|part| part.strip_prefix("omsnode "))
-        .unwrap();
-    command.replace("PROJECT", "p")
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_advice_of_common_stops_works() {
-    let scenario = scenario().await;
-    let mut source = scenario.source.client().await.unwrap();
-    let mut destination = scenario.destination.client().await.unwrap();
-    source
-        .query_drop("CREATE TABLE d.other (id INT PRIMARY KEY)")
-        .await
-        .unwrap();
-    assert_eq!(
-        create(&scenario, "databases: [d]", " --start --until verified").0,
-        0
-    );
-
-    // The second stop also shows that safe mode has ended.
-    for (foreign, change, error) in [
-        (
-            "DELETE FROM d.orders WHERE id = 1",
-            "UPDATE d.orders SET state = 'paid' WHERE id = 1",
-            "OMS-APPLY-0001",
-        ),
-        (
-            "INSERT INTO d.orders VALUES (4, 'foreign')",
-            "INSERT INTO d.orders VALUES (4, 'new')",
-            "OMS-APPLY-0002",
-        ),
-    ] {
-        destination.query_drop(foreign).await.unwrap();
-        source.query_drop(change).await.unwrap();
-        let (_, said) = omsnode(&scenario, "project watch p --timeout 2m");
-        assert!(said.contains(error), "{said}");
-        let (code, said) = omsnode(&scenario, &advised(&said));
-        assert!(code == 0 && said.contains("are equal"), "{said}");
-    }
-    assert!(omsnode(&scenario, "project show p").1.contains("Safe mode"));
-
-    let changes = [
-        "ALTER TABLE d.orders ADD note INT DEFAULT 7",
-        "INSERT INTO d.orders VALUES (5, 'late', 8)",
-    ];
-    source.run_all(&changes).await.unwrap();
-    let (_, said) = omsnode(&scenario, "project watch p --timeout 2m");
-    assert!(said.contains("OMS-APPLY-0003"), "{said}");
-    assert!(
-        omsnode(&scenario, "project resume p --safe-mode")
-            .1
-            .contains("resume without it")
-    );
-    destination.query_drop("DROP TABLE d.orders").await.unwrap();
-    for command in [
-        &format!("{} --yes", advised(&said).replace("DB.TABLE", "d.orders")),
-        "project resume p --until monitoring",
-        "project objects add p --table d.orders",
-    ] {
-        let (code, said) = omsnode(&scenario, command);
-        assert_eq!(code, 0, "{command}: {said}");
-    }
-    let began = Instant::now();
-    while omsnode(&scenario, "project objects changes p")
-        .1
-        .matches("succeeded")
-        .count()
-        < 2
-    {
-        assert!(
-            began.elapsed() < Duration::from_secs(120),
-            "the table does not join"
-        );
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-    assert_eq!(scenario.assert_equal("d", &["orders"]).await.unwrap(), 5);
 }

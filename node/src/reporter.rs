@@ -1,13 +1,13 @@
 //! Facts of components into the metadata.
 
 use async_trait::async_trait;
-use oms_actors::{Facts, Reporter, RunState};
-use oms_core::{ComponentId, Epoch, Failure, Mapping, TableName};
+use oms_actors::{Blocker, Facts, Reporter, RunState};
+use oms_core::{ComponentId, Epoch, Failure, Mapping, TableName, codes};
 use oms_meta::MetaCommand;
 use oms_proto::{
     meta::{
-        ComponentFacts, QualifiedName, ReportComponent, SelectedObject, SetFollowedTables, SetVerifiedTables,
-        SnapshotPosition,
+        self, ComponentFacts, QualifiedName, ReportBlocker, ReportComponent, SelectedObject,
+        SetFollowedTables, SetVerifiedTables, SnapshotPosition,
     },
     v1::{ComponentState, ErrorInfo, StepState, VerificationResult, VerifiedTable},
 };
@@ -90,6 +90,40 @@ impl MetaReporter {
         Ok(())
     }
 
+    /// Records what stops the project. A cluster with older nodes cannot, and offers no decision about it either.
+    async fn blocked(&self, blocker: Blocker) -> Result<(), Failure> {
+        let blocker = match blocker {
+            Blocker::Transaction {
+                number,
+                table,
+                description,
+            } => meta::Blocker {
+                description,
+                transaction: number,
+                table: Some(QualifiedName {
+                    database: table.database,
+                    table: table.table,
+                }),
+                ..Default::default()
+            },
+            Blocker::Ddl { at, description } => meta::Blocker {
+                description,
+                position: at.position.encode(),
+                in_transaction: at.in_transaction,
+                ..Default::default()
+            },
+        };
+        let report = ReportBlocker {
+            project: self.id.project().to_string(),
+            epoch: self.epoch.0,
+            blocker: Some(blocker),
+        };
+        match self.metadata.propose(MetaCommand::ReportBlocker(report)).await {
+            Err(failure) if failure.code() == codes::cluster::FEATURE_LEVEL => Ok(()),
+            reported => reported.map(drop),
+        }
+    }
+
     /// Facts that only one kind of component has.
     pub(crate) async fn typed(&self, facts: ComponentFacts) -> Result<(), Failure> {
         self.send(|r| r.facts = Some(facts)).await
@@ -151,6 +185,7 @@ impl Reporter for MetaReporter {
     async fn facts(&self, facts: Facts) -> Result<(), Failure> {
         let facts = match facts {
             Facts::Tables { added, gone } => return self.followed(added, gone).await,
+            Facts::Blocked(blocker) => return self.blocked(blocker).await,
             Facts::StoreStart(position) => ComponentFacts {
                 store_start: position.encode(),
                 ..Default::default()

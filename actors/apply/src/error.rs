@@ -1,6 +1,6 @@
 //! Errors of this crate.
 
-use oms_core::{Failure, Position, TableName, codes};
+use oms_core::{Failure, LoggedDdl, Position, TableName, codes};
 use thiserror::Error;
 
 /// Why applying stops, besides failures of the connectors.
@@ -64,4 +64,42 @@ impl From<ApplyError> for Failure {
         };
         Failure::new(code, error.to_string())
     }
+}
+
+impl ApplyError {
+    /// The error for a statement that changes a table and is not replicated.
+    pub fn not_followed(ddl: &LoggedDdl) -> Self {
+        Self::DdlNotFollowed {
+            kind: statement_kind(&ddl.statement),
+            database: ddl.database.clone(),
+            statement: shortened(&ddl.statement),
+            position: Box::new(ddl.position.clone()),
+        }
+    }
+}
+
+/// The first two words of a statement, comments left out.
+fn statement_kind(statement: &str) -> String {
+    let mut rest = statement.trim_start();
+    while let Some(comment) = rest.strip_prefix("/*") {
+        rest = comment.split_once("*/").map_or("", |(_, r)| r).trim_start();
+    }
+    let words: Vec<_> = rest
+        .split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        .filter(|word| !word.is_empty())
+        .take(2)
+        .map(str::to_ascii_uppercase)
+        .collect();
+    words.join(" ")
+}
+
+const SHOWN_CHARACTERS: usize = 200;
+
+fn shortened(statement: &str) -> String {
+    let mut characters = statement.chars();
+    let mut text: String = characters.by_ref().take(SHOWN_CHARACTERS).collect();
+    if characters.next().is_some() {
+        text.push('…');
+    }
+    text
 }

@@ -25,6 +25,6 @@ pub use import::{
     ImportTuning, Importer, RetryPolicy, TableProgress, TableReport, TableState, TokenBucket, Workers,
 };
 pub use sync::{
-    AfterDdl, ApplyProgress, CommitOrder, DdlHandler, EventFeed, EventSource, FailureMemory, SyncConfig,
-    SyncEnd, SyncPlan, Synchronizer, Tracker, resume_or_initialize,
+    AfterDdl, ApplyProgress, CommitOrder, DdlHandler, EventFeed, EventSource, FailureMemory, RowByRow,
+    SyncConfig, SyncEnd, SyncPlan, Synchronizer, Tracker, resume_or_initialize,
 };

@@ -179,7 +179,10 @@ fn verdict(report: &ImportReport) -> Result<String, Failure> {
     let rows: u64 = report.tables.iter().map(|t| t.rows).sum();
     let conflicts: u64 = report.tables.iter().map(|t| t.conflicts).sum();
     let kept = if conflicts > 0 {
-        format!(", {conflicts} rows kept as they were at the destination")
+        format!(
+            ", {} kept as they were at the destination",
+            counted(conflicts, "row")
+        )
     } else {
         String::new()
     };
@@ -219,8 +222,9 @@ impl Behavior for FullImport {
         };
         for table in report.tables.iter().filter(|t| t.conflicts > 0) {
             context.log.warn(format!(
-                "{}: {} rows kept as they were at the destination",
-                table.table, table.conflicts
+                "{}: {} kept as they were at the destination",
+                table.table,
+                counted(table.conflicts, "row")
             ));
         }
         let summary = verdict(&report)? + &left_out_words(self.left_out.as_deref());

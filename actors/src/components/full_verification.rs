@@ -297,9 +297,9 @@ impl Behavior for FullVerification {
         let results = plan.results.clone();
         let equal_before = self.equal_before(&results).await?;
         context.log.info(format!(
-            "run {} of {} tables",
+            "run {} of {}",
             plan.run,
-            plan.tables.len() + plan.unpaired.len()
+            counted(plan.tables.len() + plan.unpaired.len(), "table")
         ));
         let verifier = Verifier::new(plan);
         let ended = tokio::select! {

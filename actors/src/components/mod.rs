@@ -1,18 +1,21 @@
 //! The components of a migration project.
 
 mod definitions;
+mod failed_change;
 mod followed_log;
 mod full_import;
 mod full_verification;
 mod incr_sync;
 mod log_feed;
 mod log_registry;
+mod manual_ddl;
 mod other_nodes;
 mod pairs;
 mod plural;
 mod precheck;
 mod preview;
 mod reconciled_log;
+mod recopy;
 mod recorder;
 mod schema_migration;
 mod shared_store;
@@ -22,15 +25,18 @@ mod switchover;
 mod topic_creation;
 
 pub use definitions::{DdlDecision, DdlEntry, EntryState, EntryStep, FollowedSelection, History, NewTables};
+pub use failed_change::FailedChange;
 pub use full_import::{FullImport, FullImportSettings};
 pub use full_verification::{FullVerification, FullVerificationSettings};
-pub use incr_sync::{FollowSettings, IncrSync, IncrSyncSettings, LoopCount, Settle};
+pub use incr_sync::{FollowSettings, IncrSync, IncrSyncSettings, Interventions, LoopCount, Settle};
 pub use log_registry::{LogRegistry, OpenLog, Registration};
+pub use manual_ddl::DdlPosition;
 pub use other_nodes::{Alone, LogConsumer, LogStart, LogStream, OtherNodes, StoreSite, log_consumer};
 pub use pairs::load_pairs_each;
 pub(crate) use precheck::{Precheck, cascade_scope};
 pub use precheck::{precheck_items, shared_topics};
 pub use reconciled_log::{AsOf, Reconciling};
+pub(crate) use recopy::{Recopy, StoppedSync};
 pub(crate) use schema_migration::{Phase, SchemaMigration};
 pub use shared_store::SharedStore;
 pub use store::{LogReaders, Store, StoreSettings};

@@ -114,6 +114,7 @@ pub struct Store {
     /// Found once: later runs must not report a later position as the start.
     start: OnceLock<Position>,
     recreates_log: Option<Live<bool>>,
+    starts_at_present: bool,
 }
 
 impl Store {
@@ -125,6 +126,7 @@ impl Store {
             settings,
             start: OnceLock::new(),
             recreates_log: None,
+            starts_at_present: false,
         }
     }
 
@@ -134,6 +136,15 @@ impl Store {
     pub fn recreating_log(mut self, wanted: Live<bool>) -> Self {
         self.recreates_log = Some(wanted);
         self
+    }
+
+    /// The same, which without a recorded start begins at the present, whatever log is on the disk.
+    #[must_use]
+    pub fn starting_at_present(self, starts_at_present: bool) -> Self {
+        Self {
+            starts_at_present,
+            ..self
+        }
     }
 
     fn recreates_log(&self) -> bool {
@@ -334,6 +345,10 @@ impl Behavior for Store {
     async fn run(&self, context: &Context) -> Result<Completion, Failure> {
         self.source.prepare().await?;
         let settings = &self.settings;
+        if self.starts_at_present && settings.start.is_none() && self.start.get().is_none() {
+            let present = self.source.start_position().await?;
+            self.start.get_or_init(|| present);
+        }
         let start = settings.start.as_ref().or(self.start.get());
         let needed = match &settings.readers {
             Some(readers) => readers.now().positions()?,

@@ -1,15 +1,26 @@
 //! The full import of a project.
 
-use std::sync::Arc;
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
 
-use oms_apply::ImportConfig;
+use oms_apply::{ExistingPolicy, ImportConfig};
 use oms_connector::SourceOptions;
-use oms_core::{ComponentKind, Failure};
-use oms_plan::{captured_tables, facts, mappings, options::full, position, steps_include, transformed};
-use oms_proto::v1::StepKind;
+use oms_core::{ComponentKind, Epoch, Failure, Mapping, TableName};
+use oms_plan::{
+    captured_tables, facts, mappings, options::full, position, steps_include, table_name, transformed,
+};
+use oms_proto::{
+    meta::{ProjectRecord, QualifiedName},
+    v1::StepKind,
+};
 
 use super::Assignment;
-use crate::{Behavior, FullImport, FullImportSettings, Live, components::cascade_scope};
+use crate::{
+    Behavior, FullImport, FullImportSettings, Live,
+    components::{Recopy, StoppedSync, cascade_scope},
+};
 
 impl Assignment<'_> {
     pub(super) fn full_import(&self) -> Result<Arc<dyn Behavior>, Failure> {
@@ -22,7 +33,10 @@ impl Assignment<'_> {
             spec.map_or(first, full::tuning)
         });
         let settings = FullImportSettings {
-            tables: mappings(project),
+            tables: match &project.recopy {
+                Some(recopy) if recopy.partial => named(project, &recopy.emptied),
+                _ => mappings(project),
+            },
             config: ImportConfig {
                 check_empty: !project.existing_rows_accepted,
                 ..full::config(spec)
@@ -40,8 +54,41 @@ impl Assignment<'_> {
         })?;
         let (source, left_out) = transformed(source, project);
         let sink = self.sink(&source)?;
-        let import =
-            FullImport::new(source, sink, settings).cascading(cascade_scope(spec, &project.selection));
-        Ok(Arc::new(import.leaving_out(left_out)))
+        let import = FullImport::new(source.clone(), sink.clone(), settings)
+            .cascading(cascade_scope(spec, &project.selection))
+            .leaving_out(left_out);
+        let Some(recopy) = &project.recopy else {
+            return Ok(Arc::new(import));
+        };
+        let sync = project
+            .components
+            .iter()
+            .find(|c| c.kind == ComponentKind::IncrSync.as_str());
+        let sync = StoppedSync {
+            epoch: sync.map(|component| Epoch(component.epoch)),
+            restart: position(Some(&store.store_start))?.filter(|_| recopy.all),
+        };
+        Ok(Arc::new(Recopy {
+            import,
+            metadata: self.metadata(),
+            source,
+            sink,
+            emptied: match recopy.all {
+                true => mappings(project),
+                false => named(project, &recopy.emptied),
+            },
+            repaired: named(project, &recopy.repaired),
+            keeps_rows: full::config(spec).existing == ExistingPolicy::Ignore,
+            sync: steps_include(project, StepKind::IncrTransfer).then_some(sync),
+            prepared: OnceLock::new(),
+        }))
     }
+}
+
+/// The project's tables of these names at the source.
+fn named(project: &ProjectRecord, names: &[QualifiedName]) -> Vec<Mapping> {
+    let names: BTreeSet<TableName> = names.iter().map(table_name).collect();
+    let mut tables = mappings(project);
+    tables.retain(|mapping| names.contains(&mapping.source));
+    tables
 }

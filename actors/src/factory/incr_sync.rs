@@ -12,7 +12,9 @@ use oms_plan::{
 use oms_proto::meta::{ComponentFacts, ProjectRecord};
 
 use super::{Assignment, ddl, reconciling, shared_log};
-use crate::{Behavior, IncrSync, IncrSyncSettings, Settle, components::cascade_scope};
+use crate::{
+    Behavior, DdlPosition, IncrSync, IncrSyncSettings, Interventions, Settle, components::cascade_scope,
+};
 
 impl Assignment<'_> {
     pub(super) fn incr_sync(&self) -> Result<Arc<dyn Behavior>, Failure> {
@@ -24,6 +26,12 @@ impl Assignment<'_> {
             ..self.source_options(id.as_str())
         })?;
         let (log, left_out) = transformed(log, project);
+        // A net change stands for many transactions, and its number for another one after the next capture.
+        let names_transactions = !spec.publishes() && !source.capabilities().net_changes;
+        let dialect = match names_transactions {
+            true => Some(self.destination.as_destination()?.dialect()),
+            false => None,
+        };
         let sync = IncrSync::new(
             log.clone(),
             self.sink(&log)?,
@@ -31,6 +39,8 @@ impl Assignment<'_> {
             self.sync_settings()?,
         )
         .leaving_out(left_out)
+        .after(interventions(project)?)
+        .diagnosing(dialect)
         .cascading(cascade_scope(spec, &project.selection))
         .reconciling(reconciling::how(self.metadata(), id, source, project))
         .counting_loops(Arc::new(move || filter.transactions()));
@@ -109,4 +119,28 @@ fn snapshots(
         }
     }
     Ok(snapshots)
+}
+
+fn interventions(project: &ProjectRecord) -> Result<Interventions, Failure> {
+    let stops = project.stops.clone().unwrap_or_default();
+    let mut interventions = Interventions {
+        skipped: stops.skipped,
+        follows_late: stops.follows_late,
+        ..Interventions::default()
+    };
+    for ddl in &stops.applied_ddl {
+        let in_transaction = ddl.in_transaction;
+        let at = position(Some(&ddl.position))?.map(|position| DdlPosition {
+            position,
+            in_transaction,
+        });
+        interventions.applied_ddl.extend(at);
+    }
+    for joined in project.joined.iter().filter(|_| project.recopy.is_some()) {
+        let table = joined.table.as_ref().map(table_name);
+        interventions
+            .recopied
+            .extend(table.zip(position(Some(&joined.position))?));
+    }
+    Ok(interventions)
 }

@@ -13,7 +13,9 @@ use std::{path::PathBuf, sync::Arc};
 
 use oms_connector::{DataSource, SourceOptions};
 use oms_core::{ComponentId, ComponentKind, Failure};
-use oms_plan::{mappings, message_options, options::incremental::applies_partial_rows, server_id, spec_of};
+use oms_plan::{
+    mappings, message_options, options::incremental::applies_partial_rows, server_id, spec_of, table_name,
+};
 use oms_proto::{
     meta::{ComponentRecord, ProjectRecord},
     v1::{ProjectSpec, StepKind},
@@ -113,12 +115,23 @@ impl Assignment<'_> {
                 mappings(self.project),
             )?));
         }
+        let switches = self.component.step() == StepKind::TransferAppSwitch;
+        let recopy = self.project.recopy.as_ref().filter(|_| !switches);
         Ok(Arc::new(SchemaMigration {
             metadata: self.metadata(),
             route: self.source.route_to(&self.destination)?,
             destination: self.destination,
             spec: self.spec,
-            selection: self.project.selection.clone(),
+            selection: self
+                .project
+                .selection
+                .iter()
+                .filter(|o| recopy.is_none() || !o.gone)
+                .cloned()
+                .collect(),
+            only: recopy
+                .filter(|r| r.partial)
+                .map(|r| r.emptied.iter().map(table_name).collect()),
             recorded: self.project.objects.clone(),
             phase: match self.component.step() {
                 StepKind::IndexTransfer => Phase::AfterRows,

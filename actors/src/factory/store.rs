@@ -54,7 +54,8 @@ impl Assignment<'_> {
                 decided,
             )));
         }
-        let store = Store::new(source, log_registry, settings);
+        let restarts = project.recopy.as_ref().is_some_and(|recopy| recopy.all);
+        let store = Store::new(source, log_registry, settings).starting_at_present(restarts);
         Ok(Arc::new(match capabilities.as_of_reads {
             true => store.recreating_log(reconciling::is_wanted(self.metadata(), id)),
             false => store,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use oms_core::Failure;
+use oms_meta::verifies_failed;
 use oms_plan::{mappings, merged, options::verify, server_charsets, steps_include, transformed};
 use oms_proto::v1::{StepKind, VerifyScope};
 use oms_verify::Scope;
@@ -15,7 +16,8 @@ impl Assignment<'_> {
         let project = self.project;
         // What has settled for a switchover applies nothing: nothing is to be waited for.
         let at_rest = self.component.step() == StepKind::TransferAppSwitch && project.settle;
-        let synchronized = steps_include(project, StepKind::IncrTransfer) && !at_rest;
+        let stopped = at_rest || verifies_failed(project);
+        let synchronized = steps_include(project, StepKind::IncrTransfer) && !stopped;
         let state = self.factory.metadata.state()?;
         let has_reverse = project
             .public

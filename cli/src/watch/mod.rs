@@ -96,7 +96,7 @@ fn report(context: &Context, verdict: Verdict, project: &Project) -> Result<Exit
         }
         Verdict::Differs => {
             context.out.note(&format!(
-                "{} both sides differ; `omsnode project diff {shown}` lists the rows, with --sql the statements that repair them",
+                "{} both sides differ; `omsnode project diff {shown}` lists the rows, and `omsnode project repair {shown}` writes them",
                 codes::verify::DIFFERENCES
             ))?;
             Ok(Exit::Differences)

@@ -352,6 +352,15 @@ impl project_service_server::ProjectService for Fake {
         full.workers = tuning.workers.unwrap_or(full.workers);
         Ok(Response::new(project.clone()))
     }
+    async fn recopy_tables(
+        &self,
+        _: Request<RecopyTablesRequest>,
+    ) -> Result<Response<RecopyTablesResponse>, Status> {
+        Err(Status::unimplemented("tested against real servers"))
+    }
+    async fn get_failed_change(&self, _: Request<ProjectRequest>) -> Result<Response<FailedChange>, Status> {
+        Err(Status::unimplemented("tested against real servers"))
+    }
     async fn list_conflicts(
         &self,
         r: Request<ListConflictsRequest>,

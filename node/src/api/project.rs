@@ -4,8 +4,10 @@ mod changes;
 mod conflicts;
 mod create;
 mod ddl;
+mod failed_change;
 mod preview;
 mod preview_messages;
+mod recopy;
 mod results;
 mod setting;
 mod several;
@@ -24,15 +26,16 @@ use oms_proto::{
         AddObjectsRequest, BatchProjectsRequest, BatchProjectsResponse, CaughtUpProgress, CopyProjectRequest,
         CreateProjectRequest, DdlStatement, DecideDdlRequest, DecideObjectChangeRequest, DecideObjectRequest,
         DecideSwitchoverRequest, DeleteProjectResponse, DeleteTemplateRequest, DeleteTemplateResponse,
-        Difference, GetProjectRequest, LabelProjectRequest, ListConflictsRequest, ListConflictsResponse,
-        ListDdlRequest, ListDdlResponse, ListDifferencesRequest, ListLabelsRequest, ListLabelsResponse,
-        ListObjectsRequest, ListObjectsResponse, ListPrecheckItemsResponse, ListProjectsRequest,
-        ListProjectsResponse, ListTemplatesRequest, ListTemplatesResponse, ListVerifiedTablesResponse,
-        ObjectState, PreviewItem, PreviewProjectRequest, Project, ProjectRequest, ProjectSnapshot,
-        ProjectSpec, PutTemplateRequest, ReleaseProjectRequest, RemoveObjectsRequest, ResumeProjectRequest,
-        SchemaObject, SetProjectRequest, SetProjectResponse, StartSwitchoverRequest, SwitchoverPlan,
-        Template, TuneProjectRequest, ValidateProjectRequest, ValidateProjectResponse, VerifyProjectRequest,
-        VerifyScope, project_service_server::ProjectService,
+        Difference, FailedChange, GetProjectRequest, LabelProjectRequest, ListConflictsRequest,
+        ListConflictsResponse, ListDdlRequest, ListDdlResponse, ListDifferencesRequest, ListLabelsRequest,
+        ListLabelsResponse, ListObjectsRequest, ListObjectsResponse, ListPrecheckItemsResponse,
+        ListProjectsRequest, ListProjectsResponse, ListTemplatesRequest, ListTemplatesResponse,
+        ListVerifiedTablesResponse, ObjectState, PreviewItem, PreviewProjectRequest, Project, ProjectRequest,
+        ProjectSnapshot, ProjectSpec, PutTemplateRequest, RecopyTablesRequest, RecopyTablesResponse,
+        ReleaseProjectRequest, RemoveObjectsRequest, ResumeProjectRequest, SchemaObject, SetProjectRequest,
+        SetProjectResponse, StartSwitchoverRequest, SwitchoverPlan, Template, TuneProjectRequest,
+        ValidateProjectRequest, ValidateProjectResponse, VerifyProjectRequest, VerifyScope,
+        project_service_server::ProjectService,
     },
 };
 use tonic::{Request, Response, Status};
@@ -177,6 +180,8 @@ impl ProjectService for Projects {
         let r = request.into_inner();
         let mut change = ChangeProject {
             change: ProjectChange::Resume as i32,
+            skip_transaction: r.skip_transaction,
+            ddl_applied: r.ddl_applied,
             ..Default::default()
         };
         if r.safe_mode {
@@ -273,6 +278,22 @@ impl ProjectService for Projects {
     ) -> Result<Response<Project>, Status> {
         let decided = self.decide_change(request.into_inner()).await;
         decided.map(Response::new).map_err(status)
+    }
+
+    async fn recopy_tables(
+        &self,
+        request: Request<RecopyTablesRequest>,
+    ) -> Result<Response<RecopyTablesResponse>, Status> {
+        let begun = self.recopy(request.into_inner()).await;
+        begun.map(Response::new).map_err(status)
+    }
+
+    async fn get_failed_change(
+        &self,
+        request: Request<ProjectRequest>,
+    ) -> Result<Response<FailedChange>, Status> {
+        let found = self.failed_change(&request.into_inner().project).await;
+        found.map(Response::new).map_err(status)
     }
 
     async fn set_project(

@@ -15,8 +15,10 @@ use crate::{
     changes::note_removal,
     node::is_removed,
     project::{bump, touch},
+    recopy,
     state::{MetaState, Outcome, refuse},
     switchover::forward_stopped,
+    verification::verifies_failed,
 };
 
 /// A component that was with its node for this long ran well there: what it avoided before is forgotten
@@ -172,7 +174,15 @@ impl MetaState {
         component.removed |= c.removed;
         component.updated_at_ms = now;
         if let Some(facts) = &c.facts {
-            merge_facts(component.facts.get_or_insert_default(), facts);
+            let known = component.facts.get_or_insert_default();
+            let partial = record.recopy.as_ref().is_some_and(|r| r.partial);
+            let earlier = (partial && !facts.snapshots.is_empty()).then(|| known.snapshots.clone());
+            merge_facts(known, facts);
+            // The snapshots of the other tables still count.
+            if let Some(earlier) = earlier {
+                known.snapshots = earlier;
+            }
+            recopy::note_snapshots(record, &facts.snapshots);
             if c.kind == ComponentKind::IncrSync.as_str()
                 && let Some(project) = record.public.as_mut()
             {
@@ -279,6 +289,11 @@ fn still_wanted(record: &ProjectRecord, current: Option<&ComponentRecord>, c: &A
             Desired::Run,
             ProjectState::Running | ProjectState::RunningModifying | ProjectState::RunningMerging,
         ) => !skipped,
+        (Desired::Run, ProjectState::Failed)
+            if c.kind == ComponentKind::FullVerification.as_str() && verifies_failed(record) =>
+        {
+            !skipped
+        }
         (Desired::Run, ProjectState::Suspend) if c.kind == ComponentKind::Store.as_str() => true,
         (Desired::Run, ProjectState::Suspend | ProjectState::Failed | ProjectState::Finished) => {
             desired == Desired::Run

@@ -110,7 +110,12 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         Body::AssignComponent(a) if a.step() == StepKind::TransferAppSwitch => 5,
         Body::AssignComponent(a) if a.by_user || a.avoid_former || !a.waiting.is_empty() => 2,
         Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| f.shares_log) => 6,
-        Body::ChangeProject(c) if !c.safe_mode_until.is_empty() => 7,
+        Body::ChangeProject(c)
+            if !c.safe_mode_until.is_empty() || c.skip_transaction != 0 || c.ddl_applied =>
+        {
+            7
+        }
+        Body::StartRecopy(_) | Body::ReportRecopy(_) | Body::ReportBlocker(_) => 7,
         Body::StartSwitchover(c) if c.moves_programs || c.move_accounts => 7,
         Body::ReportSwitchover(c) if reports_programs(c) => 7,
         Body::StartSwitchover(c) if c.way_back.is_some() => 6,

@@ -19,6 +19,7 @@ mod node;
 mod object;
 mod overlap;
 mod project;
+mod recopy;
 mod recovery;
 mod reverse;
 mod schedule;
@@ -26,10 +27,12 @@ mod setting;
 mod shared_log;
 mod state;
 mod steps;
+mod stops;
 mod switchover;
 mod template;
 mod token;
 mod tuning;
+mod verification;
 mod view;
 mod voters;
 
@@ -37,8 +40,9 @@ pub use capabilities::{RECORDS_CAPABILITIES, capabilities_of};
 pub use command::{MetaCommand, command};
 pub use leadership::{Followers, Handover, LeadershipPolicy, Tenure, successor};
 pub use level::{FEATURE_LEVEL, chooses_rows_or_columns, level_of};
+pub use recopy::combined_recopy;
 pub use schedule::{SchedulePolicy, schedule};
-pub use setting::{SETTINGS, SettingEffect};
+pub use setting::{FOLLOWS_LATE, SETTINGS, SettingEffect};
 pub use state::{MetaState, StateError};
 pub use steps::{component_of, has_step, steps_of};
 pub use switchover::{
@@ -46,6 +50,7 @@ pub use switchover::{
     switched_over, switchover_missing, switchover_order,
 };
 pub use tuning::{MOST_WORKERS, check_full, check_incremental};
+pub use verification::verifies_failed;
 pub use view::{ClusterView, Liveness, Members, NodeView};
 pub use voters::{VoterChange, VoterPolicy, voter_change};
 

@@ -4,15 +4,16 @@ use std::sync::Arc;
 
 use oms_proto::{
     meta::{ChangeProject, CreateProject, Desired, ProjectChange, ProjectRecord, StepTransition},
-    v1::{ComponentState, JoinPhase, Project, ProjectState, Step, StepKind, StepState},
+    v1::{ComponentState, JoinPhase, Project, ProjectState, StepKind, StepState},
 };
 use oms_types::{ComponentKind, codes};
 
 use crate::{
     changes::is_under_way,
     state::{MetaState, Outcome, project_id, refuse},
-    steps_of,
+    steps_of, stops,
     switchover::{abandon, forward_stopped, under_way},
+    verification,
 };
 
 impl MetaState {
@@ -63,6 +64,7 @@ impl MetaState {
     pub(crate) fn change_project(&mut self, now: i64, c: &ChangeProject) -> Outcome {
         // Nodes below this level would go on counting as before.
         let fences_runs = self.feature_level() >= 3;
+        let verifies_failed = self.feature_level() >= verification::VERIFIES_FAILED;
         self.not_a_log(&c.id)?;
         let Some(record) = self.project_mut(&c.id) else {
             return refuse(codes::api::NOT_FOUND, format!("project {} does not exist", c.id));
@@ -91,6 +93,7 @@ impl MetaState {
             ProjectChange::Resume => &[S::Suspend, S::Failed],
             ProjectChange::Release if c.force => &[S::Suspend, S::Failed, S::Finished, S::Releasing],
             ProjectChange::Release => &[S::Suspend, S::Failed, S::Finished],
+            ProjectChange::Verify if verifies_failed => &[S::Running, S::Failed, S::Finished],
             ProjectChange::Verify => &[S::Running, S::Finished],
             ProjectChange::SkipVerification => &[S::Running, S::RunningModifying, S::Failed],
             ProjectChange::Label => &[
@@ -123,10 +126,7 @@ impl MetaState {
             }
             ProjectChange::Pause => suspend(record),
             ProjectChange::Resume => {
-                if !c.safe_mode_until.is_empty() {
-                    refuse_needless_safe_mode(project)?;
-                    project.safe_mode_until.clone_from(&c.safe_mode_until);
-                }
+                stops::decide(record, c, now)?;
                 resume(record);
             }
             ProjectChange::Release => {
@@ -134,24 +134,7 @@ impl MetaState {
                 release(record, c.force);
             }
             ProjectChange::Verify => {
-                if let Some(refusal) = restart_verification(project, now) {
-                    return refusal;
-                }
-                project.set_state(S::Running);
-                record.verify_run = record.verify_run.saturating_add(1);
-                record.verify_scope = c.verify_scope;
-                for component in &mut record.components {
-                    if component.kind == ComponentKind::FullVerification.as_str() {
-                        component.set_state(ComponentState::Stopped);
-                        component.set_desired(Desired::Stop);
-                        component.error = None;
-                        component.facts = None;
-                        // A late report of the former run would end the new one before it began.
-                        if fences_runs {
-                            component.epoch = component.epoch.saturating_add(1);
-                        }
-                    }
-                }
+                verification::repeat(record, c.verify_scope, fences_runs, now)?;
             }
             ProjectChange::SkipVerification => {
                 let Some(step) = project
@@ -173,8 +156,11 @@ impl MetaState {
                 step.set_state(StepState::Skipped);
                 step.finished_at_ms = now;
                 step.summary = "skipped by the user".to_owned();
-                project.error = None;
-                project.set_state(running_state(project));
+                // What failed the project is something else then.
+                if !record.stops.as_ref().is_some_and(|stops| stops.verifies_failed) {
+                    project.error = None;
+                    project.set_state(running_state(project));
+                }
                 for component in &mut record.components {
                     if component.kind == ComponentKind::FullVerification.as_str() {
                         component.set_desired(Desired::Stop);
@@ -326,6 +312,10 @@ pub(crate) fn suspend(record: &mut ProjectRecord) {
 
 /// SUSPEND or FAILED to RUNNING.
 pub(crate) fn resume(record: &mut ProjectRecord) {
+    // It counted changes that were not applied yet as differences.
+    if verification::verifies_failed(record) {
+        verification::reset(record);
+    }
     let Some(project) = record.public.as_mut() else {
         return;
     };
@@ -366,21 +356,6 @@ pub(crate) fn release(record: &mut ProjectRecord, force: bool) {
     }
 }
 
-/// Safe mode hides what others wrote at the destination, so it is only for a project that has met such a row.
-fn refuse_needless_safe_mode(project: &Project) -> Outcome {
-    let [missing, exists] = [codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS].map(|code| code.as_str());
-    if project
-        .error
-        .as_ref()
-        .is_some_and(|e| e.code == missing || e.code == exists)
-    {
-        return Ok(0);
-    }
-    let words =
-        format!("safe mode is for a project that has failed with {missing} or {exists}; resume without it");
-    refuse(codes::api::WRONG_STATE, words)
-}
-
 /// Refuses what would come in the way of a switchover, or what has no meaning behind it.
 fn refuse_while_switching(project: &Project, c: &ChangeProject) -> Outcome {
     let wrong = |words: &str| refuse(codes::api::WRONG_STATE, words);
@@ -396,48 +371,6 @@ fn refuse_while_switching(project: &Project, c: &ChangeProject) -> Outcome {
         }
         _ => Ok(0),
     }
-}
-
-/// Puts the verification step back to its beginning.
-fn restart_verification(project: &mut Project, now: i64) -> Option<Outcome> {
-    let Some(at) = project
-        .steps
-        .iter()
-        .position(|s| s.kind() == StepKind::FullVerifier)
-    else {
-        return Some(refuse(
-            codes::api::WRONG_STATE,
-            "the project has no verification step",
-        ));
-    };
-    let earlier_done = project.steps.iter().take(at).all(|s| {
-        matches!(
-            s.state(),
-            StepState::Finished | StepState::Monitoring | StepState::Skipped
-        )
-    });
-    let step: &mut Step = project.steps.get_mut(at)?;
-    if !earlier_done
-        || matches!(
-            step.state(),
-            StepState::Init | StepState::Running | StepState::Skipped
-        )
-    {
-        return Some(refuse(
-            codes::api::WRONG_STATE,
-            format!(
-                "the verification is {}; it can be repeated once it has finished",
-                step.state().name()
-            ),
-        ));
-    }
-    *step = Step {
-        kind: step.kind,
-        started_at_ms: now,
-        ..Default::default()
-    };
-    step.set_state(StepState::Running);
-    None
 }
 
 pub(crate) fn touch(project: &mut Project, now: i64) -> Outcome {

@@ -7,6 +7,7 @@ use oms_proto::{
 use oms_types::{ComponentKind, codes};
 
 use crate::{
+    capabilities_of,
     changes::restart_component,
     check_full, check_incremental,
     component::is_live,
@@ -61,6 +62,7 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
         "incremental.retention_hours",
         SettingEffect::Restarts(ComponentKind::Store),
     ),
+    ("incremental.ddl", SettingEffect::AtRest),
     ("incremental.partial_rows", SettingEffect::AtRest),
     ("incremental.lost_changes", SettingEffect::AtOnce),
     ("verify.concurrency", SettingEffect::Later),
@@ -104,7 +106,26 @@ fn fixed(spec: &ProjectSpec) -> ProjectSpec {
     }
 }
 
+/// From this feature level on, DDL replication can be turned on in a project that has started.
+pub const FOLLOWS_LATE: u32 = 7;
+
 impl MetaState {
+    /// Why `incremental.ddl` of a project that has started cannot become that of the spec.
+    fn obstacle_to_ddl_setting(&self, id: &str, spec: &ProjectSpec) -> Option<&'static str> {
+        let record = self.projects.get(id)?;
+        let project = record.public.as_ref()?;
+        let source = self.data_source(&record.source_id).map(capabilities_of);
+        if !spec.replicates_ddl() {
+            Some("DDL replication cannot be turned off after the start")
+        } else if source.is_some_and(|s| s.net_changes) {
+            Some("what is captured of this source is fixed at the start; create the project again")
+        } else if self.way_back(project).is_some() || !project.reverse_of.is_empty() {
+            Some("DDL is replicated in one direction only; release the reverse project first")
+        } else {
+            None
+        }
+    }
+
     pub(crate) fn set_project(&mut self, now: i64, c: &SetProject) -> Outcome {
         let Some(spec) = &c.spec else {
             return refuse(codes::api::INVALID_ARGUMENT, "the spec is missing");
@@ -114,6 +135,8 @@ impl MetaState {
             .and_then(|r| r.public.as_ref())
             .is_some_and(|p| p.id != c.id);
         self.not_a_log(&c.id)?;
+        let obstacle = self.obstacle_to_ddl_setting(&c.id, spec);
+        let follows_late = self.feature_level() >= FOLLOWS_LATE;
         let Some(record) = self.project_mut(&c.id) else {
             return refuse(codes::api::NOT_FOUND, format!("project {} does not exist", c.id));
         };
@@ -150,6 +173,15 @@ impl MetaState {
             if let Err(problem) = problem {
                 return refuse(codes::api::INVALID_ARGUMENT, problem);
             }
+        }
+        if follows_late
+            && old.replicates_ddl() != spec.replicates_ddl()
+            && project.state() != ProjectState::Init
+        {
+            if let Some(obstacle) = obstacle {
+                return refuse(codes::api::WRONG_STATE, format!("incremental.ddl: {obstacle}"));
+            }
+            record.stops.get_or_insert_default().follows_late = true;
         }
         project.spec = Some(spec.clone());
         for component in &mut record.components {

@@ -232,8 +232,11 @@ fn token() -> TokenRecord {
 
 fn project() -> ProjectRecord {
     ProjectRecord {
+        stops: None,
+        recopy: None,
         public: Some(v1::Project {
             safe_mode_until: String::new(),
+            interventions: Vec::new(),
             id: "p_1".into(),
             spec: Some(v1::ProjectSpec {
                 name: "move".into(),
@@ -441,6 +444,8 @@ fn commands() -> Vec<(&'static str, command::Body)> {
             "change_project",
             B::ChangeProject(ChangeProject {
                 safe_mode_until: String::new(),
+                skip_transaction: 0,
+                ddl_applied: false,
                 id: project_name(),
                 change: ProjectChange::Verify as i32,
                 verify_scope: v1::VerifyScope::All as i32,
@@ -694,6 +699,41 @@ fn commands() -> Vec<(&'static str, command::Body)> {
             }),
         ),
         (
+            "start_recopy",
+            B::StartRecopy(StartRecopy {
+                project: "p_1".into(),
+                recopy: Some(Recopy {
+                    all: true,
+                    emptied: vec![name("a", "b")],
+                    repaired: vec![name("c", "d")],
+                    partial: true,
+                    prepared: true,
+                }),
+            }),
+        ),
+        (
+            "report_recopy",
+            B::ReportRecopy(ReportRecopy {
+                project: "p_1".into(),
+                epoch: 2,
+                position: "x".into(),
+            }),
+        ),
+        (
+            "report_blocker",
+            B::ReportBlocker(ReportBlocker {
+                project: "p_1".into(),
+                epoch: 2,
+                blocker: Some(Blocker {
+                    description: "d".into(),
+                    transaction: 3,
+                    table: Some(name("a", "b")),
+                    position: "x".into(),
+                    in_transaction: true,
+                }),
+            }),
+        ),
+        (
             "report_switchover",
             B::ReportSwitchover(report_switchover_of(report_switchover::Outcome::Done(
                 "lag 1 s".into(),
@@ -723,6 +763,7 @@ fn shape(name: &str) -> u32 {
         | "decide_ddl"
         | "set_followed_tables" => 4,
         "start_switchover" | "decide_switchover" | "advance_switchover" | "report_switchover" => 5,
+        "start_recopy" | "report_recopy" | "report_blocker" => 7,
         _ => 2,
     }
 }

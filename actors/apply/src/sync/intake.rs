@@ -469,13 +469,7 @@ impl<'a> Intake<'a> {
         match self.definitions {
             None => {
                 running.settle().await?;
-                return Err(ApplyError::DdlNotFollowed {
-                    kind: statement_kind(&ddl.statement),
-                    database: ddl.database,
-                    statement: shortened(&ddl.statement),
-                    position: Box::new(ddl.position),
-                }
-                .into());
+                return Err(ApplyError::not_followed(&ddl).into());
             }
             Some(definitions) if definitions.concerns(&ddl) => {
                 running.settle().await?;
@@ -518,30 +512,4 @@ fn rows_bytes(events: &[LogEvent]) -> usize {
             _ => 0,
         })
         .sum()
-}
-
-/// The first two words of a statement, comments left out.
-fn statement_kind(statement: &str) -> String {
-    let mut rest = statement.trim_start();
-    while let Some(comment) = rest.strip_prefix("/*") {
-        rest = comment.split_once("*/").map_or("", |(_, r)| r).trim_start();
-    }
-    let words: Vec<_> = rest
-        .split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-        .filter(|word| !word.is_empty())
-        .take(2)
-        .map(str::to_ascii_uppercase)
-        .collect();
-    words.join(" ")
-}
-
-const SHOWN_CHARACTERS: usize = 200;
-
-fn shortened(statement: &str) -> String {
-    let mut characters = statement.chars();
-    let mut text: String = characters.by_ref().take(SHOWN_CHARACTERS).collect();
-    if characters.next().is_some() {
-        text.push('…');
-    }
-    text
 }

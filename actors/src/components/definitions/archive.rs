@@ -163,6 +163,17 @@ impl History {
     }
 }
 
+/// Whether DDL replication has read the definitions.
+pub(crate) async fn has_definitions(reader: &dyn RecordReader) -> Result<bool, Failure> {
+    Ok(!reader.read(DEFINITIONS, 0, 1).await?.is_empty())
+}
+
+/// Removes definitions and history, so that DDL replication begins as in a new project.
+pub(crate) async fn forget_definitions(writer: &dyn RecordWriter) -> Result<(), Failure> {
+    writer.remove_below(DEFINITIONS, i64::MAX.unsigned_abs()).await?;
+    writer.remove_below(HISTORY, i64::MAX.unsigned_abs()).await
+}
+
 /// Reads and writes them under a claim.
 pub(super) struct Archive {
     reader: Arc<dyn RecordReader>,

@@ -41,7 +41,7 @@ pub(super) enum Place {
 ///
 /// # Errors
 /// `OMS-APPLY-0009`.
-pub(super) fn is_before(
+pub(crate) fn is_before(
     position: &Position,
     begins_transaction: bool,
     read_at: &Position,

@@ -25,7 +25,7 @@ use super::{
     selection::FollowedSelection,
     verdict::{DdlVerdict, Judge, Verdict, is_about, shortened, unusable_key},
 };
-use crate::{Clock, ComponentLog};
+use crate::{Clock, ComponentLog, components::plural::counted};
 
 /// Statements behind the saved definitions after which they are saved anew.
 const SAVE_AFTER: u64 = 64;
@@ -92,8 +92,8 @@ impl Follower {
                 let snapshot = first(&parts, &judge, log, from).await?;
                 archive.save(&snapshot).await?;
                 parts.log.info(format!(
-                    "DDL of {} tables is replicated from {from}",
-                    snapshot.tracker.tables().count()
+                    "DDL of {} is replicated from {from}",
+                    counted(snapshot.tracker.tables().count(), "table")
                 ));
                 snapshot
             }

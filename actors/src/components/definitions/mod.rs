@@ -12,7 +12,9 @@ mod tests;
 mod verdict;
 
 pub use archive::History;
+pub(crate) use archive::{forget_definitions, has_definitions};
 pub use entry::{DdlDecision, DdlEntry, EntryState, EntryStep};
+pub(crate) use followed::is_before;
 pub(crate) use follower::{Follower, Parts};
 pub use selection::{FollowedSelection, NewTables};
 pub(crate) use table_list::TableList;

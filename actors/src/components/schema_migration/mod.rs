@@ -2,7 +2,11 @@
 
 mod decisions;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use decisions::{Key, begun, is, is_due, is_there, key_of, overlay, plain, stop_at_losses};
@@ -37,6 +41,8 @@ pub(crate) struct SchemaMigration {
     pub(crate) destination: DataSource,
     pub(crate) spec: ProjectSpec,
     pub(crate) selection: Vec<SelectedObject>,
+    /// The source tables whose objects are looked at, where not all are: those that are copied again.
+    pub(crate) only: Option<BTreeSet<TableName>>,
     /// What was recorded when the component was assigned.
     pub(crate) recorded: Vec<SchemaObject>,
     /// What it creates: each object has its phase.
@@ -186,13 +192,16 @@ impl Behavior for SchemaMigration {
         let recorded: BTreeMap<Key, &SchemaObject> = earlier.iter().map(|o| (key_of(o), o)).collect();
         let mut objects = planned;
         objects.extend(self.route.triggers(&self.selection).await?);
+        if let Some(only) = &self.only {
+            objects.retain(|o| o.table.is_empty() || only.contains(&TableName::new(&o.database, &o.table)));
+        }
         for object in &mut objects {
             overlay(object, &recorded, &tables);
         }
         if stops_at_losses(&self.spec) {
             stop_at_losses(&mut objects, &recorded, context.clock.now_ms());
         }
-        self.record(context, objects.clone(), true).await?;
+        self.record(context, objects.clone(), self.only.is_none()).await?;
         let total = objects.iter().filter(|o| is_due(o, self.phase)).count() as u64;
         context.progress.update(|p| p.total_objects = total);
         context.log.info(counted(total, "object"));

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     client::Context,
-    commands::project::{explain_prechecks, resume_confirmed},
+    commands::project::{Decision, explain_prechecks, resume_confirmed},
     confirm::confirm,
     error::CliError,
     exit::Exit,
@@ -80,7 +80,7 @@ pub(super) async fn carry_out(
         }
         ProjectState::Suspend | ProjectState::Failed => {
             retry_objects(context, &project).await?;
-            project = resume_confirmed(context, PROJECT.to_owned(), false).await?;
+            project = resume_confirmed(context, PROJECT.to_owned(), Decision::default()).await?;
         }
         ProjectState::Releasing | ProjectState::Released => {
             return Err(another_migration("a released migration"));

@@ -176,18 +176,19 @@ async fn add(context: &Context, arguments: AddArgs) -> Result<Exit, CliError> {
     done(context, &project)
 }
 
+/// The tables that `--table` names at the source.
+pub(super) fn source_tables(texts: &[String]) -> Result<Vec<ObjectName>, CliError> {
+    let one = |text: &String| match names(text)? {
+        (database, table, None) => Ok(ObjectName { database, table }),
+        (_, _, Some(_)) => Err(CliError::Usage(format!(
+            "--table {text:?}: the name at the source is enough"
+        ))),
+    };
+    texts.iter().map(one).collect()
+}
+
 async fn remove(context: &Context, arguments: RemoveArgs) -> Result<Exit, CliError> {
-    let mut objects = Vec::new();
-    for text in &arguments.table {
-        match names(text)? {
-            (database, table, None) => objects.push(ObjectName { database, table }),
-            (_, _, Some(_)) => {
-                return Err(CliError::Usage(format!(
-                    "--table {text:?}: the name at the source is enough"
-                )));
-            }
-        }
-    }
+    let objects = source_tables(&arguments.table)?;
     let what = format!(
         "{} will be taken out of project {}: its changes are not applied any more, what is at the destination stays, and \
          nothing undoes it",

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use oms_proto::v1::{
-    GetProjectRequest, ListComponentsRequest, ListProjectsRequest, PrecheckItem, PrecheckStatus, Project,
-    ProjectRequest, ProjectState, StepKind, StepProgress, StepState,
+    GetProjectRequest, InterventionKind, ListComponentsRequest, ListProjectsRequest, PrecheckItem,
+    PrecheckStatus, Project, ProjectRequest, ProjectState, StepKind, StepProgress, StepState,
 };
 
 use super::{lifecycle::name_of, state_parser, tune::full_of};
@@ -11,7 +11,7 @@ use crate::{
     client::Context,
     error::CliError,
     exit::Exit,
-    output::{Human, Table, amount, count},
+    output::{Human, Table, amount, count, timestamp},
     watch::{retrying_text, step_name},
 };
 
@@ -215,6 +215,16 @@ fn properties(project: &Project, human: &Human) -> Table {
     }
     if !project.safe_mode_until.is_empty() {
         table.property("Safe mode", format!("up to {}", project.safe_mode_until));
+    }
+    for done in &project.interventions {
+        let label = match done.kind() {
+            InterventionKind::TransactionSkipped => "Skipped",
+            InterventionKind::DdlApplied => "Applied by hand",
+            InterventionKind::Recopy => "Copied again",
+            InterventionKind::Repair => "Repaired",
+            InterventionKind::Unspecified => "Intervention",
+        };
+        table.property(label, format!("{}  {}", timestamp(done.at_ms), done.description));
     }
     table.property("Source", &spec.source);
     table.property("Destination", &spec.destination);

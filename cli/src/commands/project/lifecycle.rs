@@ -1,5 +1,6 @@
 //! What changes a project's state.
 
+use clap::Args;
 use oms_proto::v1::{
     CreateProjectRequest, GetProjectRequest, LabelProjectRequest, PrecheckStatus, Project, ProjectRequest,
     ReleaseProjectRequest, ResumeProjectRequest, ValidateProjectRequest,
@@ -22,6 +23,21 @@ use crate::{
     watch::{FollowArgs, Until, follow, follow_resumed},
 };
 
+/// How a failed project gets past what stopped it.
+#[derive(Args, Clone, Copy, Debug, Default)]
+#[group(multiple = false)]
+pub(crate) struct Decision {
+    /// After a missing or duplicate row: let the changes that are in the source's log now overwrite the destination's rows
+    #[arg(long)]
+    safe_mode: bool,
+    /// Leave out the transaction that the error names; `project show` lists it from then on
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    skip_transaction: Option<u64>,
+    /// The DDL statement that the error names was applied at the destination by hand, or needs not be
+    #[arg(long)]
+    ddl_applied: bool,
+}
+
 pub(super) fn name_of(project: &Project) -> &str {
     project
         .spec
@@ -30,7 +46,11 @@ pub(super) fn name_of(project: &Project) -> &str {
 }
 
 /// Shows what became of a project, or follows it.
-async fn show_or_follow(context: &Context, project: &Project, watching: &Watching) -> Result<Exit, CliError> {
+pub(super) async fn show_or_follow(
+    context: &Context,
+    project: &Project,
+    watching: &Watching,
+) -> Result<Exit, CliError> {
     match watching.wanted() {
         Some(arguments) => {
             let following = follow(context, &project.id, project.version, &arguments);
@@ -150,10 +170,10 @@ pub(super) async fn pause(context: &Context, name: String) -> Result<Exit, CliEr
 pub(super) async fn resume(
     context: &Context,
     name: String,
-    safe_mode: bool,
+    decision: Decision,
     watching: &Watching,
 ) -> Result<Exit, CliError> {
-    let project = resume_confirmed(context, name, safe_mode).await?;
+    let project = resume_confirmed(context, name, decision).await?;
     let Some(arguments) = watching.wanted() else {
         return show_or_follow(context, &project, watching).await;
     };
@@ -166,7 +186,7 @@ pub(super) async fn resume(
 pub(crate) async fn resume_confirmed(
     context: &Context,
     name: String,
-    safe_mode: bool,
+    decision: Decision,
 ) -> Result<Project, CliError> {
     let mut client = context.projects().await?;
     let request = GetProjectRequest {
@@ -185,9 +205,17 @@ pub(crate) async fn resume_confirmed(
         );
         confirm(context, &what, &name).await?;
     }
+    if let Some(number) = decision.skip_transaction {
+        let what = format!(
+            "No change of transaction {number} will be applied, in any table: the destination may differ from the source"
+        );
+        confirm(context, &what, &name).await?;
+    }
     let request = ResumeProjectRequest {
         project: name,
-        safe_mode,
+        safe_mode: decision.safe_mode,
+        skip_transaction: decision.skip_transaction.unwrap_or_default(),
+        ddl_applied: decision.ddl_applied,
     };
     let project = client
         .resume_project(request)

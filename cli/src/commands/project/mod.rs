@@ -8,6 +8,7 @@ mod lifecycle;
 mod logs;
 mod objects;
 mod preview;
+mod recopy;
 mod several;
 mod spec_file;
 mod switchover;
@@ -32,7 +33,10 @@ use crate::{
 };
 
 #[cfg(feature = "daemon")]
-pub(crate) use {inspect::explain_prechecks, lifecycle::resume_confirmed};
+pub(crate) use {
+    inspect::explain_prechecks,
+    lifecycle::{Decision, resume_confirmed},
+};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ProjectCommand {
@@ -83,12 +87,20 @@ pub(crate) enum ProjectCommand {
     Resume {
         /// Name or id
         name: String,
-        /// After a missing or duplicate row: let the changes that are in the source's log now overwrite the destination's rows
-        #[arg(long)]
-        safe_mode: bool,
+        #[command(flatten)]
+        decision: lifecycle::Decision,
         #[command(flatten)]
         watching: Watching,
     },
+    /// Show the change that the destination refused, with its key
+    FailedChange {
+        /// Name or id
+        name: String,
+    },
+    /// Compare tables and write the rows that differ, then go on and verify
+    Repair(recopy::RepairArgs),
+    /// Empty tables at the destination and copy them again, then go on and verify
+    Recopy(recopy::RecopyArgs),
     /// End a project for good: its components and captured changes are removed, the data stays
     Release {
         /// Name or id
@@ -139,7 +151,7 @@ pub(crate) enum ProjectCommand {
     },
     /// Show the latest log lines of a project's components
     Logs(logs::LogsArgs),
-    /// Verify again
+    /// Verify again. In a FAILED project, changes that are not applied count as differences
     Verify {
         /// Name or id
         name: String,
@@ -281,9 +293,12 @@ pub(crate) async fn run(command: ProjectCommand, context: &Context) -> Result<Ex
         C::Pause { name } => lifecycle::pause(context, name).await,
         C::Resume {
             name,
-            safe_mode,
+            decision,
             watching,
-        } => lifecycle::resume(context, name, safe_mode, &watching).await,
+        } => lifecycle::resume(context, name, decision, &watching).await,
+        C::FailedChange { name } => recopy::failed_change(context, name).await,
+        C::Repair(arguments) => recopy::repair(context, arguments).await,
+        C::Recopy(arguments) => recopy::recopy(context, arguments).await,
         C::Release {
             name,
             force,

@@ -1,9 +1,13 @@
 //! Verification and its results.
 
+use std::time::Duration;
+
 use clap::Args;
 use oms_proto::v1::{
-    Difference, DifferenceKind, ListDifferencesRequest, ProjectRequest, VerifyProjectRequest, VerifyScope,
+    Difference, DifferenceKind, ErrorInfo, GetProjectRequest, ListDifferencesRequest, ProjectRequest,
+    ProjectState, StepKind, StepState, VerifyProjectRequest, VerifyScope,
 };
+use oms_types::codes;
 use tokio_stream::StreamExt as _;
 
 use super::lifecycle::name_of;
@@ -16,6 +20,9 @@ use crate::{
     timeout::Timeout,
     watch::{FollowArgs, Until, follow},
 };
+
+/// Between two looks at a verification that is not watched.
+const POLL: Duration = Duration::from_millis(250);
 
 /// Which differences to list, and how.
 #[derive(Args, Debug)]
@@ -56,6 +63,11 @@ pub(super) async fn verify(
         .map_err(context.failed())?
         .into_inner();
     if let Some(timeout) = wait {
+        if project.state() == ProjectState::Failed {
+            return timeout
+                .limit(name_of(&project), result_while_failed(context, &project.id))
+                .await;
+        }
         let arguments = FollowArgs {
             until: Until::Verified,
             ..FollowArgs::default()
@@ -69,6 +81,46 @@ pub(super) async fn verify(
     );
     context.out.done(&project, &words)?;
     Ok(Exit::Ok)
+}
+
+/// Waits for the verification of a FAILED project, which a watch would end at once with that failure.
+async fn result_while_failed(context: &Context, id: &str) -> Result<Exit, CliError> {
+    let mut client = context.projects().await?;
+    loop {
+        let request = GetProjectRequest {
+            project: id.to_owned(),
+        };
+        let project = client
+            .get_project(request)
+            .await
+            .map_err(context.failed())?
+            .into_inner();
+        let step = project
+            .steps
+            .iter()
+            .find(|s| s.kind() == StepKind::FullVerifier)
+            .cloned()
+            .unwrap_or_default();
+        match (step.state(), project.state()) {
+            (StepState::Running, ProjectState::Failed) => tokio::time::sleep(POLL).await,
+            (StepState::Finished, ProjectState::Failed) => {
+                let words = format!("{}; project {} is still FAILED", step.summary, name_of(&project));
+                context.out.done(&project, &words)?;
+                let is_equal = project.verification.is_some_and(|result| result.consistent);
+                return Ok(if is_equal { Exit::Ok } else { Exit::Differences });
+            }
+            (_, state) => {
+                return Err(CliError::Api(step.error.unwrap_or_else(|| ErrorInfo {
+                    code: codes::api::CONFLICT.as_str().to_owned(),
+                    message: format!(
+                        "the verification was ended without a result; the project is {}",
+                        state.name()
+                    ),
+                    failed_at_ms: 0,
+                })));
+            }
+        }
+    }
 }
 
 pub(super) async fn skip(context: &Context, name: String) -> Result<Exit, CliError> {

@@ -35,7 +35,7 @@ impl ProjectClient {
     pub async fn resume(&self, node: &OmsNode) -> Answer<Project> {
         let request = ResumeProjectRequest {
             project: self.name.clone(),
-            safe_mode: false,
+            ..Default::default()
         };
         let answer = node.projects().await?.resume_project(request).await;
         Ok(answer.map(tonic::Response::into_inner))

@@ -32,7 +32,7 @@ impl Projects {
         if spec.rules.is_some() {
             return Err(Failure::new(
                 codes::api::WRONG_STATE,
-                "the project selects by rules; only objects of projects that select by name can be added and removed",
+                "the project selects by rules; objects can be added only to projects that select by name",
             ));
         }
         let number = project.changes.last().map_or(0, |c| c.number).saturating_add(1);

@@ -28,6 +28,8 @@ pub(crate) use join::{next_join, restart, settled};
 const REMEMBERED: usize = 100;
 /// Names in a message.
 const LISTED: usize = 5;
+/// From this feature level on, objects can be removed from projects that select by rules.
+const REMOVES_BY_RULES: u32 = 7;
 
 /// Whether it has begun and not ended.
 pub(crate) fn is_under_way(c: &ObjectChange) -> bool {
@@ -38,7 +40,7 @@ pub(crate) fn is_under_way(c: &ObjectChange) -> bool {
 }
 
 /// Whether it has not ended.
-fn is_open(c: &ObjectChange) -> bool {
+pub(crate) fn is_open(c: &ObjectChange) -> bool {
     is_under_way(c) || c.state() == ObjectChangeState::Pending
 }
 
@@ -76,16 +78,16 @@ fn follows_ddl(project: &Project) -> bool {
         .is_some_and(|i| i.ddl() == DdlSynchronization::Follow)
 }
 
-/// Refuses to change the objects of a project that does not select by name, or that has no objects of its own. `level`: that
-/// of the cluster.
-fn takes_changes(project: &Project, allowed: &[ProjectState], level: u32) -> Outcome {
+/// Refuses to change the objects of a project that has none of its own or, unless `also_by_rules`, does not select by name.
+/// `level`: that of the cluster.
+fn takes_changes(project: &Project, allowed: &[ProjectState], level: u32, also_by_rules: bool) -> Outcome {
     if !project.parent.is_empty() {
         return refuse(
             codes::api::WRONG_STATE,
             format!("it moves objects that were added to project {}", project.parent),
         );
     }
-    if project.spec.as_ref().is_none_or(|s| s.rules.is_some()) {
+    if !also_by_rules && project.spec.as_ref().is_none_or(|s| s.rules.is_some()) {
         return refuse(
             codes::api::WRONG_STATE,
             "the project selects by rules; only objects of projects that select by name can be added and removed",
@@ -129,7 +131,7 @@ fn takes_changes(project: &Project, allowed: &[ProjectState], level: u32) -> Out
     Ok(0)
 }
 
-fn listed(names: &[String]) -> String {
+pub(crate) fn listed(names: &[String]) -> String {
     let shown = names.iter().take(LISTED).cloned().collect::<Vec<_>>().join(", ");
     match names.len().saturating_sub(LISTED) {
         0 => shown,
@@ -137,7 +139,7 @@ fn listed(names: &[String]) -> String {
     }
 }
 
-fn quoted(database: &str, table: &str) -> String {
+pub(crate) fn quoted(database: &str, table: &str) -> String {
     format!("`{database}`.`{table}`")
 }
 
@@ -184,7 +186,12 @@ impl MetaState {
         let project = public(&parent)?;
         self.has_fixed_objects(project)?;
         use ProjectState as S;
-        takes_changes(project, &[S::Init, S::Running, S::Suspend], self.feature_level())?;
+        takes_changes(
+            project,
+            &[S::Init, S::Running, S::Suspend],
+            self.feature_level(),
+            false,
+        )?;
         let Some((mut sub, id, spec)) = c.sub_project.clone().and_then(|r| {
             let p = r.public.as_ref()?;
             let (id, spec) = (p.id.clone(), p.spec.clone()?);
@@ -299,6 +306,7 @@ impl MetaState {
             public(record)?,
             &[S::Init, S::Running, S::Suspend, S::Failed],
             level,
+            level >= REMOVES_BY_RULES,
         )?;
         let wanted = |database: &str, table: &str| {
             c.objects
@@ -360,6 +368,7 @@ impl MetaState {
             ..Default::default()
         };
         record.selection.retain(|o| !removed(o));
+        crate::stops::forget_blocker(record);
         record
             .joined
             .retain(|j| j.table.as_ref().is_none_or(|t| !wanted(&t.database, &t.table)));

@@ -53,6 +53,13 @@ pub(super) fn add_to(
 
 /// Selects them no more; `left` is what the project still moves.
 pub(super) fn take_out(spec: &mut ProjectSpec, objects: &[ChangedObject], left: &[SelectedObject]) {
+    if let Some(rules) = &mut spec.rules {
+        let literal = |name: &str| format!("`{}`", name.replace('`', "``"));
+        let names = objects
+            .iter()
+            .map(|o| format!("{}.{}", literal(&o.database), literal(&o.table)));
+        rules.exclude.extend(names);
+    }
     for object in objects {
         let Some(present) = spec.databases.iter_mut().find(|d| d.name == object.database) else {
             continue;

@@ -17,6 +17,7 @@ use crate::{
     schedule::placement::{Plan, Why},
     steps::is_passed,
     switchover::{failed_component, forward_stopped, next_switch, under_way},
+    verification::verifies_failed,
 };
 
 impl Plan<'_> {
@@ -33,6 +34,7 @@ impl Plan<'_> {
                     .or_else(|| running(self, record, project))
             }
             ProjectState::Suspend => long_running(self, record, project, true),
+            ProjectState::Failed => verifying_failed(self, record, project),
             ProjectState::Releasing => record
                 .components
                 .iter()
@@ -47,7 +49,6 @@ impl Plan<'_> {
             }
             ProjectState::Unspecified
             | ProjectState::Init
-            | ProjectState::Failed
             | ProjectState::Finished
             | ProjectState::Released => None,
         }
@@ -170,6 +171,39 @@ fn running(plan: &mut Plan<'_>, record: &ProjectRecord, project: &Project) -> Op
         ComponentState::Stopped => plan.start(record, project, wanted, kind, Some(component)),
         ComponentState::Assigned | ComponentState::Running | ComponentState::Unspecified => None,
     }
+}
+
+/// The verification that was asked of a FAILED project. However it ends, the project keeps its state and its error.
+fn verifying_failed(plan: &mut Plan<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
+    let (step, kind) = (StepKind::FullVerifier, ComponentKind::FullVerification);
+    let runs = |s: &oms_proto::v1::Step| s.kind() == step && s.state() == StepState::Running;
+    if !verifies_failed(record) || !project.steps.iter().any(runs) {
+        return None;
+    }
+    let Some(component) = find(record, kind) else {
+        return plan.start(record, project, kind, step, None);
+    };
+    let (to, error) = match plan.state_of_component(component) {
+        ComponentState::Completed => (StepState::Finished, None),
+        ComponentState::Failed => (StepState::Failed, component.error.clone()),
+        ComponentState::Assigned | ComponentState::Running => return None,
+        ComponentState::Stopped | ComponentState::Unspecified => {
+            return plan.start(record, project, kind, step, Some(component));
+        }
+    };
+    let summary = component
+        .facts
+        .as_ref()
+        .map(|f| f.summary.clone())
+        .unwrap_or_default();
+    Some(step_to(
+        project,
+        step,
+        to,
+        error,
+        summary,
+        ProjectState::Unspecified,
+    ))
 }
 
 /// The next verification of a project that is verified again and again behind incremental synchronization, once it is due.

@@ -3,13 +3,13 @@
 area! {
     ROW_MISSING = "OMS-APPLY-0001", StopAndAsk, "the row to change is not at the destination",
         "An update or delete of the source found no row, or another number of rows, at the destination.",
-        "Stop whatever else writes to the destination. `omsnode project resume PROJECT --safe-mode --until verified` then writes the source's rows over it, and finds what still differs. In a table without a key, put the row back and resume.";
+        "Stop whatever else writes to the destination. `omsnode project repair PROJECT --until verified` then makes the table equal and goes on. `omsnode project failed-change PROJECT` shows the key; `project resume` also takes `--safe-mode`, or `--skip-transaction NUMBER`.";
     ROW_EXISTS = "OMS-APPLY-0002", StopAndAsk, "the row to insert exists already",
         "An insert of the source met a row with the same key at the destination.",
-        "Stop whatever else writes to the destination. `omsnode project resume PROJECT --safe-mode --until verified` then writes the source's rows over it, and finds what still differs.";
+        "Stop whatever else writes to the destination. `omsnode project repair PROJECT --until verified` then makes the table equal and goes on. `omsnode project failed-change PROJECT` shows the key; `project resume` also takes `--safe-mode`, or `--skip-transaction NUMBER`.";
     DDL_NOT_FOLLOWED = "OMS-APPLY-0003", StopAndAsk, "a table of the project was changed by DDL",
         "The source executed a statement that changes the definition of a migrated table; this project does not replicate DDL.",
-        "Take the table out (`omsnode project objects remove PROJECT --table DB.TABLE`) and resume; to copy it again, drop it at the destination and add it (`project objects add`). Or make the project again with `incremental.ddl: follow`.";
+        "Apply the statement at the destination, then `omsnode project resume PROJECT --ddl-applied`. To have later ones replicated, first run `omsnode project set PROJECT incremental.ddl=follow`. If the table was dropped or renamed, take it out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume.";
     FENCED = "OMS-APPLY-0004", Fenced, "another owner has taken over",
         "A newer owner of this component has claimed the destination.",
         "Nothing: the newer owner continues. If no newer owner is running, restart the component.";
@@ -18,7 +18,7 @@ area! {
         "Nothing: the component claims again and reads from the destination what was committed.";
     POSITION_BEHIND_STORE = "OMS-APPLY-0006", StopAndAsk, "the change log does not reach back to the checkpoint",
         "The Store no longer holds the changes after the destination's checkpoint.",
-        "If the source still has its log the Store can start from the checkpoint; otherwise import the tables again.";
+        "Copy the tables again: `omsnode project recopy PROJECT --all`.";
     PARTIAL_IMAGE = "OMS-APPLY-0007", StopAndAsk, "a change does not carry the columns it needs",
         "The source writes partial row images (binlog_row_image other than FULL), or leaves generated columns out, and a column that is needed here is absent.",
         "Set binlog_row_image=FULL at the source. For a generated column, do what the message says.";
@@ -27,16 +27,16 @@ area! {
         "Report it with the component's log.";
     POSITION_NOT_COMPARABLE = "OMS-APPLY-0009", StopAndAsk, "two positions of the source cannot be compared",
         "Whether a change lies before or after a snapshot or stop position cannot be told, because another server answers and neither position names its transactions.",
-        "Point the data source at the server that the positions belong to, enable GTID mode, or import the tables again.";
+        "Point the data source at the server that the positions belong to and resume, or go on with this server: `omsnode project recopy PROJECT --all`. GTID mode lets positions outlive a failover.";
     DDL_UNDECIDED = "OMS-APPLY-0011", StopAndAsk, "a DDL statement waits for a decision",
         "The source executed a statement that changes what is migrated, and it cannot be carried over as it is, or the destination refused what it became.",
         "Look at it with `omsnode project ddl list`. Fix the cause at the destination and resume, or say what is to be executed instead (`project ddl edit`), or leave the change out (`project ddl skip`), then resume.";
     DDL_TOO_EARLY = "OMS-APPLY-0012", StopAndAsk, "a table was redefined before its changes could be applied",
         "The source executed a statement that changes the definition of a migrated table after capture began and before incremental synchronization did. Under which definition rows were copied cannot be told.",
-        "Make a new project, and change no definitions of its tables until it synchronizes incrementally.";
+        "Apply the statement at the destination, or drop the table there, then `omsnode project recopy PROJECT --all`. Change no definitions until the project synchronizes incrementally.";
     DDL_STATE_DAMAGED = "OMS-APPLY-0013", StopAndAsk, "the recorded definitions of the source cannot be read",
         "The records of incremental synchronization at the destination that hold the tracked table definitions are incomplete, changed, or were written by another version.",
-        "Restore the hidden database of the destination together with its data, or make a new project.";
+        "Restore the hidden database of the destination together with its data, or `omsnode project recopy PROJECT --all`.";
     CONFLICT = "OMS-APPLY-0014", StopAndAsk, "a row was changed at both ends and no rule decides",
         "The project has a rule for conflicts that does not decide about this one, or that cannot be kept for one of its tables.",
         "Make the row equal at both ends and resume. Where the rule fits no table, create the project with another one (`conflicts`), or without these tables.";

@@ -18,7 +18,7 @@ area! {
         "Start the version of omsnode that wrote it, or a newer one.";
     DISK_FULL = "OMS-CLUSTER-0006", Retry, "the disk of the metadata is full",
         "The node's data directory has no space left.",
-        "Free space; the node continues by itself.";
+        "Free space. A node that has ended must be started again.";
     METADATA_IO = "OMS-CLUSTER-0007", StopAndAsk, "the metadata store cannot be read or written",
         "The operating system refused a file operation in the node's data directory, or an earlier write failed.",
         "Look at the file and the reason in the message, repair the disk or the permissions, then restart the node.";

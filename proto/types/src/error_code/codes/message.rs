@@ -6,7 +6,7 @@ area! {
         "Correct the row at the source. The message names table and column.";
     TABLE = "OMS-MESSAGE-0002", StopAndAsk, "a table cannot be sent in the selected format",
         "A column has a name that the format uses itself or a character set that cannot be written as UTF-8, a selected column does not exist, or a setting of the format is wrong.",
-        "Leave the column out, choose another format, or correct the setting that the message names.";
+        "Take the table out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume. To leave out the column, or to change the format or its settings, create the project again from `omsnode project export PROJECT`.";
     KEY_ABSENT = "OMS-MESSAGE-0003", StopAndAsk, "the log does not carry a column of the message key",
         "The source writes partial row images, and the columns that choose the partition are not among what it writes.",
         "Set `binlog_row_image=FULL` at the source, or choose the columns of the primary key.";
@@ -15,7 +15,7 @@ area! {
         "Create the topic, or let the project create it, then resume.";
     TOO_LARGE = "OMS-MESSAGE-0005", StopAndAsk, "a message is larger than the destination takes",
         "The brokers' or the topic's bound on the size of a message is lower than the row needs.",
-        "Raise `max.message.bytes` of the topic, or leave out large columns, then resume.";
+        "Raise the topic's limit (`max.message.bytes` of Kafka), then `omsnode project resume PROJECT`. To split such rows or leave out columns, create the project again from `omsnode project export PROJECT`.";
     BROKER_REFUSED = "OMS-MESSAGE-0006", StopAndAsk, "the brokers refuse a topic's settings or ours",
         "Number of partitions or copies, a topic's setting or a setting of the connection is not acceptable.",
         "The message holds the brokers' words. Correct the setting that it names.";

@@ -15,7 +15,7 @@ area! {
         "Edit the object's statement by hand, or exclude the table, and report the definition.";
     DEFINITION_DIFFERS = "OMS-SCHEMA-0005", StopAndAsk, "the table's definition changed since it was read",
         "A row event or a query shows other columns than the definition that was read.",
-        "Recreate the project, or exclude the table.";
+        "Give the table its present definition at the destination, or drop it there, then `omsnode project recopy PROJECT --table DB.TABLE`. Or take it out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume.";
     CONSTRUCT_NOT_SUPPORTED = "OMS-SCHEMA-0006", StopAndAsk, "a construct of a definition is not supported",
         "The destination has nothing that means the same, and leaving it out would change what the table holds.",
         "Edit the object's statement by hand, skip it after creating it yourself, or exclude the table.";

@@ -21,10 +21,10 @@ area! {
         "Set log_bin and a server_id in the server's configuration and restart it.";
     LOG_FORMAT = "OMS-SRC-0007", StopAndAsk, "the source does not log rows",
         "binlog_format is STATEMENT or MIXED, or a statement that may change a migrated table, itself or through a trigger, view or function, was logged as text.",
-        "Set binlog_format=ROW for all sessions at the source. A statement that changed a migrated table is not applied: import the tables again. If the message names a GRANT, run it and resume.";
+        "If the message names a GRANT, run it and resume. Otherwise set binlog_format=ROW for all sessions at the source, then copy the tables that the statement changed again: `omsnode project recopy PROJECT --table DB.TABLE`, or `--all` if you cannot tell which.";
     LOG_PURGED = "OMS-SRC-0008", StopAndAsk, "the source no longer has the log after the position",
         "The binary log files that hold the next changes were purged.",
-        "Import the tables again; keep the log longer at the source (binlog_expire_logs_seconds, expire_logs_days; of OceanBase undo_retention). The message names the missing range. A project from OceanBase goes on by comparing all rows: `omsnode project set PROJECT incremental.lost_changes=reconcile`, then `omsnode project resume PROJECT`.";
+        "Keep the log longer at the source (binlog_expire_logs_seconds, expire_logs_days; of OceanBase undo_retention), then `omsnode project recopy PROJECT --all`. A project from OceanBase can instead compare all rows: `omsnode project set PROJECT incremental.lost_changes=reconcile`, then `omsnode project resume PROJECT`.";
     UNKNOWN_EVENT = "OMS-SRC-0009", StopAndAsk, "an event of the log is not known",
         "The log holds an event, a type or a flag that this version cannot decode; going on could lose rows.",
         "Report the position and the event type; exclude the table if the event belongs to one.";
@@ -42,13 +42,13 @@ area! {
         "Nothing: the component retries.";
     SERVER_CHANGED = "OMS-SRC-0014", StopAndAsk, "another server answers at the source's address",
         "The server's identity differs from the one the position belongs to, and the position cannot be translated.",
-        "Point the data source at the original server, or start again.";
+        "Point the data source at the original server and resume, or go on with this one: `omsnode project recopy PROJECT --all`.";
     ROW_IMAGE = "OMS-SRC-0015", StopAndAsk, "the source logs partial rows",
         "binlog_row_image is not FULL and the project's policy refuses partial rows.",
         "Set binlog_row_image=FULL at the source.";
     TYPE_NOT_SUPPORTED = "OMS-SRC-0016", StopAndAsk, "a column type of the source is not supported",
         "The type's values cannot be read exactly.",
-        "Exclude the table or the column.";
+        "Take the table out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume, or leave it or its column out of the spec (`exclude`, `omit_columns`).";
     CERTIFICATE_REFUSED = "OMS-SRC-0017", StopAndAsk, "the source's certificate is not trusted",
         "The data source asks for `tls: verify`, and the server's certificate is not signed by its certificate authority (`tls_ca_pem`, or the public ones), has expired, or is for another host name.",
         "Give the authority's certificate in `tls_ca_pem`, and as `host` a name or address that the server's certificate holds; `tls: require` encrypts without checking.";
@@ -66,7 +66,7 @@ area! {
         "Nothing of the transaction was applied. Say what stands between omsnode and the database, and report the message; release the reverse project to go on in one direction.";
     XA_PREPARE_MISSING = "OMS-SRC-0022", StopAndAsk, "the changes of a committed XA transaction are not in the log",
         "The log holds an XA COMMIT, but the file with its XA PREPARE, which holds the changes, was purged, or they were not logged.",
-        "Import the tables again in a new project. Before it starts, end the transactions that `XA RECOVER` lists, and keep the log for longer than a transaction stays prepared.";
+        "End the transactions that `XA RECOVER` lists, then `omsnode project recopy PROJECT --all`. Keep the log for longer than a transaction stays prepared.";
     LOG_FILTERED = "OMS-SRC-0023", StopAndAsk, "the source leaves a selected database out of its log",
         "binlog_do_db or binlog_ignore_db keeps the changes of a selected database out of the binary log.",
         "Remove binlog_do_db and binlog_ignore_db from the server's configuration and restart it, or leave the database out of the project.";

@@ -12,10 +12,10 @@ area! {
         "Stop the other process.";
     POSITION_PURGED = "OMS-STORE-0004", StopAndAsk, "the change log no longer holds the position",
         "Retention removed the records after the position.",
-        "Start the Store from the position if the source still has it, or import again; raise the retention.";
+        "Copy the tables again: `omsnode project recopy PROJECT --all`.";
     POSITION_UNKNOWN = "OMS-STORE-0005", StopAndAsk, "the position is not in the change log",
         "The position does not lie at a transaction border of this log.",
-        "Start the Store from the position, or import again.";
+        "Check that the data source names the server that the project began with and resume, or `omsnode project recopy PROJECT --all`.";
     IO = "OMS-STORE-0006", Retry, "the change log cannot be read or written",
         "The file system answered with an error.",
         "Check the disk and the directory's permissions; the message holds the system's error.";

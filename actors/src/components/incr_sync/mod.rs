@@ -1,5 +1,7 @@
 //! Incremental synchronization: from the change log to the destination.
 
+mod rounds;
+
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
@@ -10,7 +12,7 @@ use oms_apply::{
 use oms_connector::DdlPorts;
 use oms_core::{
     ApplyCheckpoint, Claim, ClaimToken, ConflictRule, Counters, Failure, Mapping, Position, Sink,
-    SinkOptions, Source, TableMap, TableName, TablePair, codes,
+    SinkOptions, Source, SqlDialect, TableMap, TableName, TablePair, codes,
 };
 use oms_transform::LeftOut;
 use oms_types::ProjectId;
@@ -21,7 +23,8 @@ use super::{
     followed_log::LogLink,
     log_feed::{LogEventSource, Marks},
     log_registry::LogRegistry,
-    pairs::{load_pairs, with_reproduced_keys},
+    manual_ddl::DdlPosition,
+    plural::counted,
     reconciled_log::{ReconciledLog, Reconciling},
 };
 use crate::{Behavior, Completion, Context, Facts};
@@ -30,8 +33,6 @@ use crate::{Behavior, Completion, Context, Facts};
 const TICK: Duration = Duration::from_millis(200);
 /// How often the metadata is told what is applied, for a Store that must begin anew.
 const NOTE_APPLIED: Duration = Duration::from_secs(5);
-/// Between two looks at the end of the source's log while settling.
-const SETTLE: Duration = Duration::from_millis(100);
 
 /// What incremental synchronization works on.
 #[derive(Clone, Debug)]
@@ -69,6 +70,19 @@ pub struct Settle {
     pub behind: Option<Position>,
 }
 
+/// What users did to get the project past earlier stops.
+#[derive(Clone, Debug, Default)]
+pub struct Interventions {
+    /// Numbers of transactions that are left out.
+    pub skipped: Vec<u64>,
+    /// Statements that were applied by hand.
+    pub applied_ddl: Vec<DdlPosition>,
+    /// Tables that were copied again, with the position up to which nothing of them is read: neither rows nor DDL.
+    pub recopied: Vec<(TableName, Position)>,
+    /// DDL replication was turned on after the start: it begins once the backlog is applied.
+    pub follows_late: bool,
+}
+
 /// How definitions are followed.
 #[derive(Clone)]
 pub struct FollowSettings {
@@ -95,6 +109,8 @@ pub struct IncrSync {
     reconciling: Option<Reconciling>,
     cascades: Option<CascadeScope>,
     failure_memory: FailureMemory,
+    interventions: Interventions,
+    dialect: Option<Arc<dyn SqlDialect>>,
 }
 
 /// How many transactions of the other direction of a link were left out since the component was made.
@@ -119,6 +135,8 @@ impl IncrSync {
             reconciling: None,
             cascades: None,
             failure_memory: FailureMemory::default(),
+            interventions: Interventions::default(),
+            dialect: None,
         }
     }
 
@@ -143,6 +161,21 @@ impl IncrSync {
         self
     }
 
+    /// The same, which keeps to what users decided.
+    #[must_use]
+    pub fn after(self, interventions: Interventions) -> Self {
+        Self {
+            interventions,
+            ..self
+        }
+    }
+
+    /// The same, which finds out what change the destination refuses, and keeps its key in this SQL.
+    #[must_use]
+    pub fn diagnosing(self, dialect: Option<Arc<dyn SqlDialect>>) -> Self {
+        Self { dialect, ..self }
+    }
+
     /// Tells in its progress what the source leaves out.
     pub fn leaving_out(self, left_out: Option<Arc<LeftOut>>) -> Self {
         Self { left_out, ..self }
@@ -160,7 +193,7 @@ impl IncrSync {
     fn loop_words(&self) -> String {
         match self.loops.as_ref().map(|count| count()) {
             None | Some(0) => String::new(),
-            Some(n) => format!(", {n} transactions of the other direction left out"),
+            Some(n) => format!(", {} of the other direction left out", counted(n, "transaction")),
         }
     }
 
@@ -201,8 +234,8 @@ impl IncrSync {
                 p.lag_ms = lag_ms;
                 p.position = watermark.position.to_string();
                 p.detail = format!(
-                    "{} transactions in flight, lanes: {}, {}{}{}",
-                    now.transactions_in_flight,
+                    "{} in flight, lanes: {}, {}{}{}",
+                    counted(now.transactions_in_flight, "transaction"),
                     now.lanes,
                     link.place(),
                     left_out_words(self.left_out.as_deref()),
@@ -257,6 +290,15 @@ async fn note_applied(
     }
 }
 
+fn table_map(pairs: &[TablePair], follows: bool) -> Arc<TableMap> {
+    let tables = TableMap::new(pairs.iter().map(|p| p.source.clone()).collect());
+    Arc::new(if follows {
+        tables.following_definitions()
+    } else {
+        tables
+    })
+}
+
 /// What one run of the engine is given.
 struct Round {
     pairs: Arc<Vec<TablePair>>,
@@ -280,7 +322,13 @@ impl IncrSync {
         };
         context.progress.advance();
         let claim = self.sink.claim(Self::token(context), options).await?;
-        let checkpoint = resume_or_initialize(&*claim, &self.settings.start).await?;
+        let mut checkpoint = resume_or_initialize(&*claim, &self.settings.start).await?;
+        for number in &self.interventions.skipped {
+            if !checkpoint.contains(*number) {
+                context.log.warn(format!("transaction {number} is skipped"));
+                checkpoint.above.insert(*number);
+            }
+        }
         context.progress.update(|p| p.work = None);
         context.log.info(format!(
             "claimed as {}.{}; continuing after transaction {} at {}",
@@ -362,11 +410,7 @@ impl IncrSync {
         list: Option<&TableList>,
         caught_up: &mut bool,
     ) -> Result<Option<SyncEnd>, Failure> {
-        let tables = TableMap::new(round.pairs.iter().map(|p| p.source.clone()).collect());
-        let tables = Arc::new(match self.follow {
-            Some(_) => tables.following_definitions(),
-            None => tables,
-        });
+        let tables = table_map(&round.pairs, list.is_some());
         let marks = Arc::new(Marks::default());
         let link = Arc::new(LogLink::default());
         let feed = ReconciledLog {
@@ -443,96 +487,7 @@ impl IncrSync {
 #[async_trait]
 impl Behavior for IncrSync {
     async fn run(&self, context: &Context) -> Result<Completion, Failure> {
-        let settings = &self.settings;
-        let config = settings.config.clone();
-        let config = if settings.publishes {
-            config.for_messages(self.sink.heartbeat())
-        } else {
-            config
-        };
-        // What follows definitions, and the place that it has come to.
-        let mut follower = match &self.follow {
-            Some(follow) => Some(self.follower(context, follow).await?),
-            None => None,
-        };
-        let list = follower.as_ref().map(|(follower, _)| {
-            Arc::new(TableList::new(
-                follower.clone(),
-                context.reporter.clone(),
-                &settings.tables,
-            ))
-        });
-        let mut synchronizer: Option<Synchronizer> = None;
-        let mut caught_up = false;
-        loop {
-            // Where tables join that were added: up to there the run goes without them.
-            let joins = match &follower {
-                Some((follower, at)) => follower.stand_at(at).await?,
-                None => None,
-            };
-            let pairs = match &follower {
-                Some((follower, _)) => follower.pairs().await?,
-                None => load_pairs(&*self.source, &*self.sink, &settings.tables).await?,
-            };
-            let pairs = with_reproduced_keys(pairs, &*self.source, self.cascades.as_ref()).await?;
-            let round = self.claim(context, pairs.clone()).await?;
-            if let Some((follower, _)) = &follower {
-                follower.renew(round.claim.clone());
-            }
-            if let Some(list) = &list {
-                list.report().await?;
-            }
-            let stop_at = match &settings.settle {
-                None => None,
-                Some(settle) => {
-                    if let Some(at) = self.settled(settle, &round.checkpoint) {
-                        context.log.info(format!("settled at {at}"));
-                        context.reporter.facts(Facts::Settled(at.clone())).await?;
-                        context.cancel.cancelled().await;
-                        return Ok(Completion::Stopped);
-                    }
-                    Some(self.source.current_position().await?)
-                }
-            };
-            let plan = self.plan(pairs, joins.clone().or(stop_at));
-            let next = match (synchronizer.take(), &list) {
-                (Some(before), _) => before.succeeded_by(plan),
-                (None, Some(list)) => Synchronizer::new(plan, config.clone()).following(list.clone()),
-                (None, None) => Synchronizer::new(plan, config.clone()),
-            };
-            let next = next.remembering(self.failure_memory.clone());
-            let end = self
-                .round(context, &next, round, list.as_deref(), &mut caught_up)
-                .await?;
-            synchronizer = Some(next);
-            match end {
-                Some(SyncEnd::Redefined(watermark)) => {
-                    context
-                        .log
-                        .info(format!("definitions changed at {}", watermark.position));
-                    if let Some((_, at)) = &mut follower {
-                        *at = watermark.position;
-                    }
-                }
-                None | Some(SyncEnd::Cancelled) => return Ok(Completion::Stopped),
-                Some(SyncEnd::Reached(_)) if joins.is_some() => {
-                    if let (Some((_, at)), Some(joins)) = (&mut follower, joins) {
-                        context
-                            .log
-                            .info(format!("tables that were added join at {joins}"));
-                        *at = joins;
-                    }
-                }
-                // The next claim tells whether this is where it settles.
-                Some(SyncEnd::Reached(_)) if settings.settle.is_some() => tokio::select! {
-                    () = context.cancel.cancelled() => return Ok(Completion::Stopped),
-                    () = tokio::time::sleep(SETTLE) => {}
-                },
-                Some(SyncEnd::Reached(w) | SyncEnd::FeedEnded(w)) => {
-                    return Ok(Completion::Done(format!("applied up to {}", w.position)));
-                }
-            }
-        }
+        self.synchronize(context).await
     }
 
     async fn remove(&self, context: &Context) -> Result<(), Failure> {

@@ -1,0 +1,112 @@
+//! Finding the change that a destination refuses. A statement holds the rows of many transactions, so its error does not tell.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use async_trait::async_trait;
+use oms_core::{
+    Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, Failure, LaneId, LaneState,
+    RowOp, TableName,
+};
+
+use super::{CommitOrder, SyncConfig};
+
+type Refused = Arc<Mutex<Option<RowOp>>>;
+
+/// A claim whose appliers write one change at a time and keep the one that fails. For a run with [`RowByRow::config`].
+#[derive(Debug)]
+pub struct RowByRow {
+    claim: Arc<dyn Claim>,
+    refused: Refused,
+}
+
+impl RowByRow {
+    /// Over a claim.
+    pub fn new(claim: Arc<dyn Claim>) -> Self {
+        Self {
+            claim,
+            refused: Refused::default(),
+        }
+    }
+
+    /// Settings under which each transaction commits alone and in order, and each change names its transaction.
+    pub fn config(usual: &SyncConfig) -> SyncConfig {
+        SyncConfig {
+            lanes: 1,
+            adaptive: None,
+            commit_order: CommitOrder::Relaxed,
+            batch_rows: 1,
+            origins: true,
+            ..usual.clone()
+        }
+    }
+
+    /// The change at which the run failed, if it failed at one.
+    pub fn refused(&self) -> Option<RowOp> {
+        self.refused.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
+#[async_trait]
+impl Claim for RowByRow {
+    fn number(&self) -> ClaimNumber {
+        self.claim.number()
+    }
+
+    async fn checkpoint(&self) -> Result<Option<ApplyCheckpoint>, Failure> {
+        self.claim.checkpoint().await
+    }
+
+    async fn initialize(&self, state: &LaneState) -> Result<(), Failure> {
+        self.claim.initialize(state).await
+    }
+
+    async fn applier(&self, lane: LaneId) -> Result<Box<dyn Applier>, Failure> {
+        Ok(Box::new(SingleRows {
+            applier: self.claim.applier(lane).await?,
+            refused: self.refused.clone(),
+        }))
+    }
+
+    async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure> {
+        self.claim.chunk_writer().await
+    }
+
+    async fn receipts(&self, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
+        self.claim.receipts(table).await
+    }
+
+    async fn clear_table(&self, table: u32) -> Result<(), Failure> {
+        self.claim.clear_table(table).await
+    }
+}
+
+struct SingleRows {
+    applier: Box<dyn Applier>,
+    refused: Refused,
+}
+
+#[async_trait]
+impl Applier for SingleRows {
+    // Without the usual time limit, which is meant for whole batches.
+    async fn begin(&mut self) -> Result<(), Failure> {
+        self.applier.begin_streamed().await
+    }
+
+    async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
+        for op in ops {
+            if let Err(failure) = self.applier.write(std::slice::from_ref(op)).await {
+                *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(op.clone());
+                return Err(failure);
+            }
+        }
+        Ok(())
+    }
+
+    async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
+        self.applier.commit(state).await
+    }
+
+    async fn rollback(&mut self) -> Result<(), Failure> {
+        self.applier.rollback().await
+    }
+}

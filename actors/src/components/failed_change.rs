@@ -1,0 +1,189 @@
+//! The change that a destination refused: which it is, and its key for whoever asks.
+
+use std::sync::Arc;
+
+use oms_apply::{DdlHandler, EventSource, RowByRow, SyncConfig, SyncPlan, Synchronizer};
+use oms_charset::Charsets;
+use oms_core::{
+    ApplyCheckpoint, ChangeKind, Claim, ColumnPair, Failure, Record, RecordReader, Row, RowOp, SqlDialect,
+    TablePair, codes,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{Blocker, Context, Facts};
+
+/// The list of records that holds it. It is kept at the destination, because row values belong in no log and no metadata.
+const LIST: &str = "failed-change";
+/// Bytes of a condition, so that it fits into a record.
+const CONDITION_BYTES: usize = 8 << 10;
+
+/// A change that the destination refused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedChange {
+    /// The number of its transaction.
+    pub transaction: u64,
+    /// What it does.
+    pub change: ChangeKind,
+    /// The SQL condition that finds its row at the destination.
+    pub condition: String,
+}
+
+impl FailedChange {
+    /// The last one that incremental synchronization noted.
+    ///
+    /// # Errors
+    /// Those of the destination; `OMS-APPLY-0008` when the record cannot be read.
+    pub async fn read(records: &dyn RecordReader) -> Result<Option<Self>, Failure> {
+        let found = records.read(LIST, 0, 1).await?;
+        let parsed = found
+            .first()
+            .map(|record| serde_json::from_slice(&record.content));
+        parsed.transpose().map_err(|_| {
+            Failure::new(
+                codes::apply::INTERNAL,
+                "the record of the failed change is damaged",
+            )
+        })
+    }
+}
+
+/// Whether the destination answers a single change with this failure.
+pub(super) fn is_about_a_row(failure: &Failure) -> bool {
+    [
+        codes::apply::ROW_MISSING,
+        codes::apply::ROW_EXISTS,
+        codes::dst::VALUE_NOT_REPRESENTABLE,
+        codes::dst::STATEMENT_FAILED,
+        codes::import::KEYS_COLLIDE,
+    ]
+    .contains(&failure.code())
+}
+
+/// A run that repeats what failed, one change at a time.
+pub(super) struct Diagnosis<'a> {
+    pub(super) plan: SyncPlan,
+    pub(super) config: &'a SyncConfig,
+    pub(super) ddl: Arc<dyn DdlHandler>,
+    pub(super) claim: Arc<dyn Claim>,
+    pub(super) checkpoint: ApplyCheckpoint,
+    pub(super) log: &'a dyn EventSource,
+    /// The run that failed had begun no later transaction.
+    pub(super) last_number: u64,
+    pub(super) dialect: &'a dyn SqlDialect,
+    pub(super) charsets: &'a dyn Charsets,
+}
+
+impl Diagnosis<'_> {
+    /// Applies all transactions before the one that fails, and records that one. Gives its failure; `None` if none fails now.
+    pub(super) async fn run(self, context: &Context) -> Result<Option<Failure>, Failure> {
+        let pairs = self.plan.tables.clone();
+        let serial = Synchronizer::new(self.plan, RowByRow::config(self.config)).following(self.ddl);
+        let claim = RowByRow::new(self.claim.clone());
+        let mut progress = serial.progress();
+        let passed = async {
+            let beyond = |now: &oms_apply::ApplyProgress| {
+                now.watermark
+                    .as_ref()
+                    .is_some_and(|w| w.applied > self.last_number)
+            };
+            let _ = progress.wait_for(beyond).await;
+        };
+        let ended = tokio::select! {
+            ended = serial.run(&claim, self.log, self.checkpoint, &context.cancel) => ended,
+            () = passed => return Ok(None),
+        };
+        let (failure, op) = match (ended, claim.refused()) {
+            (Ok(_), _) => return Ok(None),
+            (Err(failure), Some(op)) if is_about_a_row(&failure) => (failure, op),
+            (Err(failure), _) => return Err(failure),
+        };
+        let (Some(origin), Some(pair)) = (&op.origin, pairs.get(op.table as usize)) else {
+            return Ok(Some(failure));
+        };
+        let id = origin
+            .id
+            .as_ref()
+            .map(|id| format!("GTID {id}, "))
+            .unwrap_or_default();
+        let description = format!("transaction {} ({id}after {})", origin.number, origin.behind);
+        let change = FailedChange {
+            transaction: origin.number,
+            change: kind_of(&op),
+            condition: op
+                .before
+                .iter()
+                .chain(&op.after)
+                .next()
+                .map_or_else(String::new, |row| {
+                    condition(pair, row, op.cascades, self.dialect, self.charsets)
+                }),
+        };
+        if let Err(why) = keep(&*self.claim, &change).await {
+            context
+                .log
+                .warn(format!("the key of the failed change is not kept: {why}"));
+        }
+        let blocker = Blocker::Transaction {
+            number: origin.number,
+            table: pair.source.name.clone(),
+            description: description.clone(),
+        };
+        context.reporter.facts(Facts::Blocked(blocker)).await?;
+        Ok(Some(failure.context(description)))
+    }
+}
+
+fn kind_of(op: &RowOp) -> ChangeKind {
+    match (&op.before, &op.after) {
+        (None, _) => ChangeKind::Insert,
+        (Some(_), Some(_)) => ChangeKind::Update,
+        (Some(_), None) => ChangeKind::Delete,
+    }
+}
+
+/// Finds the row by its key; by all columns that it carries without one, or if it stands for the action of a foreign key.
+fn condition(
+    pair: &TablePair,
+    row: &Row,
+    cascades: bool,
+    dialect: &dyn SqlDialect,
+    charsets: &dyn Charsets,
+) -> String {
+    let key = pair.key.as_ref().filter(|_| !cascades);
+    let columns: Vec<&ColumnPair> = match key {
+        Some(key) => key.iter().filter_map(|at| pair.columns.get(*at)).collect(),
+        None => pair.columns.iter().collect(),
+    };
+    let mut parts = Vec::new();
+    let mut bytes = 0;
+    for at in columns {
+        let (from, to) = (
+            pair.source.columns.get(at.source),
+            pair.destination.columns.get(at.destination),
+        );
+        let value = row.get(at.source);
+        let (Some(from), Some(to), false) = (from, to, value.is_absent()) else {
+            continue;
+        };
+        let part = match key {
+            Some(_) => dialect.key_condition(&to.name, &from.ty, value, charsets),
+            None => dialect.exact_condition(&to.name, &from.ty, value, charsets),
+        };
+        let part = part.ok().filter(|part| bytes + part.len() <= CONDITION_BYTES);
+        let part = part.unwrap_or_else(|| format!("TRUE /* column {} is not shown */", at.destination + 1));
+        bytes += part.len();
+        parts.push(part);
+    }
+    parts.join(" AND ")
+}
+
+async fn keep(claim: &dyn Claim, change: &FailedChange) -> Result<(), Failure> {
+    let content =
+        serde_json::to_vec(change).map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))?;
+    let record = Record {
+        list: LIST.to_owned(),
+        number: 0,
+        content: content.into(),
+    };
+    claim.record_writer()?.put(&[record]).await
+}

@@ -1,0 +1,143 @@
+//! `omsnode project recopy`, `repair` and `failed-change`: ways out of wrong rows.
+
+use clap::Args;
+use oms_proto::v1::{ObjectName, ProjectRequest, RecopyMode, RecopyTablesRequest, RecopyTablesResponse};
+
+use super::{Watching, changes::source_tables, lifecycle::show_or_follow};
+use crate::{
+    client::Context,
+    confirm::confirm,
+    error::CliError,
+    exit::Exit,
+    output::{Table, amount},
+};
+
+/// Tables that a question names.
+const NAMED: usize = 20;
+
+#[derive(Args, Debug)]
+pub(crate) struct RecopyArgs {
+    /// Name or id
+    name: String,
+    /// DATABASE.TABLE at the source, names with dots in backquotes. May be repeated
+    #[arg(long, value_name = "NAME", required_unless_present = "all")]
+    table: Vec<String>,
+    /// All tables, with capture from the present on: after the source's log was lost
+    #[arg(long, conflicts_with = "table")]
+    all: bool,
+    #[command(flatten)]
+    watching: Watching,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RepairArgs {
+    /// Name or id
+    name: String,
+    /// DATABASE.TABLE at the source; may be repeated. Default: the table of the failed change, and those that differed in the
+    /// last verification
+    #[arg(long, value_name = "NAME")]
+    table: Vec<String>,
+    #[command(flatten)]
+    watching: Watching,
+}
+
+pub(super) async fn recopy(context: &Context, arguments: RecopyArgs) -> Result<Exit, CliError> {
+    let mode = if arguments.all {
+        RecopyMode::All
+    } else {
+        RecopyMode::Tables
+    };
+    run(
+        context,
+        arguments.name,
+        mode,
+        &arguments.table,
+        &arguments.watching,
+    )
+    .await
+}
+
+pub(super) async fn repair(context: &Context, arguments: RepairArgs) -> Result<Exit, CliError> {
+    run(
+        context,
+        arguments.name,
+        RecopyMode::Repair,
+        &arguments.table,
+        &arguments.watching,
+    )
+    .await
+}
+
+async fn run(
+    context: &Context,
+    name: String,
+    mode: RecopyMode,
+    tables: &[String],
+    watching: &Watching,
+) -> Result<Exit, CliError> {
+    let mut request = RecopyTablesRequest {
+        project: name.clone(),
+        mode: mode as i32,
+        tables: source_tables(tables)?,
+        dry_run: true,
+    };
+    let mut client = context.projects().await?;
+    let plan = client
+        .recopy_tables(request.clone())
+        .await
+        .map_err(context.failed())?;
+    confirm(context, &consequences(plan.get_ref()), &name).await?;
+    request.dry_run = false;
+    let begun = client.recopy_tables(request).await.map_err(context.failed())?;
+    show_or_follow(context, &begun.into_inner().project.unwrap_or_default(), watching).await
+}
+
+fn consequences(plan: &RecopyTablesResponse) -> String {
+    let parts = [
+        (
+            &plan.emptied,
+            "will be emptied at the destination and copied again",
+        ),
+        (
+            &plan.repaired,
+            "will be compared, and rows that differ overwritten or deleted at the destination",
+        ),
+    ];
+    let parts = parts.into_iter().filter(|(tables, _)| !tables.is_empty());
+    let parts: Vec<String> = parts
+        .map(|(tables, what)| format!("{} {what}. ", listed(tables)))
+        .collect();
+    parts.concat() + "Rows that only the destination has are lost, and no changes are applied meanwhile"
+}
+
+fn listed(tables: &[ObjectName]) -> String {
+    let names: Vec<String> = tables
+        .iter()
+        .take(NAMED)
+        .map(|t| format!("{}.{}", t.database, t.table))
+        .collect();
+    let more = if tables.len() > NAMED { ", …" } else { "" };
+    format!(
+        "{} ({}{more})",
+        amount(tables.len() as u64, "table"),
+        names.join(", ")
+    )
+}
+
+pub(super) async fn failed_change(context: &Context, name: String) -> Result<Exit, CliError> {
+    let mut client = context.projects().await?;
+    let found = client.get_failed_change(ProjectRequest { project: name }).await;
+    let found = found.map_err(context.failed())?.into_inner();
+    if context.out.is_json() {
+        context.out.json(&found)?;
+        return Ok(Exit::Ok);
+    }
+    let name = found.table.clone().unwrap_or_default();
+    let mut table = Table::properties();
+    table.property("Part of", &found.description);
+    table.property("Table", format!("{}.{}", name.database, name.table));
+    table.property("Change", found.change().name());
+    table.property("Row", &found.condition);
+    context.out.table(&table)?;
+    Ok(Exit::Ok)
+}

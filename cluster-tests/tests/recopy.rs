@@ -1,0 +1,134 @@
+//! Tables that are copied again and repaired while the source is written and the node is killed.
+
+use std::time::Duration;
+
+use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
+
+use crate::{
+    stop_advice::{ends, sql},
+    stops::{create, scenario},
+};
+
+async fn under_load(source: ServerKind, destination: ServerKind, commands: &[&str]) {
+    let mut scenario = Scenario::start(source, destination).await.unwrap();
+    let options = LoadOptions {
+        rate: 50,
+        ..LoadOptions::default()
+    };
+    Load::prepare(&scenario.source, &options, 2_000).await.unwrap();
+    let (code, said) = create(&scenario, "databases: [load]", " --start --until verified");
+    assert_eq!(code, 0, "{said}");
+    for (turn, command) in (0..).zip(commands) {
+        let load = Load::start(&scenario.source, &options).await.unwrap();
+        let damage = [
+            format!(
+                "INSERT INTO `load`.load_single (id, n) VALUES ({}, 1)",
+                900_000 + turn
+            ),
+            "UPDATE `load`.load_single SET v = 'wrong' WHERE id % 7 = 0".to_owned(),
+            "INSERT INTO `load`.load_nokey (id, n) VALUES (900000, 1)".to_owned(),
+        ];
+        sql(&scenario.destination, &damage.each_ref().map(String::as_str)).await;
+        ends(0, &scenario, &format!("project {command} --yes"));
+        // Wherever these fall, the result must be the same.
+        for pause in [150 + 200 * turn, 600] {
+            tokio::time::sleep(Duration::from_millis(pause)).await;
+            scenario.node.kill().unwrap();
+            scenario.node.restart().await.unwrap();
+        }
+        ends(0, &scenario, "project watch p --until monitoring --timeout 2m");
+        load.stop().await.unwrap();
+        ends(0, &scenario, "project watch p --until verified --timeout 2m");
+        ends(0, &scenario, "project wait p");
+        scenario.assert_equal("load", &LOAD_TABLES).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_change_is_lost_or_doubled() {
+    let tables = "--table load.load_single --table load.load_nokey";
+    let commands = [
+        &*format!("recopy p {tables}"),
+        &format!("repair p {tables} --table load.load_unique"),
+        "recopy p --all",
+    ];
+    under_load(ServerKind::MariaDb, ServerKind::SeekDb, &commands).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_polled_source_is_copied_as_a_whole() {
+    under_load(ServerKind::SeekDb, ServerKind::MariaDb, &["recopy p --all"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tables_with_cascading_keys_go_together_and_others_stay() {
+    let scenario = scenario().await;
+    let tables = [
+        "CREATE TABLE d.items (id INT PRIMARY KEY, o INT, FOREIGN KEY (o) REFERENCES d.orders (id) ON DELETE CASCADE)",
+        "CREATE TABLE d.other (id INT PRIMARY KEY)",
+        "INSERT INTO d.items VALUES (1, 1), (2, 1), (3, 2)",
+    ];
+    sql(&scenario.source, &tables).await;
+    assert_eq!(
+        create(&scenario, "databases: [d]", " --start --until verified").0,
+        0
+    );
+    ends(0, &scenario, "project pause p");
+    sql(
+        &scenario.source,
+        &[
+            "DELETE FROM d.orders WHERE id = 1",
+            "INSERT INTO d.other VALUES (1)",
+        ],
+    )
+    .await;
+    sql(
+        &scenario.destination,
+        &["INSERT INTO d.other VALUES (77)", "DELETE FROM d.items"],
+    )
+    .await;
+    assert!(
+        ends(1, &scenario, "project recopy p --table d.item --yes").contains("not a table of this project")
+    );
+    let asked = ends(2, &scenario, "project recopy p --table d.items");
+    assert!(
+        asked.contains("2 tables (d.items, d.orders) will be emptied"),
+        "{asked}"
+    );
+    ends(
+        3,
+        &scenario,
+        "project recopy p --table d.items --yes --until verified",
+    );
+    let differences = ends(0, &scenario, "project diff p");
+    assert_eq!(differences.lines().count(), 1, "{differences}");
+    assert!(differences.starts_with("d.other  id = 77  only at the destination"));
+    sql(&scenario.source, &["DELETE FROM d.orders WHERE id = 2"]).await;
+    ends(0, &scenario, "project wait p");
+    assert_eq!(scenario.assert_equal("d", &["orders", "items"]).await.unwrap(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_keeps_the_rows_that_the_destination_may_have() {
+    let scenario = scenario().await;
+    let spec = "databases: [d]\nfull: {on_existing_rows: ignore}";
+    assert_eq!(create(&scenario, spec, " --start --until verified").0, 0);
+    sql(
+        &scenario.destination,
+        &[
+            "INSERT INTO d.orders VALUES (77, 'own')",
+            "UPDATE d.orders SET state = 'x' WHERE id = 1",
+        ],
+    )
+    .await;
+    ends(
+        0,
+        &scenario,
+        "project repair p --table d.orders --yes --until verified",
+    );
+    let mut destination = scenario.destination.client().await.unwrap();
+    let states = destination
+        .query_one("SELECT GROUP_CONCAT(state ORDER BY id) FROM d.orders")
+        .await;
+    assert_eq!(states.unwrap().as_deref(), Some("open,opened,closed,own"));
+}

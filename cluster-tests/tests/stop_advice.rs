@@ -1,0 +1,350 @@
+//! The advice of stops, followed on the command line.
+
+use std::time::{Duration, Instant};
+
+use oms_testbed::{Scenario, Server, ServerKind};
+
+use crate::stops::{create, omsnode, scenario};
+
+pub(crate) async fn sql(server: &Server, statements: &[&str]) {
+    server.client().await.unwrap().run_all(statements).await.unwrap();
+}
+
+/// What a command wrote that ended with this code.
+pub(crate) fn ends(code: i32, scenario: &Scenario, words: &str) -> String {
+    let (found, said) = omsnode(scenario, words);
+    assert_eq!(found, code, "{words}: {said}");
+    said
+}
+
+/// Waits for the project's failure, which must have this code, and gives what was said of it.
+fn stop(scenario: &Scenario, code: &str) -> String {
+    let said = ends(1, scenario, "project watch p --timeout 2m");
+    assert!(said.contains(code), "{code}: {said}");
+    said
+}
+
+/// The first command that the advice of a failure names, for the project `p` and a table of the database `d`.
+fn advised(said: &str, table: &str) -> String {
+    let (_, advice) = said.rsplit_once("what to do:").unwrap();
+    let command = advice
+        .split('`')
+        .find_map(|part| part.strip_prefix("omsnode "))
+        .unwrap();
+    let command = command
+        .replace("PROJECT", "p")
+        .replace("DB.TABLE", &format!("d.{table}"));
+    let until = if command.contains("--until") {
+        ""
+    } else {
+        " --until verified"
+    };
+    format!("{command}{until} --yes --timeout 2m")
+}
+
+fn follow_advice(scenario: &Scenario, code: &str, table: &str) {
+    let said = ends(0, scenario, &advised(&stop(scenario, code), table));
+    assert!(said.contains("are equal"), "{said}");
+}
+
+fn launch(scenario: &Scenario, lines: &str) {
+    let (code, said) = create(scenario, lines, " --start --until verified");
+    assert_eq!(code, 0, "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_or_duplicate_row_is_shown_verified_and_repaired() {
+    let scenario = scenario().await;
+    let (source, destination) = (&scenario.source, &scenario.destination);
+    sql(
+        source,
+        &[
+            "CREATE TABLE d.bag (n INT)",
+            "INSERT INTO d.bag VALUES (1), (1), (2)",
+        ],
+    )
+    .await;
+    launch(&scenario, "databases: [d]");
+
+    // One statement writes the three rows, and the second is missing.
+    sql(
+        destination,
+        &[
+            "DELETE FROM d.orders WHERE id = 2",
+            "INSERT INTO d.orders VALUES (77, 'foreign')",
+        ],
+    )
+    .await;
+    sql(source, &["UPDATE d.orders SET state = 'paid'"]).await;
+    stop(&scenario, "OMS-APPLY-0001");
+    let shown = ends(0, &scenario, "project failed-change p");
+    assert!(
+        shown.contains("d.orders") && shown.contains("update") && shown.contains("`id` = 2"),
+        "{shown}"
+    );
+    assert!(!scenario.node.log().contains("`id` = 2"));
+    let said = ends(3, &scenario, "project verify p --wait --timeout 2m");
+    assert!(
+        said.contains("4 differences") && said.contains("still FAILED"),
+        "{said}"
+    );
+    assert!(ends(0, &scenario, "project diff p").contains("id = 77  only at the destination"));
+    assert!(ends(2, &scenario, "project repair p").contains("1 table (d.orders) will be compared"));
+    follow_advice(&scenario, "OMS-APPLY-0001", "");
+
+    // This stop also shows that changes are strict again.
+    sql(destination, &["INSERT INTO d.orders VALUES (4, 'foreign')"]).await;
+    sql(source, &["INSERT INTO d.orders VALUES (4, 'new')"]).await;
+    follow_advice(&scenario, "OMS-APPLY-0002", "");
+
+    sql(destination, &["DELETE FROM d.bag WHERE n = 2"]).await;
+    sql(
+        source,
+        &[
+            "UPDATE d.bag SET n = 3 WHERE n = 2",
+            "INSERT INTO d.bag VALUES (1)",
+        ],
+    )
+    .await;
+    follow_advice(&scenario, "OMS-APPLY-0001", "");
+
+    sql(destination, &["DELETE FROM d.orders WHERE id = 1"]).await;
+    sql(source, &["UPDATE d.orders SET state = 'sent' WHERE id = 1"]).await;
+    stop(&scenario, "OMS-APPLY-0001");
+    ends(0, &scenario, "project resume p --safe-mode --until verified");
+    assert_eq!(scenario.assert_equal("d", &["orders", "bag"]).await.unwrap(), 8);
+    let shown = ends(0, &scenario, "project show p");
+    assert!(
+        ["Repaired", "Copied again", "Safe mode"]
+            .iter()
+            .all(|word| shown.contains(word)),
+        "{shown}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_named_transaction_is_skipped_and_that_is_recorded() {
+    let scenario = scenario().await;
+    let (source, destination) = (&scenario.source, &scenario.destination);
+    launch(&scenario, "databases: [d]");
+    ends(0, &scenario, "project pause p");
+    sql(destination, &["INSERT INTO d.orders VALUES (150, 'foreign')"]).await;
+    let inserts: Vec<String> = (100..200)
+        .map(|id| format!("INSERT INTO d.orders VALUES ({id}, 'a'), (-{id}, 'b')"))
+        .collect();
+    sql(source, &inserts.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    ends(0, &scenario, "project resume p");
+    let said = stop(&scenario, "OMS-APPLY-0002");
+    let (_, number) = said
+        .rsplit_once(": transaction ")
+        .map_or_else(|| panic!("{said}"), |found| found);
+    let number: u64 = number.split([' ', ',']).next().unwrap().parse().unwrap();
+
+    let other = ends(
+        1,
+        &scenario,
+        &format!("project resume p --skip-transaction {} --yes", number + 1),
+    );
+    assert!(
+        other.contains(&format!("transaction {number} stops the project")),
+        "{other}"
+    );
+    ends(1, &scenario, "project resume p --ddl-applied");
+    let said = ends(
+        3,
+        &scenario,
+        &format!("project resume p --skip-transaction {number} --yes --until verified"),
+    );
+    let differences = ends(0, &scenario, "project diff p");
+    assert_eq!(differences.lines().count(), 2, "{differences}");
+    assert!(
+        differences.contains("id = -150  only at the source") && differences.contains("id = 150  different")
+    );
+    let shown = ends(0, &scenario, "project show p");
+    assert!(
+        shown.contains("Skipped") && shown.contains(&format!("transaction {number} (GTID ")),
+        "{shown}"
+    );
+
+    assert!(said.contains("omsnode project repair"), "{said}");
+    ends(0, &scenario, "project repair p --yes --until verified");
+    assert_eq!(scenario.assert_equal("d", &["orders"]).await.unwrap(), 203);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ddl_is_applied_by_hand_and_then_replicated() {
+    let scenario = scenario().await;
+    let (source, destination) = (&scenario.source, &scenario.destination);
+    launch(&scenario, "databases: [d]");
+    let add = "ALTER TABLE d.orders ADD a INT DEFAULT 7, ADD b INT";
+    sql(source, &[add, "INSERT INTO d.orders VALUES (5, 'late', 8, 9)"]).await;
+    let said = stop(&scenario, "OMS-APPLY-0003");
+    assert!(ends(1, &scenario, "project resume p --safe-mode").contains("resume without it"));
+    assert!(ends(1, &scenario, "project resume p --until monitoring").contains("OMS-DST-0010"));
+    sql(destination, &[add]).await;
+    assert!(ends(0, &scenario, &advised(&said, "")).contains("4 rows in 1 table are equal"));
+
+    // The row between the two would be read with `a` and `b` exchanged.
+    let (index, exchange) = (
+        "CREATE INDEX s ON d.orders (state)",
+        "ALTER TABLE d.orders MODIFY a INT DEFAULT 7 AFTER b",
+    );
+    sql(source, &[index]).await;
+    stop(&scenario, "OMS-APPLY-0003");
+    sql(
+        source,
+        &["INSERT INTO d.orders VALUES (6, 'between', 1, 2)", exchange],
+    )
+    .await;
+    sql(destination, &["DROP TABLE d.orders"]).await;
+    sql(
+        destination,
+        &["CREATE TABLE d.orders (id INT PRIMARY KEY, state VARCHAR(9), b INT, a INT)"],
+    )
+    .await;
+    ends(0, &scenario, "project resume p --ddl-applied");
+    stop(&scenario, "OMS-SCHEMA-0005");
+    sql(destination, &["DROP TABLE d.orders"]).await;
+    follow_advice(&scenario, "OMS-SCHEMA-0005", "orders");
+
+    let (first, second) = ("ALTER TABLE d.orders DROP b", "ALTER TABLE d.orders ADD c INT");
+    sql(
+        source,
+        &[first, second, "INSERT INTO d.orders (id, c) VALUES (7, 1)"],
+    )
+    .await;
+    stop(&scenario, "OMS-APPLY-0003");
+    sql(destination, &[first, second]).await;
+    ends(0, &scenario, "project set p incremental.ddl=follow");
+    ends(0, &scenario, "project resume p --ddl-applied");
+    assert!(stop(&scenario, "OMS-APPLY-0003").contains("ADD c INT"));
+    assert!(ends(1, &scenario, "project set p incremental.ddl=stop").contains("cannot be turned off"));
+    ends(0, &scenario, "project resume p --ddl-applied --until monitoring");
+    let began = Instant::now();
+    while !ends(0, &scenario, "project logs p").contains("is replicated from") {
+        assert!(
+            began.elapsed() < Duration::from_secs(120),
+            "DDL replication does not begin"
+        );
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    sql(
+        source,
+        &[
+            "ALTER TABLE d.orders ADD e INT",
+            "INSERT INTO d.orders (id, e) VALUES (8, 1)",
+        ],
+    )
+    .await;
+    ends(0, &scenario, "project wait p");
+    assert_eq!(scenario.assert_equal("d", &["orders"]).await.unwrap(), 7);
+
+    sql(destination, &["DROP TABLE d.orders"]).await;
+    sql(
+        source,
+        &["UPDATE d.orders SET e = 2", "ALTER TABLE d.orders DROP c"],
+    )
+    .await;
+    follow_advice(&scenario, "OMS-DST-0009", "orders");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_logged_statement_and_a_dropped_table_of_a_project_with_rules() {
+    let scenario = scenario().await;
+    let source = &scenario.source;
+    sql(source, &["CREATE TABLE d.`o``ld` (id INT PRIMARY KEY)"]).await;
+    launch(&scenario, "rules: {include: ['d.*']}");
+    sql(
+        source,
+        &[
+            "SET SESSION binlog_format = STATEMENT",
+            "UPDATE d.orders SET state = 'text'",
+        ],
+    )
+    .await;
+    follow_advice(&scenario, "OMS-SRC-0007", "orders");
+    sql(
+        source,
+        &["DROP TABLE d.`o``ld`", "DELETE FROM d.orders WHERE id = 1"],
+    )
+    .await;
+    stop(&scenario, "OMS-APPLY-0003");
+    ends(0, &scenario, "project objects remove p --table d.`o``ld` --yes");
+    assert!(ends(0, &scenario, "project resume p --until verified").contains("2 rows in 1 table are equal"));
+    assert!(ends(0, &scenario, "project export p").contains("`d`.`o``ld`"));
+}
+
+async fn purge(source: &Server) {
+    let mut client = source.client().await.unwrap();
+    client.query_drop("FLUSH BINARY LOGS").await.unwrap();
+    let began = Instant::now();
+    while let [_, .., last] = client.query_strings("SHOW BINARY LOGS").await.unwrap().as_slice() {
+        assert!(
+            began.elapsed() < Duration::from_secs(120),
+            "the log is not purged"
+        );
+        client
+            .query_drop(&format!("PURGE BINARY LOGS TO '{}'", last[0]))
+            .await
+            .unwrap();
+    }
+}
+
+async fn goes_on_after_a_purge(source: ServerKind, destination: ServerKind, options: &str) {
+    let mut scenario = Scenario::start(source, destination).await.unwrap();
+    let tables = [
+        "CREATE DATABASE d",
+        "CREATE TABLE d.t (id INT PRIMARY KEY)",
+        "CREATE TABLE d.bag (n INT)",
+    ];
+    sql(&scenario.source, &tables).await;
+    sql(
+        &scenario.source,
+        &[
+            "INSERT INTO d.t VALUES (1), (2)",
+            "INSERT INTO d.bag VALUES (1), (1)",
+        ],
+    )
+    .await;
+    launch(&scenario, &format!("databases: [d]\n{options}"));
+    sql(&scenario.source, &["INSERT INTO d.t VALUES (3)"]).await;
+    ends(0, &scenario, "project wait p");
+    scenario.node.kill().unwrap();
+    sql(
+        &scenario.source,
+        &[
+            "DELETE FROM d.t WHERE id = 1",
+            "INSERT INTO d.bag VALUES (2)",
+            "ALTER TABLE d.t ADD v INT",
+        ],
+    )
+    .await;
+    purge(&scenario.source).await;
+    scenario.node.restart().await.unwrap();
+    stop(&scenario, "OMS-SRC-0008");
+    assert!(ends(1, &scenario, "project recopy p --table d.t --yes").contains("--all"));
+    sql(&scenario.destination, &["DROP TABLE d.t"]).await;
+    follow_advice(&scenario, "OMS-SRC-0008", "");
+    sql(
+        &scenario.source,
+        &["INSERT INTO d.t VALUES (4, 4)", "INSERT INTO d.bag VALUES (1)"],
+    )
+    .await;
+    ends(0, &scenario, "project wait p");
+    assert_eq!(scenario.assert_equal("d", &["t", "bag"]).await.unwrap(), 7);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_purged_log() {
+    goes_on_after_a_purge(ServerKind::MariaDb, ServerKind::SeekDb, "").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_purged_log_with_ddl_replication() {
+    goes_on_after_a_purge(
+        ServerKind::MariaDb,
+        ServerKind::MariaDb,
+        "incremental: {ddl: follow}",
+    )
+    .await;
+}

@@ -1,0 +1,239 @@
+//! Tables that are copied again or repaired inside their project. The argument is in `node/docs/design/recopy.md`.
+
+use oms_proto::{
+    meta::{Desired, ProjectRecord, QualifiedName, Recopy, ReportRecopy, SnapshotPosition, StartRecopy},
+    v1::{ComponentState, InterventionKind, Project, ProjectState, Step, StepKind, StepState},
+};
+use oms_types::{ComponentKind, codes};
+
+use crate::{
+    capabilities_of,
+    changes::{is_open, listed, quoted},
+    component_of,
+    project::{bump, resume},
+    state::{MetaState, Outcome, project_name, refuse},
+    steps::is_passed,
+    stops,
+    switchover::{forward_stopped, under_way},
+    verification,
+};
+
+fn state_of(project: &Project, kind: StepKind) -> Option<StepState> {
+    project.steps.iter().find(|s| s.kind() == kind).map(Step::state)
+}
+
+/// The project's recopy, as long as it has steps left before incremental synchronization.
+fn unfinished(record: &ProjectRecord) -> Option<&Recopy> {
+    let project = record.public.as_ref()?;
+    let copying = [StepKind::FullTransfer, StepKind::IndexTransfer];
+    let open = copying
+        .into_iter()
+        .filter_map(|kind| state_of(project, kind))
+        .any(|s| !is_passed(s));
+    record.recopy.as_ref().filter(|_| open)
+}
+
+/// What is done for a request: that, and what is left of the recopy before it.
+pub fn combined_recopy(record: &ProjectRecord, wanted: &Recopy) -> Recopy {
+    let imported = record.public.as_ref().is_some_and(|project| {
+        let done = |kind| state_of(project, kind).is_none_or(is_passed);
+        done(StepKind::FullTransfer) && done(StepKind::IndexTransfer)
+    });
+    let earlier = unfinished(record);
+    // After its preparation a recopy of all tables goes on by its receipts, as a first import does.
+    if wanted.all || earlier.is_some_and(|e| e.all && !e.prepared) {
+        return Recopy {
+            all: true,
+            ..Default::default()
+        };
+    }
+    let both = |tables: fn(&Recopy) -> &[QualifiedName]| {
+        let mut all = [tables(wanted), earlier.map(tables).unwrap_or_default()].concat();
+        all.sort_by(|a, b| (&a.database, &a.table).cmp(&(&b.database, &b.table)));
+        all.dedup();
+        all
+    };
+    let (emptied, mut repaired) = (both(|r| &r.emptied), both(|r| &r.repaired));
+    repaired.retain(|table| !emptied.contains(table));
+    Recopy {
+        emptied,
+        repaired,
+        partial: earlier.map_or(imported, |e| e.partial),
+        ..Default::default()
+    }
+}
+
+impl MetaState {
+    /// Why no table of the project can be copied again now, with the way out.
+    pub fn recopy_obstacle(&self, record: &ProjectRecord) -> Option<String> {
+        use ProjectState as S;
+        const NEW_PROJECT: &str = "release it and create it again (`omsnode project export` prints its spec)";
+        let project = record.public.as_ref()?;
+        let destination = self.data_source(&record.destination_id).map(capabilities_of);
+        Some(if !project.parent.is_empty() || record.keeps_log {
+            "it works for another project".to_owned()
+        } else if let Some(change) = project.changes.last().filter(|c| is_open(c)) {
+            format!(
+                "change {} of its objects is {}; wait for it, cancel it or abort it",
+                change.number,
+                change.state().name()
+            )
+        } else if ![S::Running, S::Suspend, S::Failed, S::Finished].contains(&project.state()) {
+            format!(
+                "the project is {}; this is possible in RUNNING, SUSPEND, FAILED, FINISHED",
+                project.state().name()
+            )
+        } else if destination.is_some_and(|d| d.messages) {
+            format!("messages cannot be taken back; to send all rows again, {NEW_PROJECT}")
+        } else if state_of(project, StepKind::FullTransfer).is_none() {
+            format!("the project has no full migration; to get one, {NEW_PROJECT}")
+        } else if !state_of(project, StepKind::TransferPrecheck).is_none_or(is_passed) {
+            "the project has not passed its precheck, so it has copied nothing".to_owned()
+        } else if forward_stopped(project) {
+            "the project has switched over: the destination has rows that the source lacks".to_owned()
+        } else if under_way(project).is_some() {
+            "the project switches over; cancel that first (`omsnode project switchover cancel`)".to_owned()
+        } else {
+            let other = project_name(self.way_back(project)?);
+            format!(
+                "project {other} replicates in the other direction, and rows that only the destination has would be lost; release it first"
+            )
+        })
+    }
+
+    pub(crate) fn start_recopy(&mut self, now: i64, c: &StartRecopy) -> Outcome {
+        let Some(record) = self.projects.get(&c.project) else {
+            return refuse(
+                codes::api::NOT_FOUND,
+                format!("project {} does not exist", c.project),
+            );
+        };
+        if let Some(obstacle) = self.recopy_obstacle(record) {
+            return refuse(codes::api::WRONG_STATE, obstacle);
+        }
+        let Some(wanted) = c
+            .recopy
+            .as_ref()
+            .filter(|r| r.all || !r.emptied.is_empty() || !r.repaired.is_empty())
+        else {
+            return refuse(codes::api::INVALID_ARGUMENT, "name the tables");
+        };
+        let recopy = combined_recopy(record, wanted);
+        let Some(record) = self.project_mut(&c.project) else {
+            return refuse(codes::api::INTERNAL, "the project is gone");
+        };
+        rewind(record, &recopy);
+        if recopy.all {
+            forget_log(record);
+        }
+        if let Some(project) = record.public.as_mut() {
+            note(project, wanted, now);
+        }
+        record.recopy = Some(recopy);
+        bump(record, now)
+    }
+
+    pub(crate) fn report_recopy(&mut self, now: i64, c: &ReportRecopy) -> Outcome {
+        let record = self.owned(&c.project, ComponentKind::FullImport, c.epoch)?;
+        // The first report counts: rows may have been copied since.
+        let Some(recopy) = record.recopy.as_mut().filter(|r| !r.prepared) else {
+            return Ok(0);
+        };
+        recopy.prepared = true;
+        if !c.position.is_empty() {
+            for table in &recopy.emptied {
+                join_at(&mut record.joined, table, &c.position);
+            }
+        }
+        bump(record, now)
+    }
+}
+
+fn join_at(joined: &mut Vec<SnapshotPosition>, table: &QualifiedName, position: &str) {
+    joined.retain(|j| j.table.as_ref() != Some(table));
+    joined.push(SnapshotPosition {
+        table: Some(table.clone()),
+        position: position.to_owned(),
+    });
+}
+
+/// A table that was copied again in a snapshot is synchronized from that snapshot on.
+pub(crate) fn note_snapshots(record: &mut ProjectRecord, snapshots: &[SnapshotPosition]) {
+    let Some(recopy) = &record.recopy else { return };
+    for snapshot in snapshots {
+        let is_joined = |table: &&QualifiedName| {
+            recopy.emptied.contains(table) || record.joined.iter().any(|j| j.table.as_ref() == Some(*table))
+        };
+        if let Some(table) = snapshot.table.as_ref().filter(is_joined) {
+            join_at(&mut record.joined, table, &snapshot.position);
+        }
+    }
+}
+
+/// Puts the steps back that the recopy needs, and stops their components under higher epochs.
+fn rewind(record: &mut ProjectRecord, recopy: &Recopy) {
+    if let Some(project) = record.public.as_mut() {
+        // Resuming after this error would accept the rows of all tables.
+        project.error = None;
+        project.safe_mode_until.clear();
+    }
+    resume(record);
+    verification::reset(record);
+    record.verified_tables.clear();
+    stops::forget_blocker(record);
+    let creates = recopy.all || !recopy.emptied.is_empty();
+    let repeated = |kind: StepKind| match kind {
+        StepKind::StructTransfer | StepKind::IndexTransfer => creates,
+        StepKind::TransferIncrLogPull => recopy.all,
+        StepKind::FullTransfer | StepKind::IncrTransfer => true,
+        _ => false,
+    };
+    let steps = record.public.iter_mut().flat_map(|project| &mut project.steps);
+    for step in steps.filter(|step| repeated(step.kind())) {
+        *step = Step {
+            kind: step.kind,
+            state: StepState::Init as i32,
+            ..Default::default()
+        };
+        let kind = component_of(step.kind()).map(ComponentKind::as_str);
+        for component in record
+            .components
+            .iter_mut()
+            .filter(|c| Some(c.kind.as_str()) == kind)
+        {
+            component.set_state(ComponentState::Stopped);
+            component.set_desired(Desired::Stop);
+            component.epoch = component.epoch.saturating_add(1);
+            component.error = None;
+            if recopy.all {
+                component.facts = None;
+            } else if let Some(facts) = &mut component.facts {
+                facts.caught_up = false;
+            }
+        }
+    }
+}
+
+/// Forgets all that refers to positions of the log so far.
+fn forget_log(record: &mut ProjectRecord) {
+    record.joined.clear();
+    record.log_start.clear();
+    record.ddl_decisions.clear();
+    record.stops = None;
+    record.existing_rows_accepted = false;
+}
+
+fn note(project: &mut Project, wanted: &Recopy, now: i64) {
+    if wanted.all {
+        stops::note(project, InterventionKind::Recopy, "all tables".to_owned(), now);
+    }
+    for (kind, tables) in [
+        (InterventionKind::Recopy, &wanted.emptied),
+        (InterventionKind::Repair, &wanted.repaired),
+    ] {
+        let names: Vec<String> = tables.iter().map(|t| quoted(&t.database, &t.table)).collect();
+        if !names.is_empty() {
+            stops::note(project, kind, listed(&names), now);
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! What stops incremental synchronization, and the decisions that get it past that.
+
+use oms_proto::{
+    meta::{ChangeProject, ProjectRecord, ReportBlocker},
+    v1::{Intervention, InterventionKind, Project, ProjectState},
+};
+use oms_types::{ComponentKind, codes};
+
+use crate::{
+    project::bump,
+    state::{MetaState, Outcome, refuse},
+};
+
+/// Interventions and decisions that are kept. The log has long passed older ones.
+const KEPT: usize = 1_000;
+
+impl MetaState {
+    pub(crate) fn report_blocker(&mut self, now: i64, c: &ReportBlocker) -> Outcome {
+        let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
+        record
+            .stops
+            .get_or_insert_default()
+            .blocker
+            .clone_from(&c.blocker);
+        bump(record, now)
+    }
+}
+
+fn push_bounded<T>(list: &mut Vec<T>, item: T) {
+    list.push(item);
+    list.drain(..list.len().saturating_sub(KEPT));
+}
+
+/// Notes what a user did, for `project show`.
+pub(crate) fn note(project: &mut Project, kind: InterventionKind, description: String, now: i64) {
+    let intervention = Intervention {
+        kind: kind as i32,
+        at_ms: now,
+        description,
+    };
+    push_bounded(&mut project.interventions, intervention);
+}
+
+/// Records the decision that comes with a resumption, if it has one. A refusal changes nothing.
+pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) -> Outcome {
+    let decisions = [
+        !c.safe_mode_until.is_empty(),
+        c.skip_transaction != 0,
+        c.ddl_applied,
+    ];
+    if decisions.into_iter().filter(|given| *given).count() > 1 {
+        let words = "safe mode, a skipped transaction and applied DDL exclude each other";
+        return refuse(codes::api::INVALID_ARGUMENT, words);
+    }
+    let Some(project) = record.public.as_mut() else {
+        return refuse(codes::api::INTERNAL, "the project's record is empty");
+    };
+    if !c.safe_mode_until.is_empty() {
+        refuse_needless_safe_mode(project)?;
+        project.safe_mode_until.clone_from(&c.safe_mode_until);
+    }
+    let blocker = record.stops.as_ref().and_then(|stops| stops.blocker.clone());
+    let blocker = blocker.filter(|_| project.state() == ProjectState::Failed);
+    if c.skip_transaction != 0 {
+        let blocker = match blocker {
+            Some(blocker) if blocker.transaction == c.skip_transaction => blocker,
+            Some(other) if other.transaction != 0 => {
+                let words = format!(
+                    "transaction {} stops the project; no other can be skipped",
+                    other.transaction
+                );
+                return refuse(codes::api::WRONG_STATE, words);
+            }
+            _ => {
+                return refuse(
+                    codes::api::WRONG_STATE,
+                    "no transaction stops the project; resume without skipping",
+                );
+            }
+        };
+        push_bounded(
+            &mut record.stops.get_or_insert_default().skipped,
+            blocker.transaction,
+        );
+        note(
+            project,
+            InterventionKind::TransactionSkipped,
+            blocker.description,
+            now,
+        );
+    } else if c.ddl_applied {
+        let Some(blocker) = blocker.filter(|b| !b.position.is_empty()) else {
+            let words =
+                "no DDL statement stops the project with OMS-APPLY-0003; resume without confirming one";
+            return refuse(codes::api::WRONG_STATE, words);
+        };
+        note(
+            project,
+            InterventionKind::DdlApplied,
+            blocker.description.clone(),
+            now,
+        );
+        push_bounded(&mut record.stops.get_or_insert_default().applied_ddl, blocker);
+    }
+    if let Some(stops) = &mut record.stops {
+        // A statement stays in the way until it is confirmed, also where the next run fails before it comes there.
+        stops
+            .blocker
+            .take_if(|blocker| c.ddl_applied || blocker.transaction != 0);
+    }
+    Ok(0)
+}
+
+/// Forgets what stopped the project: its tables change, and the next run finds out what stops it then.
+pub(crate) fn forget_blocker(record: &mut ProjectRecord) {
+    if let Some(stops) = &mut record.stops {
+        stops.blocker = None;
+    }
+}
+
+/// Safe mode hides what others wrote at the destination, so it is only for a project that has met such a row.
+fn refuse_needless_safe_mode(project: &Project) -> Outcome {
+    let [missing, exists] = [codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS].map(|code| code.as_str());
+    if project
+        .error
+        .as_ref()
+        .is_some_and(|e| e.code == missing || e.code == exists)
+    {
+        return Ok(0);
+    }
+    let words =
+        format!("safe mode is for a project that has failed with {missing} or {exists}; resume without it");
+    refuse(codes::api::WRONG_STATE, words)
+}

@@ -1,0 +1,114 @@
+//! Repeating the verification of a project.
+
+use oms_proto::{
+    meta::{Desired, ProjectRecord},
+    v1::{ComponentState, ProjectState, Step, StepKind, StepState, VerifyScope},
+};
+use oms_types::{ComponentKind, codes};
+
+use crate::{
+    state::{Outcome, refuse},
+    steps::is_passed,
+};
+
+/// From this feature level on, a FAILED project can be verified.
+pub(crate) const VERIFIES_FAILED: u32 = 7;
+
+/// Whether the project's verification was begun while it was FAILED, so without waiting for incremental synchronization.
+pub fn verifies_failed(record: &ProjectRecord) -> bool {
+    record.stops.as_ref().is_some_and(|stops| stops.verifies_failed)
+}
+
+/// Begins another verification. A FAILED project stays so. `fences`: the cluster raises the epoch for that.
+pub(crate) fn repeat(record: &mut ProjectRecord, scope: i32, fences: bool, now: i64) -> Outcome {
+    let Some(project) = record.public.as_mut() else {
+        return refuse(codes::api::INTERNAL, "the project's record is empty");
+    };
+    let failed = project.state() == ProjectState::Failed;
+    let is_verifier = |s: &Step| s.kind() == StepKind::FullVerifier;
+    let sync = [StepKind::TransferIncrLogPull, StepKind::IncrTransfer];
+    let stopped = |s: &Step| sync.contains(&s.kind());
+    let earlier = || project.steps.iter().take_while(|s| !is_verifier(s));
+    let unfinished = earlier()
+        .find(|s| !(is_passed(s.state()) || failed && stopped(s)))
+        .map(Step::kind);
+    let at_sync = earlier().any(|s| stopped(s) && s.state() != StepState::Finished);
+    let Some(step) = project.steps.iter_mut().find(|s| is_verifier(s)) else {
+        return refuse(codes::api::WRONG_STATE, "the project has no verification step");
+    };
+    if failed && let Some(kind) = unfinished {
+        let words = format!(
+            "the project has failed before the end of {}; resume it first",
+            kind.name()
+        );
+        return refuse(codes::api::WRONG_STATE, words);
+    }
+    if failed && (!at_sync || step.error.is_some() && step.error == project.error) {
+        return refuse(
+            codes::api::WRONG_STATE,
+            "the project is FAILED by its verification; resume it",
+        );
+    }
+    let has_ended = !matches!(
+        step.state(),
+        StepState::Init | StepState::Running | StepState::Skipped
+    );
+    if !failed && (unfinished.is_some() || !has_ended) {
+        let state = step.state().name();
+        let words = format!("the verification is {state}; it can be repeated once it has finished");
+        return refuse(codes::api::WRONG_STATE, words);
+    }
+    *step = Step {
+        kind: step.kind,
+        state: StepState::Running as i32,
+        started_at_ms: now,
+        ..Default::default()
+    };
+    if failed {
+        record.stops.get_or_insert_default().verifies_failed = true;
+    } else {
+        project.set_state(ProjectState::Running);
+    }
+    next_run(record, scope, fences);
+    Ok(0)
+}
+
+/// Voids the last verification: the next one begins when the steps before it are passed.
+pub(crate) fn reset(record: &mut ProjectRecord) {
+    if let Some(stops) = &mut record.stops {
+        stops.verifies_failed = false;
+    }
+    let Some(project) = record.public.as_mut() else {
+        return;
+    };
+    project.verification = None;
+    for step in project
+        .steps
+        .iter_mut()
+        .filter(|s| s.kind() == StepKind::FullVerifier)
+    {
+        *step = Step {
+            kind: step.kind,
+            state: StepState::Init as i32,
+            ..Default::default()
+        };
+    }
+    next_run(record, VerifyScope::All as i32, true);
+}
+
+fn next_run(record: &mut ProjectRecord, scope: i32, fences: bool) {
+    record.verify_run = record.verify_run.saturating_add(1);
+    record.verify_scope = scope;
+    for component in &mut record.components {
+        if component.kind == ComponentKind::FullVerification.as_str() {
+            component.set_state(ComponentState::Stopped);
+            component.set_desired(Desired::Stop);
+            component.error = None;
+            component.facts = None;
+            // A late report of the former run would end the new one before it began.
+            if fences {
+                component.epoch = component.epoch.saturating_add(1);
+            }
+        }
+    }
+}

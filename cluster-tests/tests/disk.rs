@@ -221,7 +221,8 @@ async fn disk_of_the_node_is_full() {
         log.contains("OMS-CLUSTER-0012") && log.contains("No space left"),
         "{log}"
     );
-    // Nothing starts half: without room it ends again, and says why.
+    // Nothing starts half: without room it ends again, and says why. Files that were closed may have given some back.
+    disk.fill();
     let refused = scenario.node.restart().await.unwrap_err().to_string();
     println!("{refused}");
     assert!(refused.contains("OMS-CLUSTER-0006"), "{refused}");
@@ -237,7 +238,7 @@ async fn disk_of_the_node_is_full() {
 async fn resume(scenario: &Scenario) {
     let request = ResumeProjectRequest {
         project: scenario.project.name.clone(),
-        safe_mode: false,
+        ..Default::default()
     };
     let mut client = scenario.node.projects().await.unwrap();
     client.resume_project(request).await.unwrap();

@@ -118,6 +118,7 @@ impl Place {
         let dir = &config.data_dir;
         let io = |e: std::io::Error| io_error(dir, &e);
         std::fs::create_dir_all(dir).map_err(io)?;
+        check_room(dir)?;
         let lock = std::fs::File::create(dir.join("lock")).map_err(io)?;
         lock.try_lock().map_err(|_| {
             let words = format!("{} is used by another omsnode process", dir.display());
@@ -518,6 +519,23 @@ fn refuse_removed(metadata: &Metadata) -> Result<(), DaemonError> {
 
 fn refused(e: RaftError) -> DaemonError {
     DaemonError::new(e.code(), e.to_string())
+}
+
+/// Refuses a full disk. The metadata may have room left in its own files, and would end the node some writes later.
+fn check_room(dir: &Path) -> Result<(), DaemonError> {
+    const LEAST_BYTES: u64 = 1 << 20;
+    // File systems without a size tell 0 for all numbers.
+    let disk = rustix::fs::statvfs(dir).ok().filter(|disk| disk.f_blocks > 0);
+    match disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)) {
+        Some(free) if free < LEAST_BYTES => {
+            let words = format!(
+                "{}: {free} bytes are free; a node needs 1 MiB to start",
+                dir.display()
+            );
+            Err(DaemonError::new(codes::cluster::DISK_FULL, words))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn io_error(dir: &Path, e: &std::io::Error) -> DaemonError {

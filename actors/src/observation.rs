@@ -23,6 +23,8 @@ pub struct Progress {
     pub lag_ms: Option<u64>,
     /// A Store: for how long what it has not read yet is kept at the source, where that tells.
     pub kept_ms: Option<u64>,
+    /// A Store: bytes of log that the source keeps for it, where that tells.
+    pub retained_bytes: Option<u64>,
     /// Source position reached, for people.
     pub position: String,
     /// Incremental synchronization: everything up to here is at the destination.

@@ -24,11 +24,11 @@ pub(crate) struct ConnectionArgs {
     /// Host name or address, with or without :PORT
     #[arg(long, requires = "kind")]
     host: Option<String>,
-    /// Port [default: 3306, for oceanbase 2881, for kafka that of brokers without one: 9092, for
+    /// Port [default: 3306, for oceanbase 2881, for postgres 5432, for kafka that of brokers without one: 9092, for
     /// rocketmq that of name servers without one: 9876]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// Account; for OceanBase with tenant and cluster: user@tenant#cluster [default: root, for kafka and
+    /// Account; for OceanBase with tenant and cluster: user@tenant#cluster [default: root, for postgres postgres, for kafka and
     /// rocketmq nobody]; of rocketmq the access key, whose secret key is the password
     #[arg(long)]
     user: Option<String>,
@@ -41,7 +41,7 @@ pub(crate) struct ConnectionArgs {
     /// File of PEM certificates that sign the server's [default: the usual roots]
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
-    /// Limits the selection of objects to this database
+    /// Limits the selection of objects to this database; of postgres the database to connect to
     #[arg(long)]
     database: Option<String>,
 }

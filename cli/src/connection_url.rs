@@ -26,6 +26,12 @@ impl ConnectionUrl {
             format!("a URL is KIND://USER:PASSWORD@HOST:PORT/DATABASE, where KIND is one of {kinds}")
         };
         let (scheme, rest) = text.split_once("://").ok_or_else(form)?;
+        // libpq takes both spellings.
+        let scheme = if scheme == "postgresql" {
+            "postgres"
+        } else {
+            scheme
+        };
         let kind = DataSourceKind::from_name(scheme).ok_or_else(form)?;
         let (account, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
         let (user, password) = account

@@ -151,6 +151,7 @@ pub(crate) fn step_progress(o: &Observation) -> StepProgress {
         },
         lag_ms: p.lag_ms,
         kept_ms: p.kept_ms,
+        retained_bytes: p.retained_bytes,
         position: p.position.clone(),
         detail: p.detail.clone(),
         retrying: p.retrying.as_ref().map(|r| ErrorInfo {

@@ -7,6 +7,7 @@ pub const CONNECTORS: Registry = Registry(&[
     &oms_mysql_control::MYSQL,
     &oms_mysql_control::MARIADB,
     &oms_oceanbase::OceanBaseConnector,
+    &oms_postgres::PostgresConnector,
     &oms_kafka::KafkaConnector,
     &oms_rocketmq::RocketmqConnector,
 ]);

@@ -15,6 +15,8 @@ pub struct ConnectionConventions {
     pub sasl: bool,
     /// Whether the host is a list of addresses, each of which may have its own port.
     pub host_list: bool,
+    /// Where a connection is to one database and projects select its schemas: the schema when none is named.
+    pub schema: Option<&'static str>,
 }
 
 impl DataSourceKind {
@@ -26,6 +28,7 @@ impl DataSourceKind {
             tls: TlsMode::Prefer,
             sasl: false,
             host_list: false,
+            schema: None,
         };
         let queue = |port, sasl| ConnectionConventions {
             port,
@@ -33,10 +36,16 @@ impl DataSourceKind {
             tls: TlsMode::Disable,
             sasl,
             host_list: true,
+            schema: None,
         };
         match self {
             Self::Unspecified | Self::Mysql | Self::Mariadb => database(3306),
             Self::Oceanbase => database(2881),
+            Self::Postgres => ConnectionConventions {
+                user: "postgres",
+                schema: Some("public"),
+                ..database(5432)
+            },
             Self::Kafka => queue(9092, true),
             Self::Rocketmq => queue(9876, false),
         }

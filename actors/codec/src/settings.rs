@@ -93,6 +93,8 @@ pub enum DbType {
     Mysql,
     /// OceanBase, in its MySQL mode.
     ObMysql,
+    /// PostgreSQL.
+    Postgresql,
 }
 
 impl DbType {
@@ -100,6 +102,7 @@ impl DbType {
         match self {
             Self::Mysql => "MYSQL",
             Self::ObMysql => "OB_MYSQL",
+            Self::Postgresql => "POSTGRESQL",
         }
     }
 
@@ -107,6 +110,7 @@ impl DbType {
         match self {
             Self::Mysql => "mysql",
             Self::ObMysql => "ob_mysql",
+            Self::Postgresql => "postgresql",
         }
     }
 }
@@ -232,7 +236,11 @@ impl Settings {
 
     /// What Debezium calls its connector for the source.
     pub(crate) fn connector(&self) -> &'static str {
-        if self.maria_db { "mariadb" } else { "mysql" }
+        match self.db_type {
+            DbType::Postgresql => "postgresql",
+            _ if self.maria_db => "mariadb",
+            _ => "mysql",
+        }
     }
 
     /// Whether messages can be written with them.

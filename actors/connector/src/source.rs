@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use oms_core::{
     CapturedTables, CatalogObject, ClaimToken, Failure, LoopFilter, Position, PrecheckItem, PrecheckPlan,
-    PrecheckSide, Source, SqlDialect, TableName, TableSchema,
+    PrecheckSide, ProjectId, Source, SqlDialect, TableName, TableSchema,
 };
 use oms_plan::MessageOrigin;
 use oms_schema::ConvertOptions;
@@ -17,6 +17,8 @@ use crate::{DataSource, DdlPorts};
 pub struct SourceOptions {
     /// Tells this reader from others at the server; the same after a restart and on another node. 0: it will not capture.
     pub reader_id: u32,
+    /// The project that reads: what a source keeps for a capture, such as a replication slot, is named after it.
+    pub project: Option<ProjectId>,
     /// The tables whose changes are needed.
     pub tables: CapturedTables,
     /// Row images that lack columns are delivered instead of refused.
@@ -33,6 +35,7 @@ impl Default for SourceOptions {
     fn default() -> Self {
         Self {
             reader_id: 0,
+            project: None,
             tables: CapturedTables::these([]),
             partial_rows: false,
             as_of: None,

@@ -20,6 +20,8 @@ pub struct Capabilities {
     pub as_of_reads: bool,
     /// Its DDL can be replicated (`incremental.ddl: follow`).
     pub ddl_replication: bool,
+    /// TRUNCATE is the only statement in its log, and is applied like a change of rows.
+    pub logs_truncate: bool,
     /// How omsnode's own writes are told from those of applications.
     pub loop_prevention: LoopPrevention,
     /// It lists its replicas with their lag (`full.max_replica_lag_seconds`).
@@ -40,6 +42,7 @@ impl Capabilities {
         shared_log: false,
         as_of_reads: false,
         ddl_replication: false,
+        logs_truncate: false,
         loop_prevention: LoopPrevention::None,
         replica_lag: false,
         write_freeze: false,

@@ -76,6 +76,8 @@ pub struct DdlContext {
     pub exact: bool,
     /// The statement begins a transaction whose rows follow (CREATE TABLE … SELECT).
     pub in_transaction: bool,
+    /// The tables that it empties, from a source with [`crate::Capabilities::logs_truncate`].
+    pub truncated: Vec<TableName>,
 }
 
 /// A change of one row. Rows hold all columns of the source table in its order; columns that a

@@ -71,7 +71,7 @@ pub use mapping::Mapping;
 pub use members::{enum_label, set_labels};
 pub use message_sink::{Message, MessageClaim, MessageProducer, MessageSink, PARTITION_NOTES, TopicPlan};
 pub use name::{ObjectKind, ObjectName, TableName};
-pub use position::{BinlogPosition, GtidState, Position, ScnPosition, ScnStatement};
+pub use position::{BinlogPosition, GtidState, LsnPosition, Position, ScnPosition, ScnStatement};
 pub use precheck::{
     PRECHECK_KEYS, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, PrecheckSteps, Projection,
     are_connected, listed,

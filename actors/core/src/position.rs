@@ -19,6 +19,8 @@ pub enum Position {
     /// Between two rounds of a source that is read by comparing its states. Boxed: it is rare, and would make each event of a
     /// log larger.
     Scn(Box<ScnPosition>),
+    /// In PostgreSQL's write-ahead log. Boxed, so that positions of other sources stay small.
+    Lsn(Box<LsnPosition>),
 }
 
 impl Position {
@@ -45,11 +47,18 @@ impl From<ScnPosition> for Position {
     }
 }
 
+impl From<LsnPosition> for Position {
+    fn from(at: LsnPosition) -> Self {
+        Self::Lsn(Box::new(at))
+    }
+}
+
 impl PartialOrd for Position {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         match (self, other) {
             (Self::Binlog(a), Self::Binlog(b)) => a.partial_cmp(b),
             (Self::Scn(a), Self::Scn(b)) => a.partial_cmp(b),
+            (Self::Lsn(a), Self::Lsn(b)) => a.partial_cmp(b),
             _ => None,
         }
     }
@@ -60,6 +69,35 @@ impl fmt::Display for Position {
         match self {
             Self::Binlog(p) => p.fmt(f),
             Self::Scn(p) => p.fmt(f),
+            Self::Lsn(p) => p.fmt(f),
+        }
+    }
+}
+
+/// A position in a write-ahead log: the transactions whose commit record begins before `lsn` are before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct LsnPosition {
+    /// The system identifier of the cluster.
+    pub system: u64,
+    /// The log sequence number.
+    pub lsn: u64,
+    /// So many parts of the transaction whose commit record begins at `lsn` are before it, too. TRUNCATE divides a transaction.
+    #[serde(default)]
+    pub part: u32,
+}
+
+impl PartialOrd for LsnPosition {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        (self.system == other.system).then(|| (self.lsn, self.part).cmp(&(other.lsn, other.part)))
+    }
+}
+
+impl fmt::Display for LsnPosition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "LSN {:X}/{:X}", self.lsn >> 32, self.lsn & 0xffff_ffff)?;
+        match self.part {
+            0 => Ok(()),
+            part => write!(f, " part {part}"),
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::{
 /// A database that rows are read from. Cheap to share; every method may be called at any time and
 /// from many places at once.
 ///
-/// Only [`Source::prepare`] and [`Source::release`] write to the source.
+/// Nothing here changes rows of the source; only [`Source::prepare`] and [`Source::release`] create and remove anything there.
 #[async_trait]
 pub trait Source: Send + Sync + std::fmt::Debug {
     /// The definitions of the tables, in the order asked for.
@@ -93,6 +93,11 @@ pub trait Source: Send + Sync + std::fmt::Debug {
         Ok(None)
     }
 
+    /// Bytes of log that the source keeps because of what [`Source::prepare`] created. `None`: it keeps none for this reader.
+    async fn retained_bytes(&self) -> Result<Option<u64>, Failure> {
+        Ok(None)
+    }
+
     /// Follows the log from a position. The position must lie between transactions.
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure>;
 
@@ -128,8 +133,14 @@ pub trait Capture: Send {
     async fn next(&mut self) -> Result<CapturedRecord, Failure>;
 
     /// Tells the source that everything up to here is durable on our side, if the source wants to
-    /// know (semi-synchronous replication, slots).
+    /// know (semi-synchronous replication).
     async fn acknowledge(&mut self, position: &Position) -> Result<(), Failure>;
+
+    /// Tells that no capture will ever begin before this position, because the destination has everything up to it. Only this may
+    /// advance a replication slot: what is merely acknowledged is lost with the Store's node. Does not wait.
+    fn confirm(&mut self, applied: &Position) {
+        let _ = applied;
+    }
 
     /// Whether a later capture from an earlier position gives the same transactions with the same positions. Only then may they
     /// be applied before they are durable on our side.

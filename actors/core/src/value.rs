@@ -36,6 +36,9 @@ pub enum Value<'a> {
     /// A signed span of time.
     Time(Duration),
     /// Characters, as bytes of the *column's* character set. CHAR carries no trailing spaces.
+    ///
+    /// In a column of another type: the source's text of a value that has no other form here, such as a numeric NaN. Whoever
+    /// cannot keep it as it is must refuse it.
     Text(&'a [u8]),
     /// Bytes. BINARY(n) carries all n of them, with trailing zeros.
     Bytes(&'a [u8]),

@@ -228,6 +228,7 @@ fn kind(kind: DefinitionKind) -> DdlKind {
 fn offset(position: &Position) -> u64 {
     match position {
         Position::Binlog(at) => at.offset,
+        Position::Lsn(at) => at.lsn,
         _ => 0,
     }
 }

@@ -23,6 +23,7 @@ mod store;
 mod store_log;
 mod switchover;
 mod topic_creation;
+mod truncation;
 
 pub use definitions::{DdlDecision, DdlEntry, EntryState, EntryStep, FollowedSelection, History, NewTables};
 pub use failed_change::FailedChange;

@@ -115,6 +115,7 @@ pub struct Store {
     start: OnceLock<Position>,
     recreates_log: Option<Live<bool>>,
     starts_at_present: bool,
+    applied: Option<Live<Option<Position>>>,
 }
 
 impl Store {
@@ -127,6 +128,7 @@ impl Store {
             start: OnceLock::new(),
             recreates_log: None,
             starts_at_present: false,
+            applied: None,
         }
     }
 
@@ -145,6 +147,13 @@ impl Store {
             starts_at_present,
             ..self
         }
+    }
+
+    /// The same, which tells its capture what incremental synchronization has noted as applied ([`oms_core::Capture::confirm`]).
+    #[must_use]
+    pub fn confirming(mut self, applied: Live<Option<Position>>) -> Self {
+        self.applied = Some(applied);
+        self
     }
 
     fn recreates_log(&self) -> bool {
@@ -183,6 +192,7 @@ impl Store {
         let (sender, mut receiver) = mpsc::channel::<Captured>(BATCH);
         let (acknowledge, mut acknowledged) = mpsc::channel::<Position>(1);
         let budget = Arc::new(Semaphore::new(IN_FLIGHT >> 10));
+        let mut confirm = interval(LOOK);
         let reading = async move {
             loop {
                 tokio::select! {
@@ -196,6 +206,11 @@ impl Store {
                             .map_err(|e| Failure::new(codes::store::IO, e.to_string()))?;
                         if sender.send((record, permit)).await.is_err() {
                             return Ok(());
+                        }
+                    }
+                    _ = confirm.tick(), if self.applied.is_some() => {
+                        if let Some(applied) = self.applied.as_ref().and_then(Live::now) {
+                            capture.confirm(&applied);
                         }
                     }
                     Some(position) = acknowledged.recv() => capture.acknowledge(&position).await?,
@@ -298,7 +313,7 @@ impl Store {
         Ok(())
     }
 
-    /// Shows for how long the source could go unread. It stops nothing that this cannot be told.
+    /// Shows for how long the source could go unread, and how much log it keeps. It stops nothing that this cannot be told.
     async fn tell_kept(&self, context: &Context, open_log: &OpenLog) -> Result<(), Failure> {
         let resume = open_log.log.resume_position().map_err(failure_of)?;
         let kept = match timeout(TELL, self.source.kept_for(&resume)).await {
@@ -310,7 +325,11 @@ impl Store {
             Err(_) => None,
         };
         let kept = kept.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
-        context.progress.update(|p| p.kept_ms = kept);
+        let retained = timeout(TELL, self.source.retained_bytes()).await;
+        let retained = retained.ok().and_then(Result::ok).flatten();
+        context
+            .progress
+            .update(|p| (p.kept_ms, p.retained_bytes) = (kept, retained));
         Ok(())
     }
 
@@ -350,9 +369,15 @@ impl Behavior for Store {
             self.start.get_or_init(|| present);
         }
         let start = settings.start.as_ref().or(self.start.get());
+        // A slot may have been advanced to what was noted since this Store was built.
+        let applied = self
+            .applied
+            .as_ref()
+            .and_then(Live::now)
+            .or_else(|| settings.applied.clone());
         let needed = match &settings.readers {
             Some(readers) => readers.now().positions()?,
-            None => settings.applied.as_ref().or(start).cloned().into_iter().collect(),
+            None => applied.as_ref().or(start).cloned().into_iter().collect(),
         };
         let (mut log, mut log_id) = store_log::open(settings, &needed, &*self.source, &context.log).await?;
         if self.recreates_log() {

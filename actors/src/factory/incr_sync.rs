@@ -5,11 +5,14 @@ use std::{sync::Arc, time::Duration};
 use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, TableName, codes};
 use oms_plan::{
-    facts, mappings,
+    all_mappings, facts, mappings,
     options::{conflicts::conflict_rule, incremental},
     position, table_name, transformed, transforms,
 };
-use oms_proto::meta::{ComponentFacts, ProjectRecord};
+use oms_proto::{
+    meta::{ComponentFacts, ProjectRecord},
+    v1::ProjectSpec,
+};
 
 use super::{Assignment, ddl, reconciling, shared_log};
 use crate::{
@@ -41,6 +44,12 @@ impl Assignment<'_> {
         .leaving_out(left_out)
         .after(interventions(project)?)
         .diagnosing(dialect)
+        .truncating(
+            source
+                .capabilities()
+                .logs_truncate
+                .then(|| sole_writers(project, spec)),
+        )
         .cascading(cascade_scope(spec, &project.selection))
         .reconciling(reconciling::how(self.metadata(), id, source, project))
         .counting_loops(Arc::new(move || filter.transactions()));
@@ -143,4 +152,21 @@ fn interventions(project: &ProjectRecord) -> Result<Interventions, Failure> {
             .extend(table.zip(position(Some(&joined.position))?));
     }
     Ok(interventions)
+}
+
+/// The tables whose destination holds exactly their rows.
+fn sole_writers(project: &ProjectRecord, spec: &ProjectSpec) -> Vec<TableName> {
+    let (all, shapes) = (all_mappings(project), transforms(spec, &project.selection));
+    let sole = all.iter().filter(|table| {
+        let has_all_changes = shapes
+            .get(&table.source)
+            .is_none_or(|shape| shape.changes.is_all());
+        let is_alone = all
+            .iter()
+            .filter(|other| other.destination == table.destination)
+            .count()
+            == 1;
+        has_all_changes && is_alone && spec.conflicts.is_none()
+    });
+    sole.map(|table| table.source.clone()).collect()
 }

@@ -91,6 +91,7 @@ impl Assignment<'_> {
     fn source_options(&self, reader: &str) -> SourceOptions {
         SourceOptions {
             reader_id: server_id(reader),
+            project: Some(self.id.project().clone()),
             partial_rows: applies_partial_rows(&self.spec),
             ..SourceOptions::default()
         }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use oms_connector::SourceOptions;
-use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention};
+use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, ProjectId};
 use oms_plan::{captured_tables, facts, log_family, options::incremental, position};
 
 use super::{Assignment, reconciling, shared_log};
-use crate::{Behavior, SharedStore, Store, StoreSettings};
+use crate::{Behavior, Live, Metadata, SharedStore, Store, StoreSettings};
 
 impl Assignment<'_> {
     pub(super) fn store(&self) -> Result<Arc<dyn Behavior>, Failure> {
@@ -55,10 +55,21 @@ impl Assignment<'_> {
             )));
         }
         let restarts = project.recopy.as_ref().is_some_and(|recopy| recopy.all);
-        let store = Store::new(source, log_registry, settings).starting_at_present(restarts);
+        let store = Store::new(source, log_registry, settings)
+            .starting_at_present(restarts)
+            .confirming(noted_as_applied(self.metadata(), id));
         Ok(Arc::new(match capabilities.as_of_reads {
             true => store.recreating_log(reconciling::is_wanted(self.metadata(), id)),
             false => store,
         }))
     }
+}
+
+/// Where a Store on another node would begin.
+fn noted_as_applied(metadata: Metadata, project: &ProjectId) -> Live<Option<Position>> {
+    let project = project.to_string();
+    Live::new(move || {
+        let state = metadata.state().ok()?;
+        Position::decode(&facts(state.project(&project)?, ComponentKind::IncrSync)?.applied).ok()
+    })
 }

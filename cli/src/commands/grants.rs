@@ -43,7 +43,7 @@ pub(crate) struct GrantsArgs {
     /// The account, which must exist: NAME or NAME@HOST; for OceanBase without its tenant
     #[arg(long, default_value = "oms")]
     user: String,
-    /// A database that moves, by its name at this end; may be repeated
+    /// A database that moves, by its name at this end (of postgres: a schema); may be repeated
     #[arg(long, required = true)]
     database: Vec<String>,
     /// The project's steps, between commas

@@ -66,6 +66,9 @@ fn text_of(p: &StepProgress, filled: Option<u16>, total_rows: u64) -> String {
     if let Some(lag) = p.lag_ms {
         parts.push(format!("lag {}", duration_ms(lag)));
     }
+    if let Some(retained) = p.retained_bytes {
+        parts.push(format!("source retains {}", bytes(retained)));
+    }
     if let Some(kept) = p.kept_ms {
         parts.push(format!("kept for {}", duration_ms(kept)));
     }

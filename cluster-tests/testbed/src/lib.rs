@@ -29,7 +29,7 @@ pub use load::{LOAD_TABLES, Load, LoadCounters, LoadOptions};
 pub use node::{Admission, Answer, CorpusRun, OmsNode, ProjectClient, Scenario, data_source_kind};
 pub use port::PortLease;
 pub use server::{
-    Debezium, KafkaCluster, Listener, RocketmqCluster, RocketmqRelease, Role, SchemaRegistry, Server,
-    ServerKind, ServerOptions, servers_folder,
+    Debezium, KafkaCluster, Listener, Postgres, PostgresClient, RocketmqCluster, RocketmqRelease, Role,
+    SchemaRegistry, Server, ServerKind, ServerOptions, servers_folder,
 };
 pub use sysbench::{Sysbench, SysbenchLoad};

@@ -1,7 +1,7 @@
 //! The items that there are.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 46] = [
+pub const PRECHECK_KEYS: [&str; 48] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
@@ -18,12 +18,14 @@ pub const PRECHECK_KEYS: [&str; 46] = [
     "DB_GENERATED_KEY",
     "DB_INCR_LOG",
     "DB_INCR_START",
+    "DB_LONG_TRANSACTION",
     "DB_LOWER_CASE_TABLE_NAMES",
     "DB_MAX_ALLOWED_PACKET",
     "DB_MERGED_KEYS",
     "DB_MERGED_TABLES",
     "DB_MYSQL_SHOW_VIEW_PRIVILEGE",
     "DB_NO_FOREIGN_KEY",
+    "DB_REPLICA_IDENTITY",
     "DB_SCHEMA_CONVERSION",
     "DB_SERVICE_STATUS",
     "DB_SQL_MODE",

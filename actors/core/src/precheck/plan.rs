@@ -34,6 +34,8 @@ pub struct PrecheckPlan {
     pub merges: bool,
     /// Tables without transactions and without a key may be locked while they are copied.
     pub locks_keyless_tables: bool,
+    /// Source tables whose changes must carry the whole row before: for filters, conflict rules and messages.
+    pub needs_old_rows: Vec<TableName>,
     /// How tables of the source are seen: with the columns that are chosen of them.
     pub seen: Projection,
 }

@@ -13,7 +13,8 @@ use super::{
     source_log::{all_rows, bytes_of, events, in_time, multiset, parts, records, rest_of, split_at, text},
 };
 use crate::{
-    ErrorCode, Failure, GtidState, LogEvent, Position, RecordFlags, Row, Source, TableMap, TableName, codes,
+    BinlogPosition, ErrorCode, Failure, GtidState, LogEvent, LsnPosition, Position, RecordFlags, Row, Source,
+    TableMap, TableName, codes,
 };
 
 pub use super::source_rows::{
@@ -314,17 +315,27 @@ pub async fn idle_captures_yield_heartbeats(bed: &dyn SourceBed) {
     let mut rests = Vec::new();
     for number in 0..2 {
         let before = now(source.as_ref()).await;
+        let asked = std::time::Instant::now();
         let heartbeat = loop {
             let waited = tokio::time::timeout(Duration::from_secs(30), capture.next()).await;
             let record = waited.expect("a heartbeat in time").expect("a record");
-            if record.flags.has(RecordFlags::HEARTBEAT) {
+            if !record.flags.has(RecordFlags::HEARTBEAT) {
+                assert!(record.flags.has(RecordFlags::CONTEXT), "{:?}", record.flags);
+                continue;
+            }
+            let position = record.position.as_ref().expect("a heartbeat tells a position");
+            assert!(*position >= start, "{position} after {start}");
+            // Some servers write to their log by themselves, after a heartbeat was sent.
+            if *position >= before {
                 break record;
             }
-            assert!(record.flags.has(RecordFlags::CONTEXT), "{:?}", record.flags);
+            assert!(
+                asked.elapsed() < Duration::from_secs(60),
+                "{position} stays before {before}"
+            );
         };
         assert!(heartbeat.payload.is_empty());
         let position = heartbeat.position.expect("a heartbeat tells a position");
-        assert!(position >= before, "{position} after {before}");
         bed.commit(&[insert(&table, &row(number, "t"))]).await;
         let end = now(source.as_ref()).await;
         let followed = rest_of(capture.as_mut(), &end).await;
@@ -444,23 +455,10 @@ pub async fn positions_that_cannot_be_read_are_refused(bed: &dyn SourceBed) {
     for position in [&start, &end] {
         source.check_position(position).await.expect("what is there");
     }
-    let Position::Binlog(foreign) = end.clone() else {
-        panic!("{end} is no position of a binary log");
-    };
-    let mut foreign = std::sync::Arc::unwrap_or_clone(foreign);
-    // With GTIDs another server may know where to go on.
-    foreign.gtid = GtidState::None;
-    let mut beyond = foreign.clone();
-    foreign.server = "another server".into();
-    beyond.offset += 1 << 24;
-    refused_with(
-        source.check_position(&Position::from(foreign)).await,
-        codes::src::SERVER_CHANGED,
-    );
-    refused_with(
-        source.check_position(&Position::from(beyond)).await,
-        codes::src::LOG_PURGED,
-    );
+    let (foreign, beyond) = unreadable(&end);
+    refused_with(source.check_position(&foreign).await, codes::src::SERVER_CHANGED);
+    refused_with(source.check_position(&beyond).await, codes::src::LOG_PURGED);
+
     bed.purge().await;
     refused_with(source.check_position(&start).await, codes::src::LOG_PURGED);
     let reading = async { source.open_capture(&start).await?.next().await };
@@ -470,4 +468,42 @@ pub async fn positions_that_cannot_be_read_are_refused(bed: &dyn SourceBed) {
     bed.commit(&[insert(&table, &row(2, "t"))]).await;
     let end = now(source.as_ref()).await;
     assert!(!records(source.as_ref(), &later, &end).await.is_empty());
+}
+
+/// The position at another server, and one far behind it.
+fn unreadable(end: &Position) -> (Position, Position) {
+    match end {
+        Position::Binlog(at) => {
+            // With GTIDs another server may know where to go on.
+            let at = BinlogPosition {
+                gtid: GtidState::None,
+                ..BinlogPosition::clone(at)
+            };
+            let foreign = BinlogPosition {
+                server: "another server".into(),
+                ..at.clone()
+            };
+            (
+                foreign.into(),
+                BinlogPosition {
+                    offset: at.offset + (1 << 24),
+                    ..at
+                }
+                .into(),
+            )
+        }
+        Position::Lsn(at) => (
+            LsnPosition {
+                system: at.system ^ 1,
+                ..**at
+            }
+            .into(),
+            LsnPosition {
+                lsn: at.lsn + (1 << 32),
+                ..**at
+            }
+            .into(),
+        ),
+        Position::Scn(_) => panic!("{end} is no position of a log"),
+    }
 }

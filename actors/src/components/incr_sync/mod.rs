@@ -26,6 +26,7 @@ use super::{
     manual_ddl::DdlPosition,
     plural::counted,
     reconciled_log::{ReconciledLog, Reconciling},
+    truncation::Truncation,
 };
 use crate::{Behavior, Completion, Context, Facts};
 
@@ -108,6 +109,7 @@ pub struct IncrSync {
     loops: Option<LoopCount>,
     reconciling: Option<Reconciling>,
     cascades: Option<CascadeScope>,
+    truncation: Option<Arc<Truncation>>,
     failure_memory: FailureMemory,
     interventions: Interventions,
     dialect: Option<Arc<dyn SqlDialect>>,
@@ -134,6 +136,7 @@ impl IncrSync {
             loops: None,
             reconciling: None,
             cascades: None,
+            truncation: None,
             failure_memory: FailureMemory::default(),
             interventions: Interventions::default(),
             dialect: None,
@@ -174,6 +177,14 @@ impl IncrSync {
     #[must_use]
     pub fn diagnosing(self, dialect: Option<Arc<dyn SqlDialect>>) -> Self {
         Self { dialect, ..self }
+    }
+
+    /// The same, which applies TRUNCATE of these tables and stops at that of others. `None`: the source does not tell TRUNCATE
+    /// from other DDL.
+    #[must_use]
+    pub fn truncating(mut self, tables: Option<Vec<TableName>>) -> Self {
+        self.truncation = tables.map(|tables| Arc::new(Truncation::new(tables, &self.settings)));
+        self
     }
 
     /// Tells in its progress what the source leaves out.

@@ -82,6 +82,25 @@ impl IncrSync {
         ))
     }
 
+    /// What deals with the statements of a run, under its claim.
+    fn ddl_handler(
+        &self,
+        round: &Round,
+        replication: Option<&Replication>,
+        manual: &Arc<ManualDdl>,
+    ) -> Arc<dyn DdlHandler> {
+        match (replication, &self.truncation) {
+            (Some(Replication { follower, list }), _) => {
+                follower.renew(round.claim.clone());
+                list.clone()
+            }
+            (None, Some(truncation)) => {
+                Arc::new(truncation.under(round.claim.clone(), round.pairs.clone(), manual.clone()))
+            }
+            (None, None) => manual.clone(),
+        }
+    }
+
     /// Refuses to pass DDL that was applied by hand if rows after it would be read with a later definition.
     async fn check_manual_ddl(
         &self,
@@ -114,7 +133,7 @@ impl IncrSync {
         context: &Context,
         (failure, failed): (Failure, &Synchronizer),
         mut plan: SyncPlan,
-        (ddl, replication): (Arc<dyn DdlHandler>, Option<&Replication>),
+        (manual, replication): (&Arc<ManualDdl>, Option<&Replication>),
     ) -> Failure {
         let Some(dialect) = self.dialect.as_deref().filter(|_| is_about_a_row(&failure)) else {
             return failure;
@@ -127,9 +146,7 @@ impl IncrSync {
             .map_or(0, |w| w.applied);
         let diagnosing = async {
             let round = self.claim(context, plan.tables.clone()).await?;
-            if let Some(replication) = replication {
-                replication.follower.renew(round.claim.clone());
-            }
+            let ddl = self.ddl_handler(&round, replication, manual);
             if plan.stop_at.is_none() {
                 plan.stop_at = Some(self.source.current_position().await?);
             }
@@ -191,17 +208,13 @@ impl IncrSync {
             };
             let pairs = with_reproduced_keys(pairs, &*self.source, self.cascades.as_ref()).await?;
             let round = self.claim(context, pairs.clone()).await?;
-            let ddl: Arc<dyn DdlHandler> = match &replication {
-                Some(Replication { follower, list }) => {
-                    follower.renew(round.claim.clone());
-                    list.report().await?;
-                    list.clone()
-                }
-                None => {
-                    self.check_manual_ddl(context, &manual, &round).await?;
-                    manual.clone()
-                }
-            };
+            let ddl = self.ddl_handler(&round, replication.as_ref(), &manual);
+            match &replication {
+                Some(replication) => replication.list.report().await?,
+                // A log that has only TRUNCATE describes its own rows.
+                None if self.truncation.is_some() => {}
+                None => self.check_manual_ddl(context, &manual, &round).await?,
+            }
             let stop_at = match &settings.settle {
                 None => None,
                 Some(settle) => {
@@ -219,14 +232,12 @@ impl IncrSync {
                 Some(before) => before.succeeded_by(plan.clone()),
                 None => Synchronizer::new(plan.clone(), config.clone()),
             };
-            let next = next
-                .following(ddl.clone())
-                .remembering(self.failure_memory.clone());
+            let next = next.following(ddl).remembering(self.failure_memory.clone());
             let list = replication.as_ref().map(|replication| &*replication.list);
             let end = match self.round(context, &next, round, list, &mut caught_up).await {
                 Ok(end) => end,
                 Err(failure) => {
-                    let ddl = (ddl, replication.as_ref());
+                    let ddl = (&manual, replication.as_ref());
                     return Err(Box::pin(self.diagnose(context, (failure, &next), plan, ddl)).await);
                 }
             };

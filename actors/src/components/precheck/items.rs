@@ -94,8 +94,21 @@ fn plan(spec: &ProjectSpec, selection: &[SelectedObject], now_us: i64) -> Preche
         objects.filter_map(pair).collect()
     };
     let incr = has_step(spec, StepKind::IncrTransfer);
+    let (tables, shapes): (Vec<(TableName, TableName)>, _) = (pairs(false), transforms(spec, selection));
+    let needs_old_rows = |table: &&TableName| {
+        let reads_values = shapes
+            .get(*table)
+            .is_some_and(|shape| !shape.columns_read().is_empty());
+        reads_values || spec.publishes() || spec.conflicts.is_some()
+    };
     PrecheckPlan {
-        tables: pairs(false),
+        needs_old_rows: tables
+            .iter()
+            .map(|(table, _)| table)
+            .filter(needs_old_rows)
+            .cloned()
+            .collect(),
+        tables,
         views: pairs(true),
         steps: PrecheckSteps {
             schema: has_step(spec, StepKind::StructTransfer),

@@ -57,6 +57,7 @@ impl Ends {
         let has_markers = self.source.capabilities().loop_prevention == LoopPrevention::LogMarker;
         let source = self.source.as_source()?.source(SourceOptions {
             reader_id: server_id(&self.id.to_string()),
+            project: Some(self.id.project().clone()),
             tables: captured_tables(record),
             partial_rows: applies_partial_rows(&spec_of(record)),
             loop_filter: has_markers.then(|| LoopFilter::of(self.id.project())),

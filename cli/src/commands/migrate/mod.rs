@@ -22,7 +22,7 @@ pub(crate) struct MigrateArgs {
     source: String,
     /// The same of the database that is written; a DATABASE here is the new name of the only one that moves
     destination: String,
-    /// A database that moves, beside that of the source's URL; may be repeated
+    /// A database that moves, beside that of the source's URL; of postgres a schema [default: public]; may be repeated
     #[arg(long)]
     database: Vec<String>,
     /// Copy and verify only, for a source that is not written to or has no binary log

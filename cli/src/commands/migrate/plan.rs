@@ -30,7 +30,12 @@ impl Migration {
         let mut source = read("source", &arguments.source)?;
         let mut destination = read("destination", &arguments.destination)?;
         let mut names = arguments.database.clone();
-        names.push(std::mem::take(&mut source.0.database));
+        let usual_schema = source.0.kind().conventions().schema;
+        match usual_schema {
+            None => names.push(std::mem::take(&mut source.0.database)),
+            Some(schema) if names.is_empty() => names.push(schema.to_owned()),
+            Some(_) => {}
+        }
         names.retain(|name| !name.is_empty());
         names.sort();
         names.dedup();
@@ -44,8 +49,12 @@ impl Migration {
             return Err(CliError::Usage(words.to_owned()));
         }
         let databases = names.into_iter().map(|name| DatabaseSelection {
+            // The default schema stands for its database, whose name says more.
+            rename_to: match rename_to.is_empty() && Some(name.as_str()) == usual_schema {
+                true => source.0.database.clone(),
+                false => rename_to.clone(),
+            },
             name,
-            rename_to: rename_to.clone(),
             ..DatabaseSelection::default()
         });
         let spec = ProjectSpec {

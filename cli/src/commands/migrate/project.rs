@@ -147,6 +147,7 @@ async fn register(context: &Context, end: End, is_used: bool) -> Result<(), CliE
             c.kind,
             c.host.clone(),
             c.port,
+            c.database.clone(),
             c.user.split_once('@').map(|(_, tenant)| tenant.to_owned()),
         )
     };

@@ -7,6 +7,7 @@ mod launch;
 mod mariadb;
 mod mysql;
 mod options;
+mod postgres;
 pub(crate) mod process;
 mod registry;
 mod rocketmq;
@@ -28,6 +29,7 @@ pub use debezium::Debezium;
 pub use kafka::{KafkaCluster, Listener};
 pub use kind::{ServerKind, servers_folder};
 pub use options::{Role, ServerOptions};
+pub use postgres::{Postgres, PostgresClient};
 pub use registry::SchemaRegistry;
 pub use rocketmq::{RocketmqCluster, RocketmqRelease};
 

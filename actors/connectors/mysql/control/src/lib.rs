@@ -7,6 +7,7 @@
 mod catalog;
 mod database;
 mod ddl;
+mod family_destination;
 mod grants;
 mod loop_test;
 mod member;
@@ -22,6 +23,8 @@ mod traits;
 mod write_freeze;
 
 pub use database::open;
+pub use family_destination::{FamilyDestination, ForeignSource};
 pub use grants::grants;
 pub use member::{FamilyMember, is_system_database};
 pub use mysql::{MARIADB, MYSQL, MysqlConnector};
+pub use schema::api_object;

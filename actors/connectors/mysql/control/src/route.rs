@@ -15,7 +15,7 @@ use crate::{
     database::FamilyDatabase,
     precheck,
     schema::{self, SchemaPlanning},
-    schema_check::ProjectSchemaCheck,
+    schema_check::{CheckedSource, ProjectSchemaCheck},
     switchover::Ends,
 };
 
@@ -55,7 +55,7 @@ impl Route for FamilyRoute {
 
     fn schema_check(&self, project: &ProjectRecord) -> Arc<dyn SchemaCheck> {
         Arc::new(ProjectSchemaCheck::new(
-            &self.source.endpoint,
+            CheckedSource::Family(self.source.endpoint.clone()),
             &self.destination.endpoint,
             project,
         ))

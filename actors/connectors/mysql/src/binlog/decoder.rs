@@ -395,6 +395,7 @@ impl BinlogDecoder {
             }
         }
         let mut context = DdlContext {
+            truncated: Vec::new(),
             sql_mode: read.sql_mode,
             server_collation: event.session.server_collation,
             explicit_timestamps: event.session.explicit_timestamps,

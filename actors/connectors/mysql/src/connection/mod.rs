@@ -8,6 +8,7 @@ mod reach;
 mod server_info;
 mod session;
 
+pub use crate::wire::tls_configuration;
 pub use endpoint::{Endpoint, Side, TlsMode};
 pub use failure::failure;
 pub(crate) use failure::{Meaning, io_meaning};

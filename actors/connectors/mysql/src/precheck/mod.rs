@@ -14,5 +14,5 @@ mod visibility;
 pub use flashback::undo_retention;
 pub use grants::{GrantLine, GrantScope, Grants};
 pub use privileges::account_name;
-pub use run::{run, run_source};
+pub use run::{run, run_destination, run_source};
 pub use visibility::{HiddenPrograms, PROGRAMS_KEY, hidden_programs};

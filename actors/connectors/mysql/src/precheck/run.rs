@@ -1,7 +1,7 @@
 //! All items of one project.
 
 use mysql_async::Conn;
-use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide};
+use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, TableSchema};
 
 use super::{
     flashback, foreign_keys,
@@ -29,6 +29,23 @@ pub async fn run_source(source: &Endpoint, plan: &PrecheckPlan) -> Vec<PrecheckI
             PrecheckSide::Source,
             "there is no connection",
         );
+    }
+    ledger.into_items()
+}
+
+/// As [`run`], for a source of another family that has these tables: only what the destination must be.
+pub async fn run_destination(
+    destination: &Endpoint,
+    plan: &PrecheckPlan,
+    tables: Vec<TableSchema>,
+) -> Vec<PrecheckItem> {
+    let mut ledger = Ledger::default();
+    if let Some((mut conn, end)) = open(destination, Side::Destination, plan, &mut ledger).await {
+        let found = objects::SourceObjects { tables };
+        if let Err(e) = check_destination(&mut conn, &end.info, plan, &found, &mut ledger).await {
+            ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Destination, &e);
+        }
+        close(conn).await;
     }
     ledger.into_items()
 }

@@ -19,6 +19,8 @@ const KIND: Unfit = Unfit("values of the source column's type have no exact form
 const RANGE: Unfit = Unfit("out of the range of the destination's type");
 const DIGITS: Unfit = Unfit("more digits than the destination's type holds");
 const LONG: Unfit = Unfit("longer than the destination's type allows");
+const SPECIAL: Unfit =
+    Unfit("NaN, an infinity, or beyond the digits, years or dimensions that the destination has");
 const MEMBER: Unfit = Unfit("not a member of the destination's ENUM or SET");
 const CHARACTER: Unfit = Unfit("bytes that are no characters of the source column's character set");
 const PADDING: Unfit = Unfit("the destination's fixed length would change trailing spaces or zeros");
@@ -91,6 +93,14 @@ pub(crate) fn write_as<F: Form>(
             F::moment(out, |out| literal::time(out, v, *fraction));
         }
         (Value::Text(v), ColumnType::Json) => document::<F>(out, column, &as_utf8(column, v)?, true),
+        // How a source gives what the type of its column has no value for.
+        (
+            Value::Text(_),
+            ColumnType::Decimal { .. }
+            | ColumnType::Date
+            | ColumnType::DateTime { .. }
+            | ColumnType::Geometry { .. },
+        ) if column.from.charset().is_none() => return Err(SPECIAL),
         (Value::Text(v), _) => text::<F>(out, column, v)?,
         (Value::Bytes(v), to) => binary::<F>(out, v, to)?,
         (Value::Json(v), ColumnType::Json) => document::<F>(out, column, v, false),

@@ -36,28 +36,32 @@ impl Stream {
         };
         let name = ServerName::try_from(endpoint.host.clone())
             .map_err(|e| io::Error::new(io::ErrorKind::InvalidInput, e))?;
-        let connector = TlsConnector::from(Arc::new(configuration(endpoint)?));
+        let connector = TlsConnector::from(Arc::new(tls_configuration(endpoint.tls, &endpoint.tls_ca_pem)?));
         Ok(Self::Encrypted(Box::new(connector.connect(name, tcp).await?)))
     }
 }
 
-fn configuration(endpoint: &Endpoint) -> io::Result<ClientConfig> {
+/// What a client checks of a server in this mode; `ca_pem` as [`Endpoint::tls_ca_pem`].
+///
+/// # Errors
+/// When `ca_pem` holds no certificate that can be read.
+pub fn tls_configuration(mode: TlsMode, ca_pem: &str) -> io::Result<ClientConfig> {
     let wrong = |e: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidInput, e.to_string());
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(|e| wrong(&e))?;
-    if endpoint.tls != TlsMode::Verify {
+    if mode != TlsMode::Verify {
         return Ok(builder
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)))
             .with_no_client_auth());
     }
     let mut roots = RootCertStore::empty();
-    if endpoint.tls_ca_pem.trim().is_empty() {
+    if ca_pem.trim().is_empty() {
         roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
     } else {
-        for certificate in CertificateDer::pem_slice_iter(endpoint.tls_ca_pem.as_bytes()) {
+        for certificate in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
             let certificate = certificate.map_err(|e| wrong(&format!("{e:?}")))?;
             roots.add(certificate).map_err(|e| wrong(&e))?;
         }

@@ -10,3 +10,4 @@ mod auth;
 mod client;
 
 pub(crate) use client::{Client, Outcome, Parameters};
+pub use encryption::tls_configuration;

@@ -45,4 +45,7 @@ area! {
         "The source does not log the rows that CASCADE and SET NULL change. They are found at the destination from the changes of their parents, \
          which needs both tables in the project with the key's columns, and the parent with all its rows.",
         "Select the parent without a filter, or leave the child table out. If the key never acts, or the children may stay as they are, add DB_NO_FOREIGN_KEY to `precheck.skip` and resume.";
+    NOT_POSTGRES = "OMS-DST-0015", StopAndAsk, "this port does not speak the PostgreSQL protocol",
+        "The answer of the server is not one of PostgreSQL.",
+        "Check the port and the kind of the data source.";
 }

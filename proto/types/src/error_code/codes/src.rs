@@ -23,8 +23,8 @@ area! {
         "binlog_format is STATEMENT or MIXED, or a statement that may change a migrated table, itself or through a trigger, view or function, was logged as text.",
         "If the message names a GRANT, run it and resume. Otherwise set binlog_format=ROW for all sessions at the source, then copy the tables that the statement changed again: `omsnode project recopy PROJECT --table DB.TABLE`, or `--all` if you cannot tell which.";
     LOG_PURGED = "OMS-SRC-0008", StopAndAsk, "the source no longer has the log after the position",
-        "The binary log files that hold the next changes were purged.",
-        "Keep the log longer at the source (binlog_expire_logs_seconds, expire_logs_days; of OceanBase undo_retention), then `omsnode project recopy PROJECT --all`. A project from OceanBase can instead compare all rows: `omsnode project set PROJECT incremental.lost_changes=reconcile`, then `omsnode project resume PROJECT`.";
+        "The binary log files that hold the next changes were purged, or the replication slot was lost.",
+        "Keep the log longer at the source (binlog_expire_logs_seconds, expire_logs_days; of OceanBase undo_retention; of PostgreSQL max_slot_wal_keep_size), then `omsnode project recopy PROJECT --all`. A project from OceanBase can instead compare all rows: `omsnode project set PROJECT incremental.lost_changes=reconcile`, then `omsnode project resume PROJECT`.";
     UNKNOWN_EVENT = "OMS-SRC-0009", StopAndAsk, "an event of the log is not known",
         "The log holds an event, a type or a flag that this version cannot decode; going on could lose rows.",
         "Report the position and the event type; exclude the table if the event belongs to one.";
@@ -70,4 +70,19 @@ area! {
     LOG_FILTERED = "OMS-SRC-0023", StopAndAsk, "the source leaves a selected database out of its log",
         "binlog_do_db or binlog_ignore_db keeps the changes of a selected database out of the binary log.",
         "Remove binlog_do_db and binlog_ignore_db from the server's configuration and restart it, or leave the database out of the project.";
+    NO_LOGICAL_DECODING = "OMS-SRC-0024", StopAndAsk, "the source cannot stream its changes",
+        "PostgreSQL streams changes from version 10 on, from a primary with wal_level=logical and a free replication slot, and only of logged tables.",
+        "Do what the message says, or leave out the step `incremental`.";
+    REPLICA_IDENTITY = "OMS-SRC-0025", StopAndAsk, "a table lacks the replica identity that it needs",
+        "PostgreSQL logs too little of the table's old rows. Once a table without a replica identity is published, the application's own UPDATE and DELETE fail, so it is not published.",
+        "Run the ALTER TABLE statements of the message at the source, then resume.";
+    COLUMNS_CHANGED = "OMS-SRC-0026", Retry, "columns were added or dropped at the source",
+        "The log shows other columns than the table had when its definition was read.",
+        "Nothing: the component reads the definition again. If the destination lacks an added column, it stops and names it.";
+    NOT_POSTGRES = "OMS-SRC-0027", StopAndAsk, "this port does not speak the PostgreSQL protocol",
+        "The answer of the server is not one of PostgreSQL.",
+        "Check the port and the kind of the data source.";
+    SLOT_BUSY = "OMS-SRC-0028", Retry, "no replication slot or connection is free",
+        "max_replication_slots or max_wal_senders is reached, or another connection still holds the slot.",
+        "If it lasts, drop unused slots (pg_replication_slots), or raise max_replication_slots and max_wal_senders.";
 }

@@ -47,7 +47,7 @@ fn conversion(note: &ConversionNote) -> v1::Conversion {
 }
 
 /// An object of a plan with its statements, what the conversion changes, and what stands in its way.
-pub(crate) fn api_object(planned: &PlannedObject) -> SchemaObject {
+pub fn api_object(planned: &PlannedObject) -> SchemaObject {
     let r = &planned.record;
     let notes = r.notes.iter().map(|n| {
         let change = if n.to.is_empty() {

@@ -10,9 +10,9 @@ mod sequences;
 mod session;
 mod triggers;
 
-pub(crate) use api_object::api_object;
+pub use api_object::api_object;
 pub(crate) use blocking_session::killed_session;
-pub(crate) use planning::SchemaPlanning;
+pub(crate) use planning::{SchemaPlanning, existing};
 pub(crate) use running_ddl::wait_for_ddl;
 pub(crate) use session::Session;
 pub(crate) use triggers::triggers;

@@ -126,7 +126,7 @@ fn source_object(
 }
 
 /// What is at the destination already of what the plan may want.
-async fn existing(
+pub(crate) async fn existing(
     catalog: &mut Catalog<'_>,
     selection: &[SelectedObject],
     renames: &Renames,

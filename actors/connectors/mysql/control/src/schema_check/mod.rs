@@ -2,6 +2,7 @@
 
 mod definition;
 mod members;
+mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,17 +15,22 @@ use oms_mysql::{
 };
 use oms_plan::{NewTables, mappings, options::schema::convert_options, spec_of, steps_include, table_name};
 use oms_proto::{
-    meta::ProjectRecord,
+    meta::{ProjectRecord, SelectedObject},
     v1::{self, ObjectState, StepKind},
 };
 use oms_schema::{OnlineTable, TableDefinition};
 
-use crate::{schema::SchemaPlanning, server::Server};
+use crate::{FamilyDestination, schema::SchemaPlanning, server::Server};
+pub(crate) use source::CheckedSource;
+use source::OpenSource;
 
 /// The check of one project.
 pub(crate) struct ProjectSchemaCheck {
-    /// Converts the source's definitions of now, as schema migration would.
-    planning: SchemaPlanning,
+    source: CheckedSource,
+    destination: Endpoint,
+    spec: v1::ProjectSpec,
+    /// The tables whose definitions of now are converted, as schema migration would.
+    selection: Vec<SelectedObject>,
     /// The tables whose rows are compared.
     tables: Vec<Mapping>,
     /// Tables that the project lists, also those that the user removed.
@@ -36,7 +42,7 @@ pub(crate) struct ProjectSchemaCheck {
 }
 
 impl ProjectSchemaCheck {
-    pub(crate) fn new(source: &Endpoint, destination: &Endpoint, project: &ProjectRecord) -> Self {
+    pub(crate) fn new(source: CheckedSource, destination: &Endpoint, project: &ProjectRecord) -> Self {
         let present = || project.selection.iter().filter(|o| !o.gone);
         let decided = project
             .objects
@@ -44,12 +50,10 @@ impl ProjectSchemaCheck {
             .filter(|o| o.kind() == v1::ObjectKind::Table && (o.edited || o.state() == ObjectState::Skipped));
         let decided = decided.map(|o| TableName::new(&o.database, &o.table));
         Self {
-            planning: SchemaPlanning {
-                source: source.clone(),
-                destination: destination.clone(),
-                spec: spec_of(project),
-                selection: present().filter(|o| !o.view).cloned().collect(),
-            },
+            source,
+            destination: destination.clone(),
+            spec: spec_of(project),
+            selection: present().filter(|o| !o.view).cloned().collect(),
             tables: mappings(project),
             listed: present()
                 .filter_map(|o| o.source.as_ref().map(table_name))
@@ -62,11 +66,11 @@ impl ProjectSchemaCheck {
     /// Finds the tables that the selection covers by now and the project does not list.
     async fn new_tables(
         &self,
-        source: &mut Server,
+        source: &mut OpenSource<'_>,
         destination: &mut Server,
         found: &mut SchemaFindings,
     ) -> Result<(), Failure> {
-        let spec = &self.planning.spec;
+        let spec = &self.spec;
         if !spec.reverse_of.is_empty() {
             // Its tables are those of the other direction.
             return Ok(());
@@ -80,7 +84,7 @@ impl ProjectSchemaCheck {
             .collect();
         let mut there: BTreeMap<String, BTreeSet<TableName>> = BTreeMap::new();
         for database in selection.databases().into_keys() {
-            let tables = tables_of(source, &database).await?;
+            let tables = source.tables(&database).await?;
             for table in tables.iter().filter(|t| !listed.contains(&source.folded(t))) {
                 let name = TableName::new(&database, &table.table);
                 let Some(to) = selection
@@ -119,11 +123,26 @@ impl ProjectSchemaCheck {
     /// Compares the destination's tables with what the source's convert to.
     async fn definitions(
         &self,
-        source: &mut Server,
+        source: &mut OpenSource<'_>,
         destination: &mut Server,
         found: &mut SchemaFindings,
     ) -> Result<(), Failure> {
-        let (plan, present) = self.planning.plan().await?;
+        let (plan, present) = match &self.source {
+            CheckedSource::Family(source) => {
+                let planning = SchemaPlanning {
+                    source: source.clone(),
+                    destination: self.destination.clone(),
+                    spec: self.spec.clone(),
+                    selection: self.selection.clone(),
+                };
+                planning.plan().await?
+            }
+            CheckedSource::Foreign(source) => {
+                FamilyDestination(self.destination.clone())
+                    .plan(&**source, &self.spec, &self.selection)
+                    .await?
+            }
+        };
         // Not needed: a converted definition names its collations.
         let collation = |charset: &str| format!("{charset}_general_ci");
         // A table that is missing is reported when its rows are to be compared.
@@ -150,7 +169,7 @@ impl ProjectSchemaCheck {
                 )
             })
             .collect();
-        let choices = convert_options(&self.planning.spec, &self.planning.selection).columns;
+        let choices = convert_options(&self.spec, &self.selection).columns;
         for (mapping, existing) in compared.into_iter().zip(&existing) {
             let name = &mapping.source;
             let wanted = planned.get(name).and_then(|object| {
@@ -172,8 +191,10 @@ impl ProjectSchemaCheck {
                 .iter()
                 .find(|(table, _)| table == name)
                 .map(|(_, choice)| choice);
-            let labels = members::compare((source, name, &schema), (destination, existing), renamed);
-            differences.harmful.extend(labels.await?);
+            if let OpenSource::Family(source) = source {
+                let labels = members::compare((source, name, &schema), (destination, existing), renamed);
+                differences.harmful.extend(labels.await?);
+            }
             if !differences.harmful.is_empty() {
                 found
                     .differing
@@ -198,8 +219,8 @@ fn is_of_a_tool(table: &TableName, all: &BTreeSet<TableName>) -> bool {
 #[async_trait]
 impl SchemaCheck for ProjectSchemaCheck {
     async fn compare(&self) -> Result<SchemaFindings, Failure> {
-        let mut source = Server::open(&self.planning.source, Side::Source).await?;
-        let mut destination = Server::open(&self.planning.destination, Side::Destination).await?;
+        let mut source = self.source.open().await?;
+        let mut destination = Server::open(&self.destination, Side::Destination).await?;
         let mut found = SchemaFindings::default();
         self.new_tables(&mut source, &mut destination, &mut found).await?;
         match Box::pin(self.definitions(&mut source, &mut destination, &mut found)).await {

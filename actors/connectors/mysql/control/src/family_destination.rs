@@ -1,0 +1,126 @@
+//! A server of the family as the destination of a source of another family.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use async_trait::async_trait;
+use oms_connector::{DataSource, SchemaCheck};
+use oms_core::{Failure, ObjectName, PrecheckItem, PrecheckPlan, TableName, TableSchema};
+use oms_mysql::{
+    connection::{Endpoint, Side},
+    precheck::run_destination,
+};
+use oms_plan::options::schema::convert_options;
+use oms_proto::{
+    meta::{ProjectRecord, SelectedObject},
+    v1::ProjectSpec,
+};
+use oms_schema::{
+    ConversionNote, ConvertOptions, DestinationTraits, Flavor, MigrationPlan, PlanRequest, SourceObject,
+    SourceTraits, plan,
+};
+
+use crate::{
+    database::FamilyDatabase,
+    schema,
+    schema_check::{CheckedSource, ProjectSchemaCheck},
+    server::Server,
+    traits::destination_traits,
+};
+
+/// A source of another family, which says its definitions in MySQL's SQL.
+#[async_trait]
+pub trait ForeignSource: Send + Sync {
+    /// The selected objects and their databases as `SHOW CREATE` of MySQL would print them, each with what the translation has
+    /// changed. Names are the source's.
+    async fn definitions(
+        &self,
+        selection: &[SelectedObject],
+        destination: &DestinationTraits,
+        options: &ConvertOptions,
+    ) -> Result<Vec<(SourceObject, Vec<ConversionNote>)>, Failure>;
+
+    /// The tables that a database has now.
+    async fn tables(&self, database: &str) -> Result<BTreeSet<TableName>, Failure>;
+}
+
+/// The half of a route that concerns a destination of the family. Changes nothing there.
+#[derive(Clone)]
+pub struct FamilyDestination(pub(crate) Endpoint);
+
+impl FamilyDestination {
+    /// `None`: the data source is of another family.
+    pub fn of(data_source: &DataSource) -> Option<Self> {
+        Some(Self(data_source.downcast::<FamilyDatabase>()?.endpoint.clone()))
+    }
+
+    /// Where it is.
+    pub fn endpoint(&self) -> &Endpoint {
+        &self.0
+    }
+
+    /// The prechecks of this end, for a source that has these tables.
+    pub async fn precheck(&self, plan: &PrecheckPlan, tables: Vec<TableSchema>) -> Vec<PrecheckItem> {
+        Box::pin(run_destination(&self.0, plan, tables)).await
+    }
+
+    /// What schema migration would do, and the tables that are here already.
+    ///
+    /// # Errors
+    /// Those of both connections.
+    pub async fn plan(
+        &self,
+        source: &dyn ForeignSource,
+        spec: &ProjectSpec,
+        selection: &[SelectedObject],
+    ) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
+        let mut server = Server::open(&self.0, Side::Destination).await?;
+        let destination = destination_traits(&mut server.conn, &server.info).await?;
+        let mut options = convert_options(spec, selection);
+        options.renames.lower_case = destination.lower_case_names;
+        let omit_views = spec.schema.as_ref().is_some_and(|s| s.omit_views);
+        let wanted: Vec<SelectedObject> = selection
+            .iter()
+            .filter(|o| !(o.view && omit_views))
+            .cloned()
+            .collect();
+        let (mut objects, mut translated) = (Vec::new(), BTreeMap::<ObjectName, _>::new());
+        for (object, notes) in source.definitions(&wanted, &destination, &options).await? {
+            translated.insert(object.name.clone(), notes);
+            objects.push(object);
+        }
+        let (existing_tables, existing_objects) =
+            schema::existing(&mut server.catalog(), selection, &options.renames).await?;
+        let mut plan = plan(PlanRequest {
+            objects,
+            source: &SourceTraits {
+                flavor: Flavor::MySql,
+                default_collations: BTreeMap::new(),
+            },
+            destination: &destination,
+            options: &options,
+            existing_tables: &existing_tables,
+            existing_objects: &existing_objects,
+        });
+        for object in &mut plan.objects {
+            let notes = translated.remove(&object.record.source).unwrap_or_default();
+            object.record.notes.splice(0..0, notes);
+        }
+        Ok((plan, existing_tables.into_keys().collect()))
+    }
+
+    /// Compares the tables of a project with what the source's definitions convert to.
+    pub fn schema_check(
+        &self,
+        source: Arc<dyn ForeignSource>,
+        project: &ProjectRecord,
+    ) -> Arc<dyn SchemaCheck> {
+        Arc::new(ProjectSchemaCheck::new(
+            CheckedSource::Foreign(source),
+            &self.0,
+            project,
+        ))
+    }
+}

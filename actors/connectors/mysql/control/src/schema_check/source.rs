@@ -1,0 +1,49 @@
+//! The source of a comparison of definitions.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use oms_core::{Failure, TableName};
+use oms_mysql::connection::{Endpoint, Side};
+
+use super::tables_of;
+use crate::{ForeignSource, server::Server};
+
+/// Where the source's definitions come from.
+pub(crate) enum CheckedSource {
+    Family(Endpoint),
+    Foreign(Arc<dyn ForeignSource>),
+}
+
+/// A [`CheckedSource`] during one comparison.
+pub(super) enum OpenSource<'a> {
+    Family(Box<Server>),
+    Foreign(&'a dyn ForeignSource),
+}
+
+impl CheckedSource {
+    pub(super) async fn open(&self) -> Result<OpenSource<'_>, Failure> {
+        Ok(match self {
+            Self::Family(endpoint) => {
+                OpenSource::Family(Box::new(Server::open(endpoint, Side::Source).await?))
+            }
+            Self::Foreign(source) => OpenSource::Foreign(&**source),
+        })
+    }
+}
+
+impl OpenSource<'_> {
+    /// A name as the source compares it.
+    pub(super) fn folded(&self, name: &TableName) -> TableName {
+        match self {
+            Self::Family(server) => server.folded(name),
+            Self::Foreign(_) => name.clone(),
+        }
+    }
+
+    pub(super) async fn tables(&mut self, database: &str) -> Result<BTreeSet<TableName>, Failure> {
+        match self {
+            Self::Family(server) => tables_of(server, database).await,
+            Self::Foreign(source) => source.tables(database).await,
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! From the messages of pgoutput to records. No I/O.
+
+use std::collections::{BTreeMap, HashMap};
+
+use bytes::{Bytes, BytesMut};
+use oms_core::{CapturedRecord, Failure, LsnPosition, META_DATABASE, RecordFlags, TableName, codes};
+
+use super::frame::{self, Fields, Truncation};
+use crate::slot::Redefinition;
+
+/// A record is ended when it has so many bytes.
+const RECORD_BYTES: usize = 256 << 10;
+/// PostgreSQL counts from 2000-01-01.
+const EPOCH_US: i64 = 946_684_800_000_000;
+
+/// The table whose rows a relation holds, and how many relations hold its rows.
+pub(super) type TableOf<'t> = &'t dyn Fn(u32) -> Option<(TableName, usize)>;
+
+struct Transaction {
+    /// Where its commit record begins.
+    lsn: u64,
+    time_us: i64,
+    origin: Option<Bytes>,
+    /// The parts that are ended. Each TRUNCATE ends one of rows and one of its own.
+    parts: u32,
+    /// Whether the present part has frames, and whether a record of it was given.
+    is_open: bool,
+    is_begun: bool,
+}
+
+struct Described {
+    frame: Vec<u8>,
+    /// The last part that has it.
+    part: u64,
+}
+
+/// Equal messages give equal transactions at equal positions. Those without changes give nothing.
+pub(super) struct Assembler {
+    /// The last position that was given.
+    last: LsnPosition,
+    transaction: Option<Transaction>,
+    relations: HashMap<u32, Described>,
+    /// Counts the parts of all transactions.
+    part: u64,
+    payload: BytesMut,
+    redefinitions: Vec<Redefinition>,
+    pub(super) records: Vec<CapturedRecord>,
+}
+
+impl Assembler {
+    pub(super) fn new(from: LsnPosition) -> Self {
+        Self {
+            last: from,
+            transaction: None,
+            relations: HashMap::new(),
+            part: 0,
+            payload: BytesMut::new(),
+            redefinitions: Vec::new(),
+            records: Vec::new(),
+        }
+    }
+
+    /// The LSN of the commit of the transaction that is being received.
+    pub(super) fn receiving(&self) -> Option<u64> {
+        self.transaction.as_ref().map(|transaction| transaction.lsn)
+    }
+
+    /// They go before the next change or heartbeat.
+    pub(super) fn tell(&mut self, redefinitions: Vec<Redefinition>) {
+        self.redefinitions.extend(redefinitions);
+    }
+
+    /// Between transactions: all that commit before this LSN have been taken.
+    pub(super) fn heartbeat(&mut self, lsn: u64, time_us: i64) {
+        let advances = lsn > self.last.lsn;
+        if advances {
+            self.last = LsnPosition {
+                lsn,
+                part: 0,
+                ..self.last
+            };
+        }
+        let mut flags = RecordFlags::HEARTBEAT;
+        // Heartbeats have no payload, and other records need a position of their own.
+        if advances && !self.redefinitions.is_empty() {
+            self.put_redefinitions();
+            flags = RecordFlags::TXN_FIRST | RecordFlags::TXN_LAST;
+        }
+        self.give(flags, time_us, Some(self.last));
+    }
+
+    pub(super) fn take(&mut self, message: &Bytes, table_of: TableOf<'_>) -> Result<(), Failure> {
+        let (&tag, body) = message.split_first().unwrap_or((&0, &[]));
+        let taken = match tag {
+            b'B' => self.begin(Fields(body)),
+            b'C' => self.commit(Fields(body)),
+            b'O' => self.transaction.as_mut().and_then(|transaction| {
+                let mut fields = Fields(body.get(8..)?);
+                transaction.origin = Some(Bytes::copy_from_slice(fields.name()?.as_bytes()));
+                Some(())
+            }),
+            b'R' => return self.relation(body, table_of),
+            // The name of a type; the catalogue says more.
+            b'Y' => Some(()),
+            frame::INSERT | frame::UPDATE | frame::DELETE => self.change(tag, body),
+            b'T' => self.truncate(Fields(body), table_of),
+            _ => {
+                return Err(Failure::new(
+                    codes::src::UNKNOWN_EVENT,
+                    format!("message {tag} of pgoutput after {}", self.last),
+                ));
+            }
+        };
+        taken.ok_or_else(|| self.corrupt(tag))
+    }
+
+    fn corrupt(&self, tag: u8) -> Failure {
+        Failure::new(
+            codes::src::CORRUPT_EVENT,
+            format!("message {:?} of pgoutput after {}", char::from(tag), self.last),
+        )
+    }
+
+    fn begin(&mut self, mut fields: Fields<'_>) -> Option<()> {
+        let (lsn, time_us) = (
+            fields.u64()?,
+            fields.u64()?.cast_signed().saturating_add(EPOCH_US),
+        );
+        let transaction = Transaction {
+            lsn,
+            time_us,
+            origin: None,
+            parts: 0,
+            is_open: false,
+            is_begun: false,
+        };
+        (lsn >= self.last.lsn && self.transaction.replace(transaction).is_none()).then_some(())
+    }
+
+    fn commit(&mut self, mut fields: Fields<'_>) -> Option<()> {
+        let (_flags, lsn, end) = (fields.byte()?, fields.u64()?, fields.u64()?);
+        (self.receiving() == Some(lsn) && end > lsn).then_some(())?;
+        self.end_part(LsnPosition {
+            lsn: end,
+            part: 0,
+            ..self.last
+        });
+        self.transaction = None;
+        Some(())
+    }
+
+    fn relation(&mut self, body: &[u8], table_of: TableOf<'_>) -> Result<(), Failure> {
+        let mut fields = Fields(body);
+        let (Some(oid), Some(schema), Some(name)) = (fields.u32(), fields.name(), fields.name()) else {
+            return Err(self.corrupt(b'R'));
+        };
+        let own = TableName::new(schema, name);
+        let table = match table_of(oid) {
+            Some((table, _)) => table,
+            None if schema == META_DATABASE => own,
+            None => {
+                return Err(Failure::new(
+                    codes::src::UNKNOWN_EVENT,
+                    format!(
+                        "changes of {own} after {}, which belongs to no table of the project: a partition that was dropped before it was seen, or a table that was added to the publication",
+                        self.last
+                    ),
+                ));
+            }
+        };
+        let frame = [
+            table.database.as_bytes(),
+            &[0],
+            table.table.as_bytes(),
+            &[0],
+            body,
+        ]
+        .concat();
+        self.relations.insert(oid, Described { frame, part: 0 });
+        Ok(())
+    }
+
+    /// The position behind so many further parts of the transaction.
+    fn behind(&self, parts: u32) -> Option<LsnPosition> {
+        let transaction = self.transaction.as_ref()?;
+        Some(LsnPosition {
+            lsn: transaction.lsn,
+            part: transaction.parts.checked_add(parts)?,
+            ..self.last
+        })
+    }
+
+    fn change(&mut self, tag: u8, body: &[u8]) -> Option<()> {
+        // A capture that begins within a transaction is sent all of it.
+        if self.behind(1)? <= self.last {
+            return Some(());
+        }
+        let transaction = self.transaction.as_mut()?;
+        if !std::mem::replace(&mut transaction.is_open, true) {
+            self.part += 1;
+            frame::put(&mut self.payload, frame::BEGIN, &transaction.lsn.to_be_bytes());
+            if let Some(origin) = &transaction.origin {
+                frame::put(&mut self.payload, frame::ORIGIN, origin);
+            }
+        }
+        if self.payload.len() >= RECORD_BYTES {
+            let first = !std::mem::replace(&mut transaction.is_begun, true);
+            let time_us = transaction.time_us;
+            self.give(
+                if first {
+                    RecordFlags::TXN_FIRST
+                } else {
+                    RecordFlags::NONE
+                },
+                time_us,
+                None,
+            );
+        }
+        self.put_redefinitions();
+        let described = self.relations.get_mut(&Fields(body).u32()?)?;
+        if std::mem::replace(&mut described.part, self.part) != self.part {
+            frame::put(&mut self.payload, frame::RELATION, &described.frame);
+        }
+        frame::put(&mut self.payload, tag, body);
+        Some(())
+    }
+
+    /// Statements stand between transactions, so TRUNCATE divides its own.
+    fn truncate(&mut self, mut fields: Fields<'_>, table_of: TableOf<'_>) -> Option<()> {
+        let (count, _options) = (fields.u32()?, fields.byte()?);
+        let mut left: BTreeMap<TableName, usize> = BTreeMap::new();
+        for _ in 0..count {
+            if let Some((table, leaves)) = table_of(fields.u32()?) {
+                let left = left.entry(table).or_insert(leaves);
+                *left = left.saturating_sub(1);
+            }
+        }
+        let mut truncation = Truncation::default();
+        for (table, left) in left {
+            if left == 0 {
+                &mut truncation.tables
+            } else {
+                &mut truncation.partly
+            }
+            .push(table);
+        }
+        let (rows_end, end) = (self.behind(1)?, self.behind(2)?);
+        self.end_part(rows_end);
+        let transaction = self.transaction.as_mut()?;
+        transaction.parts = end.part;
+        let time_us = transaction.time_us;
+        if end > self.last {
+            self.put_redefinitions();
+            frame::put_json(&mut self.payload, frame::TRUNCATE, &truncation);
+            self.give(RecordFlags::TXN_FIRST | RecordFlags::TXN_LAST, time_us, Some(end));
+        }
+        Some(())
+    }
+
+    fn end_part(&mut self, end: LsnPosition) {
+        let Some(transaction) = self
+            .transaction
+            .as_mut()
+            .filter(|transaction| transaction.is_open)
+        else {
+            return;
+        };
+        let first = if transaction.is_begun {
+            RecordFlags::NONE
+        } else {
+            RecordFlags::TXN_FIRST
+        };
+        (transaction.is_open, transaction.is_begun) = (false, false);
+        let time_us = transaction.time_us;
+        self.give(first | RecordFlags::TXN_LAST, time_us, Some(end));
+    }
+
+    fn put_redefinitions(&mut self) {
+        for redefinition in self.redefinitions.drain(..) {
+            frame::put_json(&mut self.payload, frame::REDEFINITION, &redefinition);
+        }
+    }
+
+    fn give(&mut self, flags: RecordFlags, source_time_us: i64, position: Option<LsnPosition>) {
+        self.last = position.unwrap_or(self.last);
+        self.records.push(CapturedRecord {
+            flags,
+            source_time_us,
+            position: position.map(Into::into),
+            payload: self.payload.split().freeze(),
+        });
+    }
+}

@@ -1,0 +1,190 @@
+//! The task that reads the replication connection and answers the server.
+
+use std::{
+    convert::Infallible,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use oms_core::{CapturedRecord, Failure, LsnPosition, codes};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, MissedTickBehavior, interval, timeout},
+};
+
+use super::assembler::Assembler;
+use crate::{
+    connection::{Replication, Session, WalMessage},
+    slot::{Slot, Watch},
+    wal::{self, WalEnd},
+};
+
+/// Between two status updates while the end of the log has not been reached.
+const TICK: Duration = Duration::from_millis(250);
+/// Between two looks at the end of the log and at the catalogue.
+const LOOK: Duration = Duration::from_secs(1);
+/// A look that takes longer means that the server is gone. Less than the default `wal_sender_timeout`.
+const ANSWER: Duration = Duration::from_secs(45);
+
+type Sender = mpsc::Sender<Result<Vec<CapturedRecord>, Failure>>;
+
+pub(super) struct Follower {
+    session: Session,
+    replication: Replication,
+    watch: Watch,
+    assembler: Assembler,
+    /// The server has sent everything before it.
+    received: u64,
+    confirmed: Arc<AtomicU64>,
+    reported: u64,
+    /// The catalogue was last seen with all commits before this LSN.
+    seen: u64,
+    looked: Instant,
+    /// An end of the log that has not been reached yet. When it is, all that was committed by its time has been sent.
+    awaited: Option<WalEnd>,
+    /// The latest time of which that is known.
+    complete_us: i64,
+    /// The LSN of the last heartbeat, and when it was given.
+    beaten: (u64, Instant),
+}
+
+impl Follower {
+    pub(super) fn new(
+        session: Session,
+        replication: Replication,
+        slot: Slot,
+        from: LsnPosition,
+        confirmed: Arc<AtomicU64>,
+    ) -> Self {
+        Self {
+            session,
+            replication,
+            watch: Watch::new(slot),
+            assembler: Assembler::new(from),
+            received: from.lsn,
+            confirmed,
+            reported: 0,
+            seen: 0,
+            looked: Instant::now(),
+            awaited: None,
+            complete_us: 0,
+            beaten: (from.lsn, Instant::now()),
+        }
+    }
+
+    /// Sends records until an error, which is sent last.
+    pub(super) async fn run(mut self, sender: Sender) {
+        let Err(failure) = self.follow(&sender).await;
+        // Nobody may be left to tell.
+        let _ = sender.send(Err(failure)).await;
+    }
+
+    async fn follow(&mut self, sender: &Sender) -> Result<Infallible, Failure> {
+        let mut tick = interval(TICK);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        self.look().await?;
+        loop {
+            while let Some(message) = self.replication.buffered()? {
+                self.take(message).await?;
+            }
+            // Nothing more is read until the records are taken, which bounds memory; the server is answered all the same.
+            let has_records = !self.assembler.records.is_empty();
+            tokio::select! {
+            filled = self.replication.fill(), if !has_records => filled?,
+            permit = sender.reserve(), if has_records => {
+            let permit = permit.map_err(|_| Failure::new(codes::src::UNREACHABLE, "the capture was closed"))?;
+            permit.send(Ok(std::mem::take(&mut self.assembler.records)));
+            }
+            _ = tick.tick() => {
+            let looks = self.looked.elapsed() >= LOOK;
+            if looks {
+            self.look().await?;
+            }
+            if looks || self.awaited.is_some() {
+            self.report(!has_records).await?;
+            }
+            }
+            }
+        }
+    }
+
+    async fn take(&mut self, message: WalMessage) -> Result<(), Failure> {
+        match message {
+            WalMessage::Data(data) => {
+                // The server describes a relation again after each DDL on it.
+                if data.starts_with(b"R")
+                    && self
+                        .assembler
+                        .receiving()
+                        .is_some_and(|commit| commit >= self.seen)
+                {
+                    self.look().await?;
+                }
+                let table_of = |relation| {
+                    self.watch
+                        .table_of(relation)
+                        .map(|(table, leaves)| (table.clone(), leaves))
+                };
+                self.assembler.take(&data, &table_of)?;
+                if let Some(record) = self.assembler.records.last() {
+                    self.complete_us = self.complete_us.max(record.source_time_us);
+                }
+            }
+            WalMessage::Keepalive { sent, wants_reply } => {
+                self.received = self.received.max(sent);
+                if self.assembler.receiving().is_none() {
+                    self.beat(sent);
+                }
+                if wants_reply {
+                    self.report(false).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a heartbeat when the awaited end is reached, and now and then on the way through WAL of other tables.
+    fn beat(&mut self, sent: u64) {
+        let reached = self.awaited.take_if(|end| end.position.lsn <= sent);
+        if let Some(end) = reached {
+            self.complete_us = self.complete_us.max(end.time_us);
+        }
+        if reached.is_some() || (sent > self.beaten.0 && self.beaten.1.elapsed() >= 2 * LOOK) {
+            self.assembler.heartbeat(sent, self.complete_us);
+            self.beaten = (sent, Instant::now());
+        }
+    }
+
+    async fn look(&mut self) -> Result<(), Failure> {
+        let looking = async {
+            Ok((
+                wal::reachable_end(&self.session).await?,
+                self.watch.look(&self.session).await?,
+            ))
+        };
+        let late = |_| {
+            Err(Failure::new(
+                codes::src::UNREACHABLE,
+                format!("no answer within {} s", ANSWER.as_secs()),
+            ))
+        };
+        let (end, redefinitions) = timeout(ANSWER, Box::pin(looking)).await.unwrap_or_else(late)?;
+        self.assembler.tell(redefinitions);
+        self.awaited.get_or_insert(end);
+        (self.seen, self.looked) = (end.position.lsn, Instant::now());
+        Ok(())
+    }
+
+    async fn report(&mut self, wants_reply: bool) -> Result<(), Failure> {
+        let confirmed = self.confirmed.load(Ordering::Relaxed);
+        if confirmed > self.reported {
+            self.replication.report(self.received, confirmed, false).await?;
+            self.reported = confirmed;
+        }
+        // The last word is always "no flush position": with one that lags, the server would wait for it when it shuts down.
+        self.replication.report(self.received, 0, wants_reply).await
+    }
+}

@@ -1,0 +1,58 @@
+//! Rows of `pg_constraint`.
+
+use oms_core::Failure;
+
+use crate::connection::Session;
+
+/// A check, foreign key or exclusion constraint.
+#[derive(Clone, Debug)]
+pub(crate) struct Constraint {
+    /// Its table or domain.
+    pub(crate) owner: u32,
+    pub(crate) name: String,
+    /// `c`, `f` or `x`.
+    pub(crate) kind: u8,
+    /// As behind ADD CONSTRAINT.
+    pub(crate) definition: String,
+    pub(crate) columns: Vec<i16>,
+    /// Of a foreign key: the table and its columns, and the actions by their letters.
+    pub(crate) parent: u32,
+    pub(crate) parent_columns: Vec<i16>,
+    pub(crate) on_update: u8,
+    pub(crate) on_delete: u8,
+}
+
+/// Those of these tables and domains, without the copies that partitioning makes.
+pub(crate) async fn constraints(
+    session: &Session,
+    tables: &[u32],
+    domains: &[u32],
+) -> Result<Vec<Constraint>, Failure> {
+    let query = format!(
+        "SELECT CASE WHEN conrelid = 0 THEN contypid ELSE conrelid END, conname, contype, pg_get_constraintdef(oid), conkey, \
+ confrelid, confkey, confupdtype, confdeltype FROM pg_constraint \
+ WHERE (conrelid = ANY ($1::oid[]) OR contypid = ANY ($2::oid[])) AND contype IN ('c', 'f', 'x') {} ORDER BY 1, 2",
+        session.since(110_000, "AND conparentid = 0", "")
+    );
+    let mut found = Vec::new();
+    for row in &session.rows(&query, &[&tables, &domains]).await? {
+        let letter = |at| session.get::<i8>(row, at).map(i8::cast_unsigned);
+        let numbers = |at| {
+            session
+                .get::<Option<Vec<i16>>>(row, at)
+                .map(Option::unwrap_or_default)
+        };
+        found.push(Constraint {
+            owner: session.get(row, 0)?,
+            name: session.get(row, 1)?,
+            kind: letter(2)?,
+            definition: session.get(row, 3)?,
+            columns: numbers(4)?,
+            parent: session.get(row, 5)?,
+            parent_columns: numbers(6)?,
+            on_update: letter(7)?,
+            on_delete: letter(8)?,
+        });
+    }
+    Ok(found)
+}

@@ -1,0 +1,17 @@
+//! What `pg_catalog` says. A schema is what the rest of omsnode calls a database.
+//!
+//! The queries have no CTE, `unnest` or aggregate of arrays, and ask for younger columns only where they exist, because
+//! Greenplum derives from old releases.
+
+mod constraints;
+mod indexes;
+mod listing;
+mod relations;
+mod tables;
+mod types;
+
+pub(crate) use constraints::{Constraint, constraints};
+pub(crate) use indexes::Index;
+pub(crate) use listing::{objects, routines, triggers};
+pub(crate) use relations::{Identity, Relation, RelationKind, relations_by_name, relations_by_oid};
+pub(crate) use tables::{Attribute, Table, load, load_relations};

@@ -1,0 +1,129 @@
+//! Rows of `pg_type`.
+
+use std::collections::BTreeMap;
+
+use oms_core::Failure;
+
+use crate::{
+    connection::Session,
+    sql,
+    types::{Element, Kind},
+};
+
+struct Entry {
+    schema: String,
+    name: String,
+    /// Of a domain: its base type, modifier, default and whether it refuses NULL.
+    base: u32,
+    modifier: i32,
+    default: Option<String>,
+    not_null: bool,
+    /// Of an array.
+    element: u32,
+    delimiter: i8,
+    labels: Option<Vec<String>>,
+}
+
+/// A column's type with its domains resolved.
+#[derive(Clone, Debug)]
+pub(crate) struct ResolvedType {
+    pub(crate) kind: Kind,
+    /// Schema and name of the base type.
+    pub(crate) schema: String,
+    pub(crate) name: String,
+    /// The domains above it, from the outside in.
+    pub(crate) domains: Vec<u32>,
+    pub(super) default: Option<String>,
+    pub(super) not_null: bool,
+}
+
+impl ResolvedType {
+    /// The base type in a cast. Quoted, `bit` and `bpchar` get no default length.
+    pub(crate) fn cast(&self) -> String {
+        format!(
+            "{}.{}",
+            sql::identifier(&self.schema),
+            sql::identifier(&self.name)
+        )
+    }
+}
+
+/// Some types, and those that they are made of.
+pub(super) struct Types {
+    entries: BTreeMap<u32, Entry>,
+    money_scale: u8,
+}
+
+impl Types {
+    pub(super) async fn load(session: &Session, mut wanted: Vec<u32>) -> Result<Self, Failure> {
+        let labels = session.since(90_100,
+"ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enumtypid = t.oid ORDER BY e.enumsortorder)",
+session.since(80_300, "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enumtypid = t.oid ORDER BY e.oid)", "NULL::text[]"));
+        let query = format!(
+            "SELECT t.oid, n.nspname, t.typname, t.typbasetype, t.typtypmod, pg_get_expr(t.typdefaultbin, 0), t.typnotnull, \
+ CASE WHEN t.typoutput = 'array_out'::regproc THEN t.typelem ELSE 0::oid END, t.typdelim, \
+ CASE WHEN t.typtype = 'e' THEN {labels} END \
+ FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace WHERE t.oid = ANY ($1::oid[])"
+        );
+        let mut entries = BTreeMap::new();
+        wanted.sort_unstable();
+        wanted.dedup();
+        while !wanted.is_empty() {
+            for row in &session.rows(&query, &[&std::mem::take(&mut wanted)]).await? {
+                let entry = Entry {
+                    schema: session.get(row, 1)?,
+                    name: session.get(row, 2)?,
+                    base: session.get(row, 3)?,
+                    modifier: session.get(row, 4)?,
+                    default: session.get(row, 5)?,
+                    not_null: session.get(row, 6)?,
+                    element: session.get(row, 7)?,
+                    delimiter: session.get(row, 8)?,
+                    labels: session.get(row, 9)?,
+                };
+                wanted.extend([entry.base, entry.element]);
+                entries.insert(session.get(row, 0)?, entry);
+            }
+            wanted.retain(|oid| *oid != 0 && !entries.contains_key(oid));
+        }
+        Ok(Self {
+            entries,
+            money_scale: session.money_scale,
+        })
+    }
+
+    /// `None`: the type was dropped meanwhile.
+    pub(super) fn resolve(&self, oid: u32, modifier: i32) -> Option<ResolvedType> {
+        let entry = self.entries.get(&oid)?;
+        if entry.base != 0 {
+            let mut base = self.resolve(entry.base, modifier.max(entry.modifier))?;
+            base.domains.insert(0, oid);
+            return Some(ResolvedType {
+                default: entry.default.clone().or(base.default),
+                not_null: entry.not_null || base.not_null,
+                ..base
+            });
+        }
+        let kind = match &entry.labels {
+            Some(labels) => Kind::Enum(labels.clone()),
+            None if entry.element != 0 && entry.delimiter.cast_unsigned() == b',' => {
+                Kind::Array(match self.resolve(entry.element, -1)?.kind {
+                    Kind::Boolean => Element::Boolean,
+                    Kind::Integer(_) | Kind::Unsigned => Element::Integer,
+                    _ => Element::Text,
+                })
+            }
+            None if entry.schema == "pg_catalog" => Kind::built_in(&entry.name, modifier, self.money_scale),
+            None if ["geometry", "geography"].contains(&entry.name.as_str()) => Kind::PostGis,
+            None => Kind::Text(None),
+        };
+        Some(ResolvedType {
+            kind,
+            schema: entry.schema.clone(),
+            name: entry.name.clone(),
+            domains: Vec::new(),
+            default: None,
+            not_null: false,
+        })
+    }
+}

@@ -1,0 +1,68 @@
+//! The public codes of PostgreSQL's errors.
+
+use oms_core::{
+    ErrorCode, Failure,
+    codes::{dst, src},
+};
+
+use super::Side;
+
+/// The code of this end.
+pub(super) fn at(side: Side, source: ErrorCode, destination: ErrorCode) -> ErrorCode {
+    match side {
+        Side::Source => source,
+        Side::Destination => destination,
+    }
+}
+
+/// A connection that could not be opened, or broke.
+pub(super) fn unreachable(side: Side, detail: impl Into<String>) -> Failure {
+    Failure::new(at(side, src::UNREACHABLE, dst::UNREACHABLE), detail)
+}
+
+/// The failure of an error of the driver.
+pub(crate) fn failure(error: tokio_postgres::Error, side: Side) -> Failure {
+    if let Some(refusal) = error.as_db_error() {
+        return refused(refusal.code().code(), refusal.message(), side);
+    }
+    let cause = std::error::Error::source(&error);
+    if error.is_closed() || cause.is_some_and(|cause| cause.is::<std::io::Error>()) {
+        return unreachable(side, "the connection broke").with_source(error);
+    }
+    Failure::new(
+        at(side, src::STATEMENT_FAILED, dst::STATEMENT_FAILED),
+        "an unexpected answer",
+    )
+    .with_source(error)
+}
+
+/// The failure of an error that the server sent. Its DETAIL is never taken: it may hold rows.
+pub(super) fn refused(state: &str, message: &str, side: Side) -> Failure {
+    let code = match (state, state.get(..2).unwrap_or_default()) {
+        ("28000", _) if message.contains("no encryption") || message.contains("SSL off") => {
+            let detail =
+                format!("{message}; allow the connection in pg_hba.conf, or set `tls` in the data source");
+            return Failure::new(at(side, src::ACCESS_DENIED, dst::ACCESS_DENIED), detail);
+        }
+        (_, "28") | ("3D000", _) => at(side, src::ACCESS_DENIED, dst::ACCESS_DENIED),
+        ("42501", _) => at(side, src::PRIVILEGE_MISSING, dst::PRIVILEGE_MISSING),
+        ("42P01" | "3F000", _) => at(side, src::TABLE_MISSING, dst::TABLE_MISSING),
+        ("42703", _) => at(
+            side,
+            oms_core::codes::schema::DEFINITION_DIFFERS,
+            dst::COLUMN_MISSING,
+        ),
+        ("53400" | "55006", _) => at(side, src::SLOT_BUSY, dst::TRANSIENT),
+        ("53100", _) => at(side, src::TRANSIENT, dst::DISK_FULL),
+        ("55P03" | "57014" | "25P03", _) | (_, "40" | "53") => at(side, src::TRANSIENT, dst::TRANSIENT),
+        (_, "08" | "57") => at(side, src::UNREACHABLE, dst::UNREACHABLE),
+        // The texts of data exceptions quote the value.
+        (_, "22") => {
+            let what = message.split(['"', ':']).next().unwrap_or_default().trim();
+            let code = at(side, src::STATEMENT_FAILED, dst::VALUE_NOT_REPRESENTABLE);
+            return Failure::new(code, format!("SQLSTATE {state}: {what}"));
+        }
+        _ => at(side, src::STATEMENT_FAILED, dst::STATEMENT_FAILED),
+    };
+    Failure::new(code, format!("SQLSTATE {state}: {message}"))
+}

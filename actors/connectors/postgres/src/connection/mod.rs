@@ -1,0 +1,32 @@
+//! Connections for queries and for replication.
+
+mod failure;
+mod replication;
+mod session;
+mod stream;
+
+use oms_core::Secret;
+pub(crate) use oms_mysql::connection::{Side, TlsMode};
+
+pub(crate) use failure::failure;
+pub(crate) use replication::{Replication, WalMessage};
+pub(crate) use session::Session;
+
+/// A database and how to log in to it.
+#[derive(Clone, Debug)]
+pub(crate) struct Endpoint {
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) user: String,
+    pub(crate) password: Secret,
+    pub(crate) database: String,
+    pub(crate) tls: TlsMode,
+    /// For [`TlsMode::Verify`]; empty: the built-in roots.
+    pub(crate) tls_ca_pem: String,
+}
+
+impl Endpoint {
+    fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+}

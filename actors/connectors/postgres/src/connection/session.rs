@@ -1,0 +1,170 @@
+//! A connection for queries.
+
+use oms_core::{
+    Failure,
+    codes::{dst, src},
+};
+use tokio_postgres::{
+    Client, Config, NoTls, Row, SimpleQueryMessage,
+    config::SslMode,
+    types::{FromSql, ToSql},
+};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{
+    Endpoint, Side,
+    failure::{at, failure},
+    stream,
+};
+
+/// Settings under which values have one text, whatever the server, database or role has set; each with its first version.
+const SETTINGS: [(u32, &str); 16] = [
+    (0, "search_path = pg_catalog"),
+    (0, "DateStyle = 'ISO, YMD'"),
+    (0, "TimeZone = 'UTC'"),
+    (0, "lc_monetary = 'C'"),
+    (0, "extra_float_digits = 2"),
+    (0, "standard_conforming_strings = on"),
+    (0, "statement_timeout = 0"),
+    (0, "default_transaction_isolation = 'read committed'"),
+    (80_400, "IntervalStyle = 'iso_8601'"),
+    (90_000, "extra_float_digits = 3"),
+    (90_000, "bytea_output = 'hex'"),
+    (90_100, "quote_all_identifiers = off"),
+    // A policy then fails the query instead of hiding rows.
+    (90_500, "row_security = off"),
+    (90_600, "idle_in_transaction_session_timeout = 0"),
+    (140_000, "idle_session_timeout = 0"),
+    (170_000, "transaction_timeout = 0"),
+];
+
+/// The statements that every connection begins with.
+pub(super) fn settings(version: u32) -> String {
+    let known = SETTINGS.iter().filter(|(since, _)| version >= *since);
+    known.map(|(_, setting)| format!("SET {setting};")).collect()
+}
+
+/// A connection with omsnode's settings. Dropping it closes it.
+pub(crate) struct Session {
+    pub(crate) client: Client,
+    pub(crate) side: Side,
+    /// `server_version_num`.
+    pub(crate) version: u32,
+    /// What `version()` says.
+    pub(crate) banner: String,
+    /// The time zone that applications get.
+    pub(crate) time_zone: String,
+    /// Digits behind the point of `money` for applications.
+    pub(crate) money_scale: u8,
+    _driver: AbortOnDropHandle<()>,
+}
+
+impl Session {
+    pub(crate) async fn open(endpoint: &Endpoint, side: Side) -> Result<Self, Failure> {
+        stream::in_time(endpoint, side, Self::log_in(endpoint, side)).await
+    }
+
+    async fn log_in(endpoint: &Endpoint, side: Side) -> Result<Self, Failure> {
+        let mut config = Config::new();
+        config
+            .user(&endpoint.user)
+            .password(endpoint.password.expose())
+            .dbname(&endpoint.database);
+        // The stream is encrypted already where that is wanted.
+        config.ssl_mode(SslMode::Disable);
+        let connected = config
+            .connect_raw(stream::open(endpoint, side).await?, NoTls)
+            .await;
+        let (client, connection) = connected.map_err(|error| {
+            let cause = std::error::Error::source(&error).and_then(|e| e.downcast_ref::<std::io::Error>());
+            match cause.map(std::io::Error::kind) {
+                Some(std::io::ErrorKind::InvalidInput | std::io::ErrorKind::InvalidData) => {
+                    stream::not_postgres(side)
+                }
+                None if error.as_db_error().is_none() && !error.is_closed() => Failure::new(
+                    at(side, src::ACCESS_DENIED, dst::ACCESS_DENIED),
+                    "logging in by password, md5 or SCRAM-SHA-256",
+                )
+                .with_source(error),
+                _ => failure(error, side),
+            }
+        })?;
+        let driver = AbortOnDropHandle::new(tokio::spawn(async move {
+            if let Err(error) = connection.await {
+                tracing::debug!(%error, "a connection to PostgreSQL ended");
+            }
+        }));
+        let mut session = Self {
+            client,
+            side,
+            version: 0,
+            banner: String::new(),
+            time_zone: String::new(),
+            money_scale: 0,
+            _driver: driver,
+        };
+        let query = "SELECT pg_catalog.current_setting('server_version_num'), pg_catalog.version(), \
+ pg_catalog.current_setting('TimeZone'), '1'::pg_catalog.money";
+        let [version, banner, time_zone, one] = session.texts(query).await?;
+        session.version = version.parse().map_err(|_| stream::not_postgres(side))?;
+        (session.banner, session.time_zone) = (banner, time_zone);
+        session.money_scale = u8::try_from(one.matches('0').count()).unwrap_or(2);
+        session.execute(&settings(session.version)).await?;
+        session
+            .execute(session.since(90_000, "SET application_name = 'omsnode'", ""))
+            .await?;
+        Ok(session)
+    }
+
+    pub(crate) fn is_greenplum(&self) -> bool {
+        self.banner.contains("Greenplum")
+    }
+
+    /// The first piece of SQL from this version on, the second before.
+    pub(crate) fn since<'s>(&self, version: u32, new: &'s str, old: &'s str) -> &'s str {
+        if self.version >= version { new } else { old }
+    }
+
+    /// Executes statements that are separated by semicolons, in one transaction unless they say otherwise.
+    pub(crate) async fn execute(&self, statements: &str) -> Result<(), Failure> {
+        self.client
+            .batch_execute(statements)
+            .await
+            .map_err(|e| failure(e, self.side))
+    }
+
+    /// The rows of a query with bound values.
+    pub(crate) async fn rows(
+        &self,
+        query: &str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, Failure> {
+        self.client
+            .query(query, values)
+            .await
+            .map_err(|e| failure(e, self.side))
+    }
+
+    /// A column of a row.
+    pub(crate) fn get<'r, T: FromSql<'r>>(&self, row: &'r Row, column: usize) -> Result<T, Failure> {
+        row.try_get(column).map_err(|e| failure(e, self.side))
+    }
+
+    /// The first row of a query as texts; empty for NULL, and where there is no row.
+    pub(crate) async fn texts<const N: usize>(&self, query: &str) -> Result<[String; N], Failure> {
+        let messages = self
+            .client
+            .simple_query(query)
+            .await
+            .map_err(|e| failure(e, self.side))?;
+        let row = messages.iter().find_map(|message| match message {
+            SimpleQueryMessage::Row(row) => Some(row),
+            _ => None,
+        });
+        Ok(std::array::from_fn(|at| {
+            row.and_then(|row| row.try_get(at).ok()?)
+                .unwrap_or_default()
+                .to_owned()
+        }))
+    }
+}

@@ -1,0 +1,106 @@
+//! The byte stream to a server, with or without TLS.
+
+use std::{io, sync::Arc, time::Duration};
+
+use bytes::BytesMut;
+use oms_core::{
+    Failure,
+    codes::{dst, src},
+};
+use oms_mysql::connection::tls_configuration;
+use rustls::pki_types::ServerName;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
+    net::TcpStream,
+};
+use tokio_rustls::TlsConnector;
+
+use super::{
+    Endpoint, Side, TlsMode,
+    failure::{at, unreachable},
+};
+
+/// For connecting and logging in.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+
+pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// Bounds the opening of a connection.
+pub(super) async fn in_time<T>(
+    endpoint: &Endpoint,
+    side: Side,
+    opening: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let opened = tokio::time::timeout(CONNECT_TIMEOUT, Box::pin(opening)).await;
+    let late = |_| {
+        Err(unreachable(
+            side,
+            format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()),
+        ))
+    };
+    opened
+        .unwrap_or_else(late)
+        .map_err(|failure| failure.context(endpoint.address()))
+}
+
+/// A stream on which the startup message is next.
+pub(super) async fn open(endpoint: &Endpoint, side: Side) -> Result<Box<dyn Stream>, Failure> {
+    let broken = |error: io::Error| unreachable(side, error.to_string());
+    let mut tcp = TcpStream::connect((endpoint.host.as_str(), endpoint.port))
+        .await
+        .map_err(broken)?;
+    tcp.set_nodelay(true).map_err(broken)?;
+    let keepalive = socket2::TcpKeepalive::new()
+        .with_time(Duration::from_secs(15))
+        .with_interval(Duration::from_secs(5));
+    socket2::SockRef::from(&tcp)
+        .set_tcp_keepalive(&keepalive)
+        .map_err(broken)?;
+    if endpoint.tls == TlsMode::Disable {
+        return Ok(Box::new(tcp));
+    }
+    let mut request = BytesMut::new();
+    postgres_protocol::message::frontend::ssl_request(&mut request);
+    tcp.write_all(&request).await.map_err(broken)?;
+    let no_tls = at(side, src::TLS_REQUIRED, dst::TLS_REQUIRED);
+    // One byte only: whatever else was sent before the handshake must not count as encrypted.
+    match tcp.read_u8().await.map_err(broken)? {
+        b'S' => {}
+        b'N' if endpoint.tls == TlsMode::Prefer => return Ok(Box::new(tcp)),
+        b'N' => {
+            return Err(Failure::new(
+                no_tls,
+                "the data source asks for TLS, and the server has ssl=off",
+            ));
+        }
+        b'E' => return Err(unreachable(side, "the server accepts no connection now")),
+        _ => return Err(not_postgres(side)),
+    }
+    let name =
+        ServerName::try_from(endpoint.host.clone()).map_err(|e| Failure::new(no_tls, e.to_string()))?;
+    let untrusted = at(side, src::CERTIFICATE_REFUSED, dst::CERTIFICATE_REFUSED);
+    let configuration = tls_configuration(endpoint.tls, &endpoint.tls_ca_pem)
+        .map_err(|e| Failure::new(untrusted, e.to_string()))?;
+    match TlsConnector::from(Arc::new(configuration))
+        .connect(name, tcp)
+        .await
+    {
+        Ok(encrypted) => Ok(Box::new(encrypted)),
+        Err(error) => Err(
+            match error.get_ref().and_then(|e| e.downcast_ref::<rustls::Error>()) {
+                Some(rustls::Error::InvalidCertificate(_)) => Failure::new(untrusted, error.to_string()),
+                Some(_) => Failure::new(no_tls, error.to_string()),
+                None => broken(error),
+            },
+        ),
+    }
+}
+
+pub(super) fn not_postgres(side: Side) -> Failure {
+    Failure::new(
+        at(side, src::NOT_POSTGRES, dst::NOT_POSTGRES),
+        "the first answer is no message of PostgreSQL",
+    )
+}

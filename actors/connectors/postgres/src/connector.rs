@@ -1,0 +1,70 @@
+//! The connector of PostgreSQL.
+
+use std::sync::Arc;
+
+use oms_connector::{Connector, Database, Descriptor, GrantRequest};
+use oms_core::{Capabilities, Failure, LoopPrevention, META_DATABASE, Secret, codes};
+use oms_proto::v1::{self, Connection, DataSourceKind};
+
+use crate::{
+    connection::{Endpoint, TlsMode},
+    database::PostgresDatabase,
+    grants::grants,
+};
+
+const DESCRIPTOR: Descriptor = Descriptor {
+    kind: DataSourceKind::Postgres,
+    feature_level: 7,
+    capabilities: Capabilities {
+        product: "PostgreSQL",
+        logs_truncate: true,
+        loop_prevention: LoopPrevention::LogMarker,
+        is_system_database: is_system_schema,
+        ..Capabilities::NONE
+    },
+};
+
+fn is_system_schema(name: &str) -> bool {
+    name.starts_with("pg_") || ["information_schema", "gp_toolkit", META_DATABASE].contains(&name)
+}
+
+/// The connector of PostgreSQL and Greenplum.
+#[derive(Clone, Copy, Debug)]
+pub struct PostgresConnector;
+
+impl Connector for PostgresConnector {
+    fn descriptor(&self) -> &Descriptor {
+        &DESCRIPTOR
+    }
+
+    fn open(&self, connection: &Connection, password: &Secret) -> Result<Arc<dyn Database>, Failure> {
+        let invalid = |detail: String| Failure::new(codes::api::INVALID_ARGUMENT, detail);
+        if connection.database.is_empty() {
+            return Err(invalid(
+                "PostgreSQL needs a database: end the URL with /DATABASE, or give --database".to_owned(),
+            ));
+        }
+        let endpoint = Endpoint {
+            host: connection.host.trim().to_owned(),
+            port: connection
+                .port
+                .try_into()
+                .map_err(|_| invalid(format!("{} is not a port", connection.port)))?,
+            user: connection.user.clone(),
+            password: password.clone(),
+            database: connection.database.clone(),
+            tls: match connection.tls() {
+                v1::TlsMode::Unspecified | v1::TlsMode::Disable => TlsMode::Disable,
+                v1::TlsMode::Prefer => TlsMode::Prefer,
+                v1::TlsMode::Require => TlsMode::Require,
+                v1::TlsMode::Verify => TlsMode::Verify,
+            },
+            tls_ca_pem: connection.tls_ca_pem.clone(),
+        };
+        Ok(Arc::new(PostgresDatabase { endpoint }))
+    }
+
+    fn grants(&self, request: &GrantRequest) -> Option<Vec<String>> {
+        grants(request)
+    }
+}

@@ -1,0 +1,156 @@
+//! One database of a server, in its roles.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use async_trait::async_trait;
+use oms_codec::DbType;
+use oms_connector::{
+    Catalog, DataSource, Database, PreparedTransactions, Route, Routine, SourceDatabase, SourceOptions,
+};
+use oms_core::{
+    CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
+    TableName, TableSchema, codes,
+};
+use oms_mysql_control::FamilyDestination;
+use oms_plan::MessageOrigin;
+use oms_proto::v1::ServerFacts;
+
+use crate::{
+    catalog,
+    connection::{Endpoint, Session, Side},
+    dialect::PostgresSql,
+    precheck,
+    route::ToMysqlFamily,
+    source::PostgresSource,
+    sql,
+};
+
+/// A database of PostgreSQL or Greenplum.
+#[derive(Clone)]
+pub(crate) struct PostgresDatabase {
+    pub(crate) endpoint: Endpoint,
+}
+
+impl PostgresDatabase {
+    /// A connection for reading.
+    pub(crate) async fn session(&self) -> Result<Session, Failure> {
+        Session::open(&self.endpoint, Side::Source).await
+    }
+}
+
+#[async_trait]
+impl Database for PostgresDatabase {
+    async fn probe(&self) -> Result<ServerFacts, Failure> {
+        let session = self.session().await?;
+        let [version, charset] = session
+            .texts("SELECT current_setting('server_version'), current_setting('server_encoding')")
+            .await?;
+        let flavor = if session.is_greenplum() {
+            "Greenplum"
+        } else {
+            "PostgreSQL"
+        };
+        Ok(ServerFacts {
+            version,
+            flavor: flavor.to_owned(),
+            time_zone: session.time_zone.clone(),
+            charset,
+        })
+    }
+
+    fn as_source(&self) -> Option<&dyn SourceDatabase> {
+        Some(self)
+    }
+
+    fn route(&self, source: &DataSource, destination: &DataSource) -> Option<Arc<dyn Route>> {
+        Some(Arc::new(ToMysqlFamily {
+            source: source.downcast::<Self>()?.clone(),
+            destination: FamilyDestination::of(destination)?,
+        }))
+    }
+}
+
+#[async_trait]
+impl SourceDatabase for PostgresDatabase {
+    fn source(&self, options: SourceOptions) -> Result<Arc<dyn Source>, Failure> {
+        Ok(Arc::new(PostgresSource::new(self.endpoint.clone(), options)))
+    }
+
+    fn catalog(&self) -> &dyn Catalog {
+        self
+    }
+
+    fn dialect(&self) -> Arc<dyn SqlDialect> {
+        Arc::new(PostgresSql)
+    }
+
+    fn message_origin(&self) -> MessageOrigin {
+        MessageOrigin {
+            db_type: DbType::Postgresql,
+            ..MessageOrigin::default()
+        }
+    }
+
+    async fn precheck(&self, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
+        precheck::source(&self.endpoint, plan, precheck::Target::Messages)
+            .await
+            .items
+    }
+
+    async fn loop_test(&self, _: ClaimToken, side: PrecheckSide, _: &[TableName]) -> PrecheckItem {
+        let failure = Failure::new(codes::api::INVALID_ARGUMENT, "omsnode cannot write to PostgreSQL");
+        PrecheckItem::failed("LOOP_TEST", side, &failure, "Release the reverse project.")
+    }
+
+    async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure> {
+        let query = "SELECT count(*) FROM pg_prepared_xacts WHERE database = current_database()";
+        let [count] = self.session().await?.texts(query).await?;
+        Ok(match count.as_str() {
+            "0" => PreparedTransactions::None,
+            count => PreparedTransactions::Some(format!("pg_prepared_xacts lists {count}")),
+        })
+    }
+}
+
+#[async_trait]
+impl Catalog for PostgresDatabase {
+    async fn objects(&self, databases: &[String]) -> Result<BTreeMap<String, Vec<CatalogObject>>, Failure> {
+        catalog::objects(&self.session().await?, databases).await
+    }
+
+    async fn routines(&self, databases: &[String]) -> Result<Vec<Routine>, Failure> {
+        catalog::routines(&self.session().await?, databases).await
+    }
+
+    async fn folds_names(&self) -> Result<bool, Failure> {
+        Ok(false)
+    }
+
+    async fn have_common_keys(
+        &self,
+        table: &TableSchema,
+        tables: &[TableName],
+        sample: u32,
+    ) -> Result<bool, Failure> {
+        let Some(key) = table.row_key_columns() else {
+            return Ok(false);
+        };
+        let key: Vec<String> = key
+            .iter()
+            .filter_map(|at| table.columns.get(*at))
+            .map(|column| sql::identifier(&column.name))
+            .collect();
+        let (columns, backwards) = (key.join(", "), key.join(" DESC, ") + " DESC");
+        let session = self.session().await?;
+        let mut parts = Vec::new();
+        for (number, table) in catalog::load(&session, tables).await?.iter().enumerate() {
+            let from = table.own_rows();
+            parts.extend([&columns, &backwards].map(|order| format!("(SELECT {number} AS \"table number\", {columns} FROM {from} ORDER BY {order} LIMIT {sample})")));
+        }
+        let query = format!(
+            "SELECT 1 FROM ({}) AS looked_at GROUP BY {columns} HAVING count(*) > 1 LIMIT 1",
+            parts.join(" UNION ")
+        );
+        Ok(!session.rows(&query, &[]).await?.is_empty())
+    }
+}

@@ -1,0 +1,259 @@
+//! From records to events.
+
+mod any_payload;
+mod relation;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::HashMap, sync::Arc};
+
+use oms_core::{
+    CapturedRecord, DdlContext, Failure, LogDecoder, LogEvent, LoggedDdl, LoopFilter, Position, ProjectId,
+    RecordFlags, RowBuilder, TableName, codes,
+};
+
+pub use self::any_payload::decode_any;
+use self::relation::{Relation, Role};
+pub(crate) use self::table::DecodedTable;
+use crate::{
+    capture::frame::{self, Fields, Truncation},
+    slot::Redefinition,
+    sql,
+};
+
+/// The name of a replication origin of omsnode is this and a component's id.
+pub(crate) const ORIGIN_PREFIX: &str = "omsnode:";
+
+/// The transaction that is being decoded.
+#[derive(Clone, Copy)]
+struct Open {
+    /// Where its commit record begins.
+    lsn: u64,
+    /// The other direction of the link wrote it.
+    is_echo: bool,
+    has_rows: bool,
+}
+
+/// Decodes the changes of some tables.
+///
+/// With a loop filter it leaves out the transactions of the project's family: those with the origin [`ORIGIN_PREFIX`] and a
+/// component's id, and those whose first change is of a published table in the schema `omsnode_meta` whose first column is one.
+pub(crate) struct Decoder {
+    tables: Vec<Arc<DecodedTable>>,
+    numbers: HashMap<TableName, u32>,
+    relations: HashMap<u32, Relation>,
+    loop_filter: Option<LoopFilter>,
+    open: Option<Open>,
+    builder: RowBuilder,
+    scratch: Vec<u8>,
+}
+
+fn corrupt() -> Failure {
+    Failure::new(codes::src::CORRUPT_EVENT, "a message of pgoutput cannot be read")
+}
+
+impl Decoder {
+    pub(crate) fn new(tables: Vec<Arc<DecodedTable>>, loop_filter: Option<LoopFilter>) -> Self {
+        let numbers = tables.iter().map(|table| table.name.clone()).zip(0..).collect();
+        Self {
+            tables,
+            numbers,
+            relations: HashMap::new(),
+            loop_filter,
+            open: None,
+            builder: RowBuilder::new(),
+            scratch: Vec::new(),
+        }
+    }
+
+    /// Decodes one frame. Whether it gave an event that has the record's position.
+    fn frame(
+        &mut self,
+        tag: u8,
+        body: &[u8],
+        record: &CapturedRecord,
+        out: &mut Vec<LogEvent>,
+    ) -> Result<bool, Failure> {
+        match (tag, self.open) {
+            (frame::BEGIN, None) => {
+                self.open = Some(Open {
+                    lsn: Fields(body).u64().ok_or_else(corrupt)?,
+                    is_echo: false,
+                    has_rows: false,
+                });
+                out.push(LogEvent::Begin { id: None });
+            }
+            (frame::ORIGIN, Some(_)) => {
+                self.mark(body.strip_prefix(ORIGIN_PREFIX.as_bytes()).unwrap_or_default())?
+            }
+            (frame::RELATION, Some(open)) => self.describe(body, open.lsn)?,
+            (frame::INSERT | frame::UPDATE | frame::DELETE, Some(open)) => {
+                self.change(tag, Fields(body), open, out)?
+            }
+            (frame::REDEFINITION, _) => {
+                let Redefinition { table, how } = serde_json::from_slice(body).map_err(|_| corrupt())?;
+                if self.numbers.contains_key(&table) {
+                    return Err(Failure::new(
+                        codes::apply::DDL_NOT_FOLLOWED,
+                        format!("{table} {how}"),
+                    ));
+                }
+            }
+            (frame::TRUNCATE, None) => return self.truncate(body, record, out),
+            _ => return Err(corrupt()),
+        }
+        Ok(false)
+    }
+
+    fn describe(&mut self, body: &[u8], lsn: u64) -> Result<(), Failure> {
+        let mut fields = Fields(body);
+        let (schema, name) = fields.name().zip(fields.name()).ok_or_else(corrupt)?;
+        let oid = Fields(fields.0).u32().ok_or_else(corrupt)?;
+        if self
+            .relations
+            .get(&oid)
+            .is_some_and(|known| known.holds_for(body, lsn))
+        {
+            return Ok(());
+        }
+        let number = self.numbers.get(&TableName::new(schema, name));
+        let table = number.and_then(|number| Some((*number, self.tables.get(*number as usize)?)));
+        self.relations.insert(oid, Relation::new(body, table, lsn)?);
+        Ok(())
+    }
+
+    fn change(
+        &mut self,
+        tag: u8,
+        mut fields: Fields<'_>,
+        open: Open,
+        out: &mut Vec<LogEvent>,
+    ) -> Result<(), Failure> {
+        let relation = fields
+            .u32()
+            .and_then(|oid| self.relations.get(&oid))
+            .ok_or_else(corrupt)?;
+        match &relation.role {
+            Role::Other => {}
+            Role::Marker => self.mark(relation::first_value(fields).unwrap_or_default())?,
+            Role::Table(layout) => {
+                self.open = Some(Open {
+                    has_rows: true,
+                    ..open
+                });
+                if !open.is_echo {
+                    out.push(LogEvent::Row(
+                        layout
+                            .change(tag, fields, &mut self.builder, &mut self.scratch)
+                            .ok_or_else(corrupt)?,
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes that this component has written the transaction.
+    fn mark(&mut self, component: &[u8]) -> Result<(), Failure> {
+        let (Some(filter), Some(open)) = (&self.loop_filter, &mut self.open) else {
+            return Ok(());
+        };
+        let project = component
+            .split(|byte| *byte == b'.')
+            .next()
+            .and_then(|id| std::str::from_utf8(id).ok()?.parse::<ProjectId>().ok());
+        if open.is_echo || project.is_none_or(|project| project.family() != filter.project().family()) {
+            return Ok(());
+        }
+        open.is_echo = true;
+        match open.has_rows {
+            true => Err(Failure::new(
+                codes::src::MARK_TOO_LATE,
+                "a transaction of the other direction",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    fn truncate(
+        &self,
+        body: &[u8],
+        record: &CapturedRecord,
+        out: &mut Vec<LogEvent>,
+    ) -> Result<bool, Failure> {
+        let Truncation { mut tables, partly } = serde_json::from_slice(body).map_err(|_| corrupt())?;
+        if let Some(table) = partly.iter().find(|table| self.numbers.contains_key(table)) {
+            return Err(Failure::new(
+                codes::apply::DDL_NOT_FOLLOWED,
+                format!("{table} had some of its partitions truncated"),
+            ));
+        }
+        tables.retain(|table| self.numbers.contains_key(table));
+        let Some(first) = tables.first() else {
+            return Ok(false);
+        };
+        out.push(LogEvent::Ddl(Box::new(LoggedDdl {
+            database: first.database.clone(),
+            statement: format!(
+                "TRUNCATE TABLE {}",
+                tables.iter().map(sql::table).collect::<Vec<_>>().join(", ")
+            ),
+            position: position(record)?,
+            source_time_us: record.source_time_us,
+            context: DdlContext {
+                exact: true,
+                truncated: tables,
+                ..DdlContext::default()
+            },
+        })));
+        Ok(true)
+    }
+}
+
+fn position(record: &CapturedRecord) -> Result<Position, Failure> {
+    record.position.clone().ok_or_else(corrupt)
+}
+
+impl LogDecoder for Decoder {
+    fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
+        if record.flags.has(RecordFlags::TXN_ABORT) {
+            out.extend(self.open.take().map(|_| LogEvent::Abort));
+            return Ok(());
+        }
+        let (mut frames, mut is_placed) = (Fields(&record.payload), false);
+        while let Some(tag) = frames.byte() {
+            let decoded = frames
+                .counted()
+                .ok_or_else(corrupt)
+                .and_then(|body| self.frame(tag, body, record, out));
+            is_placed |= decoded.map_err(|failure| match (self.open, &record.position) {
+                (Some(open), _) => failure.context(format_args!("at LSN {}", sql::lsn_text(open.lsn))),
+                (None, Some(position)) => failure.context(format_args!("at {position}")),
+                (None, None) => failure,
+            })?;
+        }
+        if is_placed || !(record.flags.has(RecordFlags::TXN_LAST) || record.flags.has(RecordFlags::HEARTBEAT))
+        {
+            return Ok(());
+        }
+        let (position, source_time_us) = (position(record)?, record.source_time_us);
+        match self.open.take() {
+            None => out.push(LogEvent::Heartbeat {
+                position,
+                source_time_us,
+            }),
+            Some(_) if record.flags.has(RecordFlags::HEARTBEAT) => return Err(corrupt()),
+            Some(open) => {
+                if let Some(filter) = self.loop_filter.as_ref().filter(|_| open.is_echo) {
+                    filter.count(open.has_rows);
+                }
+                out.push(LogEvent::Commit {
+                    position,
+                    source_time_us,
+                });
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,245 @@
+//! The rows of one relation of pgoutput as rows of its table.
+
+use std::sync::Arc;
+
+use oms_core::{Failure, META_DATABASE, Row, RowBuilder, RowChange, Value, codes};
+
+use super::{DecodedTable, corrupt};
+use crate::{
+    capture::frame::{self, Fields},
+    types,
+};
+
+/// A value of a tuple.
+#[derive(Clone, Copy)]
+enum Cell<'b> {
+    Null,
+    /// A TOAST value that the update has left alone, or a column outside the replica identity.
+    NotSent,
+    Text(&'b [u8]),
+}
+
+/// Where a column of the table comes from.
+enum Origin {
+    /// From this place of the tuple.
+    Logged(usize),
+    /// It was added after the change; rows of that time have this text.
+    Added(Option<String>),
+    NotLogged,
+}
+
+pub(super) struct Layout {
+    number: u32,
+    table: Arc<DecodedTable>,
+    origins: Vec<Origin>,
+    /// For each logged column, whether it is part of the replica identity.
+    identity: Vec<bool>,
+}
+
+pub(super) enum Role {
+    Table(Layout),
+    /// One of omsnode's own tables, which tells who has written the transaction.
+    Marker,
+    Other,
+}
+
+pub(super) struct Relation {
+    frame: Vec<u8>,
+    /// Transactions from this LSN on must have the table's present columns, which this has not.
+    outdated_from: u64,
+    pub(super) role: Role,
+}
+
+struct Logged<'b> {
+    is_identity: bool,
+    name: &'b str,
+    ty: (u32, i32),
+}
+
+fn logged(frame: &[u8]) -> Option<(&str, Vec<Logged<'_>>)> {
+    let mut fields = Fields(frame);
+    let (schema, _table) = (fields.name()?, fields.name()?);
+    let _relation = (fields.u32()?, fields.name()?, fields.name()?, fields.byte()?);
+    let columns = (0..fields.u16()?).map(|_| {
+        Some(Logged {
+            is_identity: fields.byte()? & 1 == 1,
+            name: fields.name()?,
+            ty: (fields.u32()?, fields.u32()?.cast_signed()),
+        })
+    });
+    Some((schema, columns.collect::<Option<_>>()?))
+}
+
+impl Relation {
+    /// Matches columns by name: renamed and retyped ones are found by the watch, which stops the table.
+    ///
+    /// # Errors
+    /// `OMS-SRC-0026` when the transaction at `lsn` is younger than the definition and has other columns.
+    pub(super) fn new(
+        frame: &[u8],
+        table: Option<(u32, &Arc<DecodedTable>)>,
+        lsn: u64,
+    ) -> Result<Self, Failure> {
+        let (schema, logged) = logged(frame).ok_or_else(corrupt)?;
+        let Some((number, table)) = table else {
+            let role = if schema == META_DATABASE {
+                Role::Marker
+            } else {
+                Role::Other
+            };
+            return Ok(Self {
+                frame: frame.to_vec(),
+                outdated_from: u64::MAX,
+                role,
+            });
+        };
+        let place = |name: &str| logged.iter().position(|column| column.name == name);
+        let has_all = table
+            .columns
+            .iter()
+            .all(|column| column.is_generated || place(&column.name).is_some());
+        let differs = !has_all
+            || logged.iter().any(|l| {
+                !table
+                    .columns
+                    .iter()
+                    .any(|column| column.name == l.name && column.ty == l.ty)
+            });
+        if differs && lsn >= table.read_at {
+            return Err(Failure::new(codes::src::COLUMNS_CHANGED, table.name.to_string()));
+        }
+        let origins = table.columns.iter().map(|column| {
+            let stop = |how: &str| {
+                Failure::new(
+                    codes::apply::DDL_NOT_FOLLOWED,
+                    format!("{} has its column `{}` {how}", table.name, column.name),
+                )
+            };
+            match place(&column.name) {
+                Some(at) if logged.get(at).is_some_and(|logged| logged.ty == column.ty) => {
+                    Ok(Origin::Logged(at))
+                }
+                Some(_) => Err(stop("changed to another type")),
+                None if column.is_generated => Ok(Origin::NotLogged),
+                None => column
+                    .in_older_rows
+                    .clone()
+                    .map(Origin::Added)
+                    .ok_or_else(|| stop("added with a default whose values were not logged")),
+            }
+        });
+        let layout = Layout {
+            number,
+            origins: origins.collect::<Result<_, _>>()?,
+            identity: logged.iter().map(|column| column.is_identity).collect(),
+            table: table.clone(),
+        };
+        Ok(Self {
+            frame: frame.to_vec(),
+            outdated_from: if differs { table.read_at } else { u64::MAX },
+            role: Role::Table(layout),
+        })
+    }
+
+    pub(super) fn holds_for(&self, frame: &[u8], lsn: u64) -> bool {
+        lsn < self.outdated_from && self.frame == frame
+    }
+}
+
+fn tuple<'b>(fields: &mut Fields<'b>) -> Option<Vec<Cell<'b>>> {
+    let count = usize::from(fields.u16()?);
+    let mut cells = Vec::with_capacity(count.min(fields.0.len()));
+    for _ in 0..count {
+        cells.push(match fields.byte()? {
+            b'n' => Cell::Null,
+            b'u' => Cell::NotSent,
+            b't' => Cell::Text(fields.counted()?),
+            _ => return None,
+        });
+    }
+    Some(cells)
+}
+
+/// The first value of a change's first tuple.
+pub(super) fn first_value(mut fields: Fields<'_>) -> Option<&[u8]> {
+    fields.byte()?;
+    match tuple(&mut fields)?.first()? {
+        Cell::Text(text) => Some(text),
+        Cell::Null | Cell::NotSent => None,
+    }
+}
+
+impl Layout {
+    /// Reads an insert, update or delete behind its relation.
+    pub(super) fn change(
+        &self,
+        tag: u8,
+        mut fields: Fields<'_>,
+        builder: &mut RowBuilder,
+        scratch: &mut Vec<u8>,
+    ) -> Option<RowChange> {
+        let (mut old, mut new) = (None, None);
+        while let Some(kind) = fields.byte() {
+            let cells =
+                tuple(&mut fields).filter(|cells| cells.len() == self.identity.len() && new.is_none())?;
+            match kind {
+                b'O' if old.is_none() => old = Some(cells),
+                b'K' if old.is_none() => old = Some(self.identity_of(&cells)),
+                b'N' => new = Some(cells),
+                _ => return None,
+            }
+        }
+        match (tag, &old, &mut new) {
+            (frame::INSERT, None, Some(_)) | (frame::DELETE, Some(_), None) => {}
+            // The replica identity has not changed.
+            (frame::UPDATE, None, Some(new)) => old = Some(self.identity_of(new)),
+            (frame::UPDATE, Some(old), Some(new)) => {
+                for (new, old) in new
+                    .iter_mut()
+                    .zip(old)
+                    .filter(|(new, _)| matches!(new, Cell::NotSent))
+                {
+                    *new = *old;
+                }
+            }
+            _ => return None,
+        }
+        let mut row = |cells: Option<Vec<Cell<'_>>>| match cells {
+            Some(cells) => self.row(&cells, builder, scratch).map(Some),
+            None => Some(None),
+        };
+        Some(RowChange {
+            table: self.number,
+            before: row(old)?,
+            after: row(new)?,
+            cascades: false,
+        })
+    }
+
+    fn identity_of<'b>(&self, cells: &[Cell<'b>]) -> Vec<Cell<'b>> {
+        cells
+            .iter()
+            .zip(&self.identity)
+            .map(|(cell, is_identity)| if *is_identity { *cell } else { Cell::NotSent })
+            .collect()
+    }
+
+    fn row(&self, cells: &[Cell<'_>], builder: &mut RowBuilder, scratch: &mut Vec<u8>) -> Option<Row> {
+        builder.begin(self.origins.len().try_into().ok()?);
+        for (origin, column) in self.origins.iter().zip(&self.table.columns) {
+            let cell = match origin {
+                Origin::Logged(at) => *cells.get(*at)?,
+                Origin::Added(text) => text
+                    .as_ref()
+                    .map_or(Cell::Null, |text| Cell::Text(text.as_bytes())),
+                Origin::NotLogged => Cell::NotSent,
+            };
+            match cell {
+                Cell::Null => builder.push(Value::Null),
+                Cell::NotSent => builder.push(Value::Absent),
+                Cell::Text(text) => types::push(builder, &column.kind, text, scratch),
+            }
+        }
+        builder.finish().ok()
+    }
+}

@@ -1,0 +1,51 @@
+//! What a decoder knows of a table.
+
+use oms_core::{TableName, TableSchema};
+
+use crate::{catalog::Table, types::Kind};
+
+pub(crate) struct DecodedTable {
+    pub(super) name: TableName,
+    pub(super) columns: Vec<DecodedColumn>,
+    /// The definition is that after all commits before this LSN.
+    pub(super) read_at: u64,
+}
+
+pub(super) struct DecodedColumn {
+    pub(super) name: String,
+    /// Its type and modifier.
+    pub(super) ty: (u32, i32),
+    pub(super) kind: Kind,
+    pub(super) is_generated: bool,
+    /// As [`crate::catalog::Attribute::in_older_rows`].
+    pub(super) in_older_rows: Option<Option<String>>,
+}
+
+impl DecodedTable {
+    pub(crate) fn of(table: &Table, read_at: u64) -> Self {
+        let columns = table.columns.iter().map(|column| DecodedColumn {
+            name: column.name.clone(),
+            ty: (column.type_oid, column.modifier),
+            kind: column.ty.kind.clone(),
+            is_generated: column.generated.is_some(),
+            in_older_rows: column.in_older_rows().map(|text| text.map(str::to_owned)),
+        });
+        Self {
+            name: table.name().clone(),
+            columns: columns.collect(),
+            read_at,
+        }
+    }
+
+    /// Whether its rows have these columns.
+    pub(crate) fn is(&self, schema: &TableSchema) -> bool {
+        let ours = self
+            .columns
+            .iter()
+            .map(|column| (&column.name, column.kind.column_type()));
+        ours.eq(schema
+            .columns
+            .iter()
+            .map(|column| (&column.name, column.ty.clone())))
+    }
+}

@@ -1,0 +1,154 @@
+//! PostgreSQL's SQL as it is shown to users.
+
+use oms_charset::Charsets;
+use oms_core::{
+    ColumnType, ConditionValue, RowCondition, RowOperator, SqlDialect, TableName, Value, enum_label,
+    set_labels,
+};
+
+use crate::{
+    sql,
+    types::{Kind, to_text},
+};
+
+/// PostgreSQL's SQL.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PostgresSql;
+
+impl SqlDialect for PostgresSql {
+    fn preamble(&self) -> &'static str {
+        "SET client_encoding = 'UTF8'; SET TimeZone = 'UTC'"
+    }
+
+    fn identifier(&self, name: &str) -> String {
+        sql::identifier(name)
+    }
+
+    fn table(&self, name: &TableName) -> String {
+        sql::table(name)
+    }
+
+    fn string(&self, text: &str) -> String {
+        sql::string(text)
+    }
+
+    fn literal(
+        &self,
+        from: &ColumnType,
+        to: &ColumnType,
+        value: Value<'_>,
+        _: &dyn Charsets,
+    ) -> Result<String, &'static str> {
+        let labels = enum_label(from, value)
+            .map(str::to_owned)
+            .or_else(|| Some(set_labels(from, value)?.join(",")));
+        let kind = match to {
+            ColumnType::Bit { bits } => Kind::Bit(*bits),
+            ColumnType::Blob { .. } => Kind::Bytes,
+            ColumnType::Geometry { kind } if kind == "point" => Kind::Point,
+            ColumnType::Geometry { .. } => Kind::PostGis,
+            ColumnType::Float => Kind::Float,
+            ColumnType::Json if !value.is_null() => {
+                return Err("the column may be jsonb or an array, whose literals differ");
+            }
+            _ => Kind::Text(None),
+        };
+        let text = match (labels, value) {
+            (Some(labels), _) => Some(labels),
+            (None, Value::Text(bytes))
+                if !bytes.is_ascii() && from.charset().is_some_and(|c| !oms_charset::is_utf8_family(c)) =>
+            {
+                return Err("the text is not UTF-8");
+            }
+            (None, _) => to_text(&kind, value)?,
+        };
+        Ok(text.map_or_else(|| "NULL".to_owned(), |text| sql::string(&text)))
+    }
+
+    fn key_condition(
+        &self,
+        column: &str,
+        ty: &ColumnType,
+        value: Value<'_>,
+        charsets: &dyn Charsets,
+    ) -> Result<String, &'static str> {
+        Ok(format!(
+            "{} = {}",
+            sql::identifier(column),
+            self.literal(ty, ty, value, charsets)?
+        ))
+    }
+
+    fn exact_condition(
+        &self,
+        column: &str,
+        ty: &ColumnType,
+        value: Value<'_>,
+        charsets: &dyn Charsets,
+    ) -> Result<String, &'static str> {
+        let (name, literal) = (sql::identifier(column), self.literal(ty, ty, value, charsets)?);
+        Ok(match value {
+            Value::Null => format!("{name} IS NULL"),
+            // Not every type that is presented as text has `=`.
+            Value::Text(_) if !matches!(ty, ColumnType::Char { .. }) => {
+                format!("{name} IS NOT NULL AND concat({name}) COLLATE \"C\" = {literal}")
+            }
+            _ => format!("{name} = {literal}"),
+        })
+    }
+
+    fn delete_some(&self, table: &TableName, condition: &str, rows: u64) -> String {
+        let table = sql::table(table);
+        format!(
+            "DELETE FROM {table} WHERE (tableoid, ctid) IN (SELECT tableoid, ctid FROM {table} WHERE {condition} LIMIT {rows})"
+        )
+    }
+
+    fn row_condition(&self, condition: &RowCondition) -> String {
+        row_condition(condition)
+    }
+}
+
+/// A row filter in two-valued logic.
+pub(crate) fn row_condition(condition: &RowCondition) -> String {
+    let joined = |parts: &[RowCondition], word: &str| {
+        format!(
+            "({})",
+            parts.iter().map(row_condition).collect::<Vec<_>>().join(word)
+        )
+    };
+    match condition {
+        RowCondition::Compare {
+            column,
+            operator,
+            value,
+        } => {
+            let operator = match operator {
+                RowOperator::Equal => "=",
+                RowOperator::NotEqual => "<>",
+                RowOperator::Less => "<",
+                RowOperator::LessOrEqual => "<=",
+                RowOperator::Greater => ">",
+                RowOperator::GreaterOrEqual => ">=",
+            };
+            let day = |d: oms_core::CivilDate| format!("{:04}-{:02}-{:02}", d.year, d.month, d.day);
+            let value = match *value {
+                ConditionValue::Integer(number) => number.to_string(),
+                ConditionValue::Date(date) => format!("DATE '{}'", day(date)),
+                ConditionValue::DateTime(at) => format!(
+                    "TIMESTAMP '{} {:02}:{:02}:{:02}.{:06}'",
+                    day(at.date),
+                    at.hour,
+                    at.minute,
+                    at.second,
+                    at.micros
+                ),
+            };
+            format!("{} {operator} {value}", sql::identifier(column))
+        }
+        RowCondition::IsNull(column) => format!("{} IS NULL", sql::identifier(column)),
+        RowCondition::And(parts) => joined(parts, " AND "),
+        RowCondition::Or(parts) => joined(parts, " OR "),
+        RowCondition::Not(inner) => format!("({}) IS NOT TRUE", row_condition(inner)),
+    }
+}

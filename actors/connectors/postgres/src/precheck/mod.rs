@@ -1,0 +1,121 @@
+//! The prechecks of PostgreSQL as a source. They change nothing.
+
+mod replication;
+mod tables;
+
+use oms_core::{
+    ErrorCode, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableSchema, listed,
+};
+
+use crate::{
+    catalog::Table,
+    connection::{Endpoint, Session, Side},
+};
+
+const SIDE: PrecheckSide = PrecheckSide::Source;
+/// The releases that the tests run against.
+const TESTED: std::ops::Range<u32> = 90_600..190_000;
+
+/// What the rows become.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Target {
+    Tables,
+    Messages,
+}
+
+/// The items, and the tables that could be read.
+#[derive(Default)]
+pub(crate) struct Checked {
+    pub(crate) items: Vec<PrecheckItem>,
+    pub(crate) tables: Vec<TableSchema>,
+}
+
+pub(crate) async fn source(endpoint: &Endpoint, plan: &PrecheckPlan, target: Target) -> Checked {
+    let mut checked = Checked::default();
+    match Session::open(endpoint, Side::Source).await {
+        Err(failure) => checked.items.push(failed("RDB_CONNECT", &failure)),
+        Ok(session) => {
+            checked.items.push(PrecheckItem::passed(
+                "RDB_CONNECT",
+                SIDE,
+                format!("{}:{} answers", endpoint.host, endpoint.port),
+            ));
+            let status = match Box::pin(check(&session, endpoint, plan, target, &mut checked)).await {
+                Ok(()) => PrecheckItem::passed("DB_SERVICE_STATUS", SIDE, "the server answers every query"),
+                Err(failure) => failed("DB_SERVICE_STATUS", &failure),
+            };
+            checked.items.push(status);
+        }
+    }
+    checked
+}
+
+async fn check(
+    session: &Session,
+    endpoint: &Endpoint,
+    plan: &PrecheckPlan,
+    target: Target,
+    checked: &mut Checked,
+) -> Result<(), Failure> {
+    let [version, encoding] = session
+        .texts("SELECT current_setting('server_version'), current_setting('server_encoding')")
+        .await?;
+    checked.items.push(
+        match session.is_greenplum() || !TESTED.contains(&session.version) {
+            true => warning(
+                "DB_VERSION",
+                format!("omsnode has not been run against {}", session.banner),
+                "Try it with data that you can lose.",
+            ),
+            false => PrecheckItem::passed("DB_VERSION", SIDE, format!("PostgreSQL {version}")),
+        },
+    );
+    checked.items.push(match encoding.as_str() {
+        "SQL_ASCII" => warning(
+            "DB_CHARSET",
+            "the database has the encoding SQL_ASCII".to_owned(),
+            "Its texts are read as UTF-8; one that is not stops the project.",
+        ),
+        _ => PrecheckItem::passed(
+            "DB_CHARSET",
+            SIDE,
+            format!("texts of {encoding} are read as UTF-8"),
+        ),
+    });
+    let tables = tables::check(session, endpoint, plan, &mut checked.items).await?;
+    if plan.steps.incr {
+        replication::check(session, endpoint, plan, (&tables, target), &mut checked.items).await?;
+    }
+    checked.tables = tables.iter().map(Table::schema).collect();
+    Ok(())
+}
+
+fn failed(key: &'static str, failure: &Failure) -> PrecheckItem {
+    PrecheckItem::failed(key, SIDE, failure, failure.code().action())
+}
+
+fn warning(key: &'static str, message: String, action: &str) -> PrecheckItem {
+    PrecheckItem {
+        status: PrecheckStatus::Warning,
+        action: action.to_owned(),
+        ..PrecheckItem::passed(key, SIDE, message)
+    }
+}
+
+/// Passes when nothing is listed.
+fn none_of(
+    key: &'static str,
+    code: ErrorCode,
+    (found, what): (&[String], &str),
+    action: &str,
+) -> PrecheckItem {
+    match found {
+        [] => PrecheckItem::passed(key, SIDE, format!("no {what}")),
+        _ => PrecheckItem {
+            status: PrecheckStatus::Failed,
+            code: Some(code),
+            action: action.to_owned(),
+            ..PrecheckItem::passed(key, SIDE, format!("{what}: {}", listed(found)))
+        },
+    }
+}

@@ -1,0 +1,200 @@
+//! Whether changes can be captured without harm to the application.
+
+use oms_core::{Failure, Generated, PrecheckItem, PrecheckPlan, codes, listed};
+
+use super::{SIDE, Target, failed, none_of, warning};
+use crate::{
+    catalog::Table,
+    connection::{Endpoint, Replication, Session},
+    slot::{identity_statement, server_problem, unidentified, unpublishable},
+    sql,
+};
+
+/// The project's own slot and connection, and one more for the snapshots of tables without a key.
+const SLOTS: i64 = 2;
+
+pub(super) async fn check(
+    session: &Session,
+    endpoint: &Endpoint,
+    plan: &PrecheckPlan,
+    (tables, target): (&[Table], Target),
+    items: &mut Vec<PrecheckItem>,
+) -> Result<(), Failure> {
+    if let Some(problem) = server_problem(session).await? {
+        items.push(failed("DB_INCR_LOG", &problem));
+        return Ok(());
+    }
+    items.push(slots(session).await?);
+    items.push(privileges(session, endpoint, tables).await?);
+    items.push(identities(plan, tables));
+    let refused: Vec<String> = tables.iter().filter_map(unpublishable).collect();
+    items.push(none_of(
+        "DB_ENGINE",
+        codes::src::NO_LOGICAL_DECODING,
+        (&refused, "tables that cannot be published"),
+        "Change them, or leave them out.",
+    ));
+    if target == Target::Messages {
+        items.push(generated_columns(session, plan, tables));
+    }
+    items.push(long_transactions(session).await?);
+    Ok(())
+}
+
+async fn slots(session: &Session) -> Result<PrecheckItem, Failure> {
+    let query = format!(
+        "SELECT least(current_setting('max_replication_slots')::int - (SELECT count(*) FROM pg_replication_slots), \
+ current_setting('max_wal_senders')::int - (SELECT count(*) FROM pg_stat_replication)), {}",
+        session.since(130_000, "current_setting('max_slot_wal_keep_size')", "'-1'")
+    );
+    let [free, kept] = session.texts(&query).await?;
+    Ok(if free.parse::<i64>().unwrap_or_default() < SLOTS {
+        let failure = Failure::new(
+            codes::src::NO_LOGICAL_DECODING,
+            format!("{free} replication slots and WAL senders are free, and {SLOTS} are needed"),
+        );
+        PrecheckItem::failed(
+            "DB_INCR_LOG",
+            SIDE,
+            &failure,
+            "Raise max_replication_slots and max_wal_senders and restart the server, or drop unused slots.",
+        )
+    } else if kept == "-1" {
+        PrecheckItem::passed(
+            "DB_INCR_LOG",
+            SIDE,
+            "wal_level is logical; the slot will keep WAL without a limit until it is applied or the project is released",
+        )
+    } else {
+        PrecheckItem::passed(
+            "DB_INCR_LOG",
+            SIDE,
+            format!(
+                "wal_level is logical; the slot will be lost if the destination falls more than {kept} behind (max_slot_wal_keep_size)"
+            ),
+        )
+    })
+}
+
+async fn privileges(
+    session: &Session,
+    endpoint: &Endpoint,
+    tables: &[Table],
+) -> Result<PrecheckItem, Failure> {
+    let role = sql::identifier(&endpoint.user);
+    let (mut missing, mut statements) = (Vec::new(), Vec::new());
+    // Tried, because managed services grant it by roles of their own, and pg_hba.conf may refuse it.
+    if let Err(failure) = Replication::open(endpoint, session.version).await {
+        missing.push(format!("a replication connection ({})", failure.detail()));
+        statements.push(format!("ALTER ROLE {role} REPLICATION;"));
+    }
+    if session
+        .texts("SELECT has_database_privilege(current_database(), 'CREATE')")
+        .await?
+        != ["t"]
+    {
+        missing.push("creating a publication".to_owned());
+        statements.push(format!(
+            "GRANT CREATE ON DATABASE {} TO {role};",
+            sql::identifier(&endpoint.database)
+        ));
+    }
+    let relations = tables
+        .iter()
+        .flat_map(|table| table.leaves.iter().chain([&table.relation]));
+    let foreign: Vec<u32> = relations
+        .filter(|relation| !relation.is_owned)
+        .map(|relation| relation.oid)
+        .collect();
+    for row in &session
+        .rows(
+            "SELECT DISTINCT pg_get_userbyid(relowner) FROM pg_class WHERE oid = ANY ($1::oid[])",
+            &[&foreign],
+        )
+        .await?
+    {
+        let owner = sql::identifier(session.get(row, 0)?);
+        missing.push(format!("publishing the tables of {owner}"));
+        statements.push(format!("GRANT {owner} TO {role};"));
+    }
+    let action = format!("Run at the source: {}", statements.join(" "));
+    Ok(none_of(
+        "DB_ACCOUNT_INCR_READ_PRIVILEGE",
+        codes::src::PRIVILEGE_MISSING,
+        (&missing, "missing privileges"),
+        &action,
+    ))
+}
+
+fn identities(plan: &PrecheckPlan, tables: &[Table]) -> PrecheckItem {
+    let (mut lacking, mut statements) = (Vec::new(), Vec::new());
+    for table in tables {
+        let needs_old_rows = plan.needs_old_rows.contains(table.name());
+        let needed: Vec<String> = unidentified(table, needs_old_rows)
+            .map(identity_statement)
+            .collect();
+        let why = match table.row_key() {
+            None => "it has no usable key",
+            Some(_) if needs_old_rows => "filters, conflict rules and messages need the old row",
+            Some(_) if table.has_other_keys() => "it has several unique keys",
+            Some(_) => "its key is not its replica identity",
+        };
+        lacking.extend((!needed.is_empty()).then(|| format!("{} ({why})", table.name())));
+        statements.extend(needed);
+    }
+    let action = format!(
+        "Run at the source; each takes a short exclusive lock: {}",
+        statements.join(" ")
+    );
+    none_of(
+        "DB_REPLICA_IDENTITY",
+        codes::src::REPLICA_IDENTITY,
+        (&lacking, "tables that need REPLICA IDENTITY FULL"),
+        &action,
+    )
+}
+
+/// A destination computes them; messages would lack them.
+fn generated_columns(session: &Session, plan: &PrecheckPlan, tables: &[Table]) -> PrecheckItem {
+    let is_logged = |kept: Generated| kept == Generated::Stored && session.version >= 180_000;
+    let mut found = Vec::new();
+    for table in tables.iter().filter_map(|table| (plan.seen)(table.schema()).ok()) {
+        let unlogged = table
+            .columns
+            .iter()
+            .filter(|column| column.generated.is_some_and(|kept| !is_logged(kept)));
+        found.extend(unlogged.map(|column| format!("{}.`{}`", table.name, column.name)));
+    }
+    none_of(
+        "DB_GENERATED_KEY",
+        codes::src::TYPE_NOT_SUPPORTED,
+        (&found, "generated columns that are not logged"),
+        "Leave them out with `omit_columns`.",
+    )
+}
+
+async fn long_transactions(session: &Session) -> Result<PrecheckItem, Failure> {
+    let query = "SELECT 'process ' || pid FROM pg_stat_activity WHERE backend_xid IS NOT NULL AND xact_start < now() - interval '1 minute' \
+ UNION ALL SELECT 'prepared transaction ' || quote_literal(gid) FROM pg_prepared_xacts WHERE prepared < now() - interval '1 minute'";
+    let old: Vec<String> = session
+        .rows(query, &[])
+        .await?
+        .iter()
+        .map(|row| session.get(row, 0))
+        .collect::<Result<_, _>>()?;
+    Ok(match old.is_empty() {
+        true => PrecheckItem::passed(
+            "DB_LONG_TRANSACTION",
+            SIDE,
+            "the account sees no writing transaction that is older than a minute",
+        ),
+        false => warning(
+            "DB_LONG_TRANSACTION",
+            format!(
+                "transactions that have been open for more than a minute: {}",
+                listed(&old)
+            ),
+            "Capture begins only when they have ended.",
+        ),
+    })
+}

@@ -1,0 +1,87 @@
+//! Whether the selected tables are there and can be read.
+
+use std::collections::BTreeSet;
+
+use oms_core::{Failure, PrecheckItem, PrecheckPlan, TableName, codes, listed};
+
+use super::{SIDE, none_of, warning};
+use crate::{
+    catalog::{self, Relation, Table},
+    connection::{Endpoint, Session},
+    sql,
+};
+
+/// Gives those that are tables.
+pub(super) async fn check(
+    session: &Session,
+    endpoint: &Endpoint,
+    plan: &PrecheckPlan,
+    items: &mut Vec<PrecheckItem>,
+) -> Result<Vec<Table>, Failure> {
+    let names: Vec<TableName> = plan
+        .tables
+        .iter()
+        .chain(&plan.views)
+        .map(|(name, _)| name.clone())
+        .collect();
+    let found = catalog::relations_by_name(session, &names).await?;
+    let missing: Vec<String> = names
+        .iter()
+        .filter(|name| !found.contains_key(name))
+        .map(ToString::to_string)
+        .collect();
+    let code = codes::src::TABLE_MISSING;
+    items.push(none_of(
+        "RDB_TABLE_EXIST",
+        code,
+        (&missing, "missing objects"),
+        code.action(),
+    ));
+
+    let selected = plan
+        .tables
+        .iter()
+        .filter_map(|(name, _)| found.get(name).cloned());
+    let (relations, others): (Vec<Relation>, Vec<Relation>) =
+        selected.partition(|relation| relation.is_table() && !relation.is_partition);
+    let others: Vec<String> = others.iter().map(|relation| relation.name.to_string()).collect();
+    items.push(none_of(
+        "DB_TABLE_TYPE",
+        codes::src::TYPE_NOT_SUPPORTED,
+        (&others, "foreign tables, views or partitions among the tables"),
+        "Leave them out; a partitioned table moves as a whole.",
+    ));
+
+    let role = sql::identifier(&endpoint.user);
+    let (mut unreadable, mut statements) = (Vec::new(), BTreeSet::new());
+    for relation in &relations {
+        let schema = sql::identifier(&relation.name.database);
+        if !relation.is_readable {
+            unreadable.push(relation.name.to_string());
+            statements.insert(format!("GRANT USAGE ON SCHEMA {schema} TO {role}; GRANT SELECT ON ALL TABLES IN SCHEMA {schema} TO {role};"));
+        } else if relation.hides_rows {
+            unreadable.push(format!("{} (row-level security)", relation.name));
+            statements.insert(format!("ALTER ROLE {role} BYPASSRLS;"));
+        }
+    }
+    let action = format!("Run at the source: {}", Vec::from_iter(statements).join(" "));
+    items.push(none_of(
+        "DB_ACCOUNT_FULL_READ_PRIVILEGE",
+        codes::src::PRIVILEGE_MISSING,
+        (&unreadable, "tables that the account may not read whole"),
+        &action,
+    ));
+
+    let tables = catalog::load_relations(session, relations).await?;
+    let keyless: Vec<String> = tables
+        .iter()
+        .filter(|table| table.row_key().is_none())
+        .map(|table| table.name().to_string())
+        .collect();
+    items.push(match keyless.is_empty() {
+true => PrecheckItem::passed("DB_UK_INDEX", SIDE, "every table has a key"),
+false => warning("DB_UK_INDEX", format!("tables without a usable key: {}", listed(&keyless)),
+"They are read in one consistent snapshot, by one connection, and start over after an interruption. A key makes them faster."),
+});
+    Ok(tables)
+}

@@ -1,0 +1,201 @@
+//! One column: its type and default.
+
+use oms_core::{RowBuilder, Value};
+use oms_schema::{ColumnDefinition, DataType, DefaultValue};
+
+use super::{column_types::usual, notes::Notes, tokens};
+use crate::{
+    catalog::Attribute,
+    types::{self, Kind},
+};
+
+pub(super) fn label(column: &Attribute) -> String {
+    format!("column {}", oms_sql::quote_identifier(&column.name))
+}
+
+/// Whether a sequence gives its values.
+pub(super) fn is_serial(column: &Attribute) -> bool {
+    column.is_identity
+        || column
+            .default
+            .as_ref()
+            .is_some_and(|default| default.starts_with("nextval(") && default.ends_with("::regclass)"))
+}
+
+/// Without AUTO_INCREMENT and the expression of a generated column, which depend on the table.
+pub(super) fn translate(column: &Attribute, ty: &DataType, notes: &mut Notes) -> ColumnDefinition {
+    note_type(column, ty, notes);
+    let label = label(column);
+    if column.folds {
+        notes.weakened(
+            &label,
+            "collation; values are compared by their bytes",
+            &column.declared,
+            types::COLLATION,
+        );
+    }
+    let given = column
+        .default
+        .as_deref()
+        .filter(|text| column.generated.is_none() && !is_serial(column) && !text.starts_with("NULL::"));
+    let default = given.and_then(|text| default(&column.ty.kind, text));
+    match (given, &default) {
+        (Some(text), None) => notes.lost(&label, "default that cannot be translated", text),
+        (Some(text), Some(_)) if column.ty.kind == Kind::Uuid && text.ends_with("()") => notes.weakened(
+            &label,
+            "default; the UUIDs are of version 1, not random",
+            text,
+            "uuid()",
+        ),
+        _ => {}
+    }
+    ColumnDefinition {
+        nullable: !column.not_null,
+        default,
+        comment: notes.comment(&label, &column.comment, 1_024),
+        ..ColumnDefinition::new(&column.name, ty.clone())
+    }
+}
+
+fn note_type(column: &Attribute, ty: &DataType, notes: &mut Notes) {
+    let (label, from, to) = (label(column), &column.declared, ty.to_string());
+    let kind = &column.ty.kind;
+    if *ty != usual(kind) {
+        match ty {
+            DataType::Integer { .. } => notes.changed(
+                &label,
+                "type; both ends of a foreign key need the same",
+                from,
+                &to,
+            ),
+            DataType::Text(_) => notes.changed(&label, "type; the row would be too long", from, &to),
+            DataType::VarChar(length) if matches!(usual(kind), DataType::VarChar(usual) if usual < *length) => {
+                notes.changed(
+                    &label,
+                    "type; both ends of a foreign key need the same",
+                    from,
+                    &to,
+                )
+            }
+            _ => notes.weakened(
+                &label,
+                "type of a key column; a longer value stops the project",
+                from,
+                &to,
+            ),
+        }
+        return;
+    }
+    let (what, is_lossy) = match kind {
+        Kind::Integer(_) | Kind::Unsigned | Kind::Padded(_) | Kind::Time(_) | Kind::Bytes | Kind::Bit(_) => {
+            return;
+        }
+        Kind::Text(_)
+            if ["text", "varchar", "bpchar", "name", "citext"].contains(&column.ty.name.as_str()) =>
+        {
+            return;
+        }
+        Kind::Boolean => ("type; true is 1 and false is 0", false),
+        Kind::Float | Kind::Double => ("type; NaN and infinities stop the project", false),
+        Kind::Numeric { bounded: true, .. } => ("type; NaN stops the project", false),
+        Kind::Numeric { .. } => (
+            "type; all values get 30 digits behind the point, and NaN, infinities or more digits stop the project",
+            true,
+        ),
+        Kind::Money { .. } => ("type; without a currency", false),
+        Kind::Date | Kind::Timestamp(_) => (
+            "type; infinities and years outside 1 to 9999 stop the project",
+            false,
+        ),
+        Kind::TimestampTz(_) => (
+            "type; values are in UTC whatever the session's time zone, and infinities and years outside 1 to 9999 stop the project",
+            true,
+        ),
+        Kind::Uuid | Kind::Enum(_) => ("type", false),
+        Kind::Jsonb => (
+            "type; a JSON type keeps numbers of more than 65 digits as doubles",
+            false,
+        ),
+        Kind::Array(_) => (
+            "type; values are JSON arrays, with strings for all but integers and booleans",
+            true,
+        ),
+        Kind::Point => ("type; NaN and infinities stop the project", false),
+        Kind::PostGis => (
+            "type; any shape and SRID is accepted, and Z, M and curves stop the project",
+            true,
+        ),
+        Kind::Text(_) if column.ty.name == "interval" => ("type; values are their text in ISO 8601", true),
+        Kind::Text(_) => (
+            "type; values are their text, which the destination does not check or compute with",
+            true,
+        ),
+    };
+    if is_lossy {
+        notes.weakened(&label, what, from, &to)
+    } else {
+        notes.changed(&label, what, from, &to)
+    }
+}
+
+/// `None`: it is neither a constant, the time nor a new UUID.
+fn default(kind: &Kind, text: &str) -> Option<DefaultValue> {
+    const NOW: [&str; 7] = [
+        "now()",
+        "current_timestamp",
+        "localtimestamp",
+        "transaction_timestamp()",
+        "statement_timestamp()",
+        "clock_timestamp()",
+        "('now'::text)::timestamp",
+    ];
+    let lower = text.to_lowercase();
+    let is_now = NOW.iter().any(|now| {
+        lower
+            .strip_prefix(now)
+            .is_some_and(|rest| !rest.contains(['+', '-', '\'']))
+            && !lower.contains(" at ")
+    });
+    let expression = |text: &str| Some(DefaultValue::Expression(text.to_owned()));
+    match kind {
+        Kind::Timestamp(fraction) if is_now => return Some(DefaultValue::Now(*fraction)),
+        Kind::TimestampTz(fraction) if is_now => return expression(&format!("utc_timestamp({fraction})")),
+        Kind::Date if is_now || ["current_date", "('now'::text)::date"].contains(&lower.as_str()) => {
+            return expression("curdate()");
+        }
+        Kind::Uuid if lower == "gen_random_uuid()" || lower.ends_with(".uuid_generate_v4()") => {
+            return expression("uuid()");
+        }
+        Kind::Array(_) if lower.starts_with("array[]::") => return Some(DefaultValue::Text("[]".to_owned())),
+        _ => {}
+    }
+    let constant = match (kind, lower.as_str()) {
+        (Kind::Boolean, "true") => "t".to_owned(),
+        (Kind::Boolean, "false") => "f".to_owned(),
+        _ => tokens::constant(text)?,
+    };
+    // A number is no text of `money`.
+    if matches!(kind, Kind::Money { .. }) && !constant.contains('$') {
+        return Some(DefaultValue::Number(constant));
+    }
+    let mut row = RowBuilder::new();
+    row.begin(1);
+    types::push(&mut row, kind, constant.as_bytes(), &mut Vec::new());
+    let row = row.finish().ok()?;
+    Some(match row.get(0) {
+        Value::Int(number) => DefaultValue::Number(number.to_string()),
+        Value::UInt(number) => DefaultValue::Number(number.to_string()),
+        Value::Decimal(digits) => DefaultValue::Number(digits.to_owned()),
+        Value::Float(number) if number.is_finite() => DefaultValue::Number(constant),
+        Value::Double(number) if number.is_finite() => DefaultValue::Number(constant),
+        Value::Bit(bits) => DefaultValue::Bits(format!("b'{bits:b}'")),
+        Value::Date(_) | Value::Time(_) | Value::DateTime(_) => {
+            DefaultValue::Text(constant.trim_end_matches("+00").to_owned())
+        }
+        Value::Json(document) => DefaultValue::Text(document.to_owned()),
+        Value::Text(text) if kind.column_type().charset().is_some() => {
+            DefaultValue::Text(String::from_utf8(text.to_vec()).ok()?)
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,207 @@
+//! The types of columns at the destination, within its limits for keys and rows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use oms_core::ColumnType;
+use oms_schema::{DataType, Flavor, IntegerKind};
+
+use super::Selected;
+use crate::{catalog::Table, types::Kind};
+
+/// Bytes of a key in InnoDB, and of a row's VARCHAR columns in MySQL less a margin.
+const KEY_BYTES: u32 = 3_072;
+const ROW_BYTES: u32 = 64_000;
+/// No number or time has more bytes.
+const FIXED_BYTES: u32 = 32;
+
+/// By table and `attnum`.
+pub(super) struct ColumnTypes(BTreeMap<(u32, i16), DataType>);
+
+/// The type where no limit applies.
+pub(super) fn usual(kind: &Kind) -> DataType {
+    let integer = |kind, width, unsigned| DataType::Integer {
+        kind,
+        width,
+        unsigned,
+        zerofill: false,
+    };
+    // Members lose trailing spaces, and catalogues show no characters beyond U+FFFF.
+    let is_member = |label: &String| !label.ends_with(' ') && label.chars().all(|c| c <= '\u{ffff}');
+    match (kind, kind.column_type()) {
+        (Kind::Enum(labels), _) if !labels.is_empty() && labels.iter().all(is_member) => {
+            DataType::Enum(labels.clone())
+        }
+        (_, ColumnType::Integer { bytes: 1, .. }) => integer(IntegerKind::TinyInt, Some(1), false),
+        (_, ColumnType::Integer { bytes: 2, .. }) => integer(IntegerKind::SmallInt, None, false),
+        (_, ColumnType::Integer { bytes: 4, unsigned }) => integer(IntegerKind::Int, None, unsigned),
+        (_, ColumnType::Integer { .. }) => integer(IntegerKind::BigInt, None, false),
+        (_, ColumnType::Decimal { precision, scale, .. }) => DataType::Decimal {
+            precision,
+            scale,
+            unsigned: false,
+            zerofill: false,
+        },
+        (_, ty @ (ColumnType::Float | ColumnType::Double)) => DataType::Real {
+            double: ty == ColumnType::Double,
+            digits: None,
+            unsigned: false,
+            zerofill: false,
+        },
+        (_, ColumnType::Bit { bits }) => DataType::Bit(bits),
+        (_, ColumnType::Date) => DataType::Date,
+        (_, ColumnType::Time { fraction }) => DataType::Time(fraction),
+        (_, ColumnType::DateTime { fraction }) => DataType::DateTime(fraction),
+        (_, ColumnType::Char { length, .. }) => DataType::Char(length),
+        (_, ColumnType::VarChar { length, .. }) => DataType::VarChar(length),
+        (_, ColumnType::Text { tier, .. }) => DataType::Text(tier),
+        (_, ColumnType::Blob { tier }) => DataType::Blob(tier),
+        (_, ColumnType::Json) => DataType::Json,
+        (_, ColumnType::Geometry { kind }) => DataType::Geometry(kind),
+        _ => DataType::Text(4),
+    }
+}
+
+/// The most bytes of a value in a key.
+fn bytes(ty: &DataType) -> u32 {
+    match ty {
+        DataType::Char(length) | DataType::VarChar(length) => length * 4,
+        DataType::VarBinary(length) => *length,
+        DataType::Text(_) | DataType::Blob(_) => u32::MAX,
+        _ => FIXED_BYTES,
+    }
+}
+
+impl ColumnTypes {
+    pub(super) fn of(selected: &Selected<'_>) -> Self {
+        let columns = selected.tables.iter().flat_map(|(oid, table)| {
+            table
+                .columns
+                .iter()
+                .map(|c| ((*oid, c.number), usual(&c.ty.kind)))
+        });
+        let mut types = Self(columns.collect());
+        types.match_foreign_keys(selected, false);
+        let mut in_keys = BTreeSet::new();
+        for (oid, table) in &selected.tables {
+            let unique = table
+                .indexes
+                .iter()
+                .filter(|index| table.key_columns(index).is_some());
+            let unique =
+                unique.map(|index| index.parts.iter().map(|(number, _)| *number).collect::<Vec<_>>());
+            let foreign = selected
+                .constraints_of(*oid)
+                .filter(|c| c.kind == b'f')
+                .map(|c| c.columns.clone());
+            for key in unique.chain(foreign) {
+                types.fit_key(*oid, &key);
+                in_keys.extend(key.into_iter().map(|number| (*oid, number)));
+            }
+        }
+        // OceanBase wants the same length at both ends of a foreign key, and has room for it.
+        types.match_foreign_keys(selected, selected.destination.flavor == Flavor::OceanBase);
+        for table in selected.tables.values() {
+            types.fit_row(table, &in_keys);
+        }
+        types
+    }
+
+    pub(super) fn get(&self, table: u32, number: i16) -> Option<&DataType> {
+        self.0.get(&(table, number))
+    }
+
+    /// Gives both ends of foreign keys the wider integer type, and with `lengths` the longer VARCHAR.
+    fn match_foreign_keys(&mut self, selected: &Selected<'_>, lengths: bool) {
+        let keys = selected
+            .constraints
+            .iter()
+            .filter(|constraint| constraint.kind == b'f');
+        let pairs: Vec<_> = keys
+            .flat_map(|key| {
+                key.columns
+                    .iter()
+                    .zip(&key.parent_columns)
+                    .map(|(a, b)| ((key.owner, *a), (key.parent, *b)))
+            })
+            .collect();
+        let is_narrower = |a: &DataType, b: &DataType| match (a, b) {
+            (
+                DataType::Integer {
+                    kind: a,
+                    unsigned: false,
+                    ..
+                },
+                DataType::Integer {
+                    kind: b,
+                    unsigned: false,
+                    ..
+                },
+            ) => a < b,
+            (DataType::VarChar(a), DataType::VarChar(b)) => lengths && a < b,
+            _ => false,
+        };
+        let mut widened = true;
+        while std::mem::take(&mut widened) {
+            for (one, other) in pairs.iter().flat_map(|(a, b)| [(a, b), (b, a)]) {
+                if let (Some(a), Some(b)) = (self.0.get(one), self.0.get(other))
+                    && is_narrower(a, b)
+                {
+                    self.0.insert(*one, b.clone());
+                    widened = true;
+                }
+            }
+        }
+    }
+
+    /// Shares the bytes of a key among its columns; short ones leave theirs to the others.
+    fn fit_key(&mut self, table: u32, key: &[i16]) {
+        let mut parts: Vec<(u32, i16)> = key
+            .iter()
+            .filter_map(|number| Some((bytes(self.get(table, *number)?), *number)))
+            .collect();
+        parts.sort_unstable();
+        let mut left = KEY_BYTES;
+        for (others, (wanted, number)) in (1..=parts.len() as u32).rev().zip(parts) {
+            let share = wanted.min(left / others);
+            left -= share;
+            match self.0.get_mut(&(table, number)).filter(|_| share < wanted) {
+                Some(ty @ (DataType::Blob(_) | DataType::VarBinary(_))) => *ty = DataType::VarBinary(share),
+                Some(ty @ (DataType::Text(_) | DataType::VarChar(_) | DataType::Char(_))) => {
+                    *ty = DataType::VarChar(share / 4)
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Makes TEXT of the longest VARCHAR columns until the row fits.
+    fn fit_row(&mut self, table: &Table, in_keys: &BTreeSet<(u32, i16)>) {
+        let oid = table.relation.oid;
+        let in_row = |ty: &DataType| {
+            if bytes(ty) == u32::MAX {
+                FIXED_BYTES
+            } else {
+                bytes(ty) + 2
+            }
+        };
+        let mut columns: Vec<(u32, i16)> = table
+            .columns
+            .iter()
+            .filter_map(|c| Some((in_row(self.get(oid, c.number)?), c.number)))
+            .collect();
+        let mut total: u32 = columns.iter().map(|(bytes, _)| bytes).sum();
+        columns.sort_unstable();
+        while total > ROW_BYTES
+            && let Some((bytes, number)) = columns.pop()
+        {
+            if let Some(ty @ (DataType::VarChar(_) | DataType::Char(_))) = self
+                .0
+                .get_mut(&(oid, number))
+                .filter(|_| !in_keys.contains(&(oid, number)))
+            {
+                *ty = DataType::Text(2);
+                total = total - bytes + FIXED_BYTES;
+            }
+        }
+    }
+}

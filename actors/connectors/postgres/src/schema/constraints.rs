@@ -1,0 +1,160 @@
+//! Checks and foreign keys.
+
+use oms_schema::{CheckDefinition, DataType, ForeignKeyDefinition, ReferenceAction};
+use oms_sql::quote_identifier;
+
+use super::{
+    Selected,
+    column_types::ColumnTypes,
+    expression::{self, Columns},
+    notes::Notes,
+};
+use crate::catalog::{Constraint, Table};
+
+/// The table's checks and those of its columns' domains.
+pub(super) fn checks(
+    selected: &Selected<'_>,
+    table: &Table,
+    readable: &Columns,
+    notes: &mut Notes,
+) -> Vec<CheckDefinition> {
+    let own = selected
+        .constraints_of(table.relation.oid)
+        .map(|constraint| (constraint, None));
+    let of_domains = table.columns.iter().flat_map(|column| {
+        column
+            .ty
+            .domains
+            .iter()
+            .flat_map(|domain| selected.constraints_of(*domain))
+            .map(move |constraint| (constraint, Some(&column.name)))
+    });
+    let mut checks = Vec::new();
+    for (constraint, column) in own
+        .chain(of_domains)
+        .filter(|(constraint, _)| constraint.kind != b'f')
+    {
+        let label = format!("constraint {}", quote_identifier(&constraint.name));
+        // With NOT VALID behind it, which rows may violate, it is no expression.
+        let condition = constraint.definition.strip_prefix("CHECK ");
+        match condition.and_then(|text| expression::condition(text, readable, column.map(String::as_str))) {
+            // A domain's check may be on several columns, so the destination names it.
+            Some(expression) => checks.push(CheckDefinition {
+                name: column.is_none().then(|| constraint.name.clone()),
+                expression,
+                enforced: true,
+            }),
+            None => notes.lost(
+                &label,
+                "constraint that cannot be translated; nothing enforces it",
+                &constraint.definition,
+            ),
+        }
+    }
+    checks
+}
+
+pub(super) fn foreign_keys(
+    selected: &Selected<'_>,
+    types: &ColumnTypes,
+    table: &Table,
+    notes: &mut Notes,
+) -> Vec<ForeignKeyDefinition> {
+    let mut keys = Vec::new();
+    for key in selected
+        .constraints_of(table.relation.oid)
+        .filter(|constraint| constraint.kind == b'f')
+    {
+        let label = format!("foreign key {}", quote_identifier(&key.name));
+        match foreign_key(selected, types, table, key) {
+            Err(why) => notes.lost(&label, why, &key.definition),
+            Ok(translated) => {
+                if key.definition.contains(" DEFERRABLE") || key.definition.contains(" MATCH FULL") {
+                    notes.weakened(
+                        &label,
+                        "foreign key",
+                        &key.definition,
+                        "checked for each row, with MATCH SIMPLE",
+                    );
+                }
+                keys.push(translated);
+            }
+        }
+    }
+    keys
+}
+
+fn foreign_key(
+    selected: &Selected<'_>,
+    types: &ColumnTypes,
+    table: &Table,
+    key: &Constraint,
+) -> Result<ForeignKeyDefinition, &'static str> {
+    let parent = selected
+        .tables
+        .get(&key.parent)
+        .ok_or("foreign key to a table that does not move, or to a partition")?;
+    let is_referenced = |index| {
+        parent.key_columns(index).is_some()
+            && index
+                .parts
+                .iter()
+                .map(|(number, _)| number)
+                .eq(&key.parent_columns)
+    };
+    if !parent.indexes.iter().any(is_referenced) {
+        return Err("foreign key to columns that are no key at the destination, in this order");
+    }
+    let (mut columns, mut referenced) = (Vec::new(), Vec::new());
+    for (ours, theirs) in key.columns.iter().zip(&key.parent_columns) {
+        let matches = match (types.get(key.owner, *ours), types.get(key.parent, *theirs)) {
+            (Some(DataType::VarChar(_)), Some(DataType::VarChar(_))) => true,
+            (a, b) => a == b,
+        };
+        let column = |table: &Table, number| {
+            table
+                .columns
+                .iter()
+                .find(|column| column.number == number && column.generated.is_none() && !column.folds)
+                .cloned()
+        };
+        let (ours, theirs) = column(table, *ours)
+            .zip(column(parent, *theirs))
+            .filter(|_| matches)
+            .ok_or("foreign key between columns that differ in type, are generated, or ignore case")?;
+        if ours.not_null && [key.on_update, key.on_delete].contains(&b'n')
+            || key.definition.contains("SET NULL (")
+        {
+            return Err("foreign key whose SET NULL the destination refuses");
+        }
+        columns.push(ours.name);
+        referenced.push(theirs.name);
+    }
+    let action = |letter| match letter {
+        b'r' => Some(ReferenceAction::Restrict),
+        b'c' => Some(ReferenceAction::Cascade),
+        b'n' => Some(ReferenceAction::SetNull),
+        b'd' => Some(ReferenceAction::SetDefault),
+        _ => None,
+    };
+    // Names are unique in a table here, and in a database there.
+    let is_shared = selected.constraints.iter().any(|other| {
+        other.kind == b'f' && other.owner != key.owner && other.name.eq_ignore_ascii_case(&key.name)
+    });
+    let name = match is_shared {
+        true => format!("{}_{}", table.name().table, key.name)
+            .chars()
+            .take(64)
+            .collect(),
+        false => key.name.clone(),
+    };
+    Ok(ForeignKeyDefinition {
+        name,
+        columns,
+        database: Some(parent.name().database.clone()),
+        table: parent.name().table.clone(),
+        referenced,
+        on_delete: action(key.on_delete),
+        on_update: action(key.on_update),
+    })
+}

@@ -1,0 +1,97 @@
+//! One index.
+
+use oms_schema::{DataType, IndexDefinition, IndexKind, IndexPart, IndexPartKey, TableDefinition};
+
+use super::{
+    expression::{self, Columns},
+    notes::Notes,
+};
+use crate::catalog::{Index, Table};
+
+/// Characters or bytes of a TEXT or BLOB that an index takes.
+const PREFIX: u32 = 255;
+/// Columns of an index in MySQL.
+const MOST_PARTS: usize = 16;
+
+/// `None`: it is left out. `definition` has the columns.
+pub(super) fn translate(
+    table: &Table,
+    index: &Index,
+    definition: &TableDefinition,
+    notes: &mut Notes,
+) -> Option<IndexDefinition> {
+    let label = format!("key {}", oms_sql::quote_identifier(&index.name));
+    let is_key = table.key_columns(index).is_some();
+    let is_ordinary = ["btree", "hash", "brin", "bitmap"].contains(&index.method.as_str());
+    let parts: Option<Vec<IndexPart>> = index
+        .parts
+        .iter()
+        .map(|(number, text)| part(table, (*number, text), definition))
+        .collect();
+    let Some(parts) = parts.filter(|parts| is_key || (is_ordinary && parts.len() <= MOST_PARTS)) else {
+        let what = if index.is_unique {
+            "unique index that cannot be translated; nothing enforces it"
+        } else {
+            "index that cannot be translated"
+        };
+        notes.lost(&label, what, &index.definition);
+        return None;
+    };
+    if index.is_unique && !is_key {
+        notes.weakened(&label, "unique index that is partial, deferrable, or over an expression, a generated column or an inexact type; nothing enforces it", &index.definition, "an index that is not unique");
+    } else if index.is_partial || index.method != "btree" {
+        notes.changed(&label, "index", &index.definition, "a B-tree over all rows");
+    }
+    let kind = match (is_key, index.is_primary) {
+        (true, true) => IndexKind::Primary,
+        (true, false) => IndexKind::Unique,
+        (false, _) => IndexKind::Plain,
+    };
+    let name = if kind == IndexKind::Primary {
+        String::new()
+    } else {
+        index.name.clone()
+    };
+    Some(IndexDefinition {
+        kind,
+        name,
+        parts,
+        algorithm: None,
+        key_block_size: None,
+        parser: None,
+        comment: String::new(),
+        invisible: false,
+    })
+}
+
+fn part(table: &Table, (number, text): (i16, &str), definition: &TableDefinition) -> Option<IndexPart> {
+    let Some(attribute) = table.place(number).and_then(|at| table.columns.get(at)) else {
+        // An expression has no prefix length, so its value must be short.
+        let is_short = |name: &str| {
+            definition.column(name).is_some_and(|column| match column.ty {
+                DataType::VarChar(length) => length <= PREFIX,
+                DataType::Text(_) => false,
+                _ => true,
+            })
+        };
+        let columns = Columns::of(
+            table
+                .columns
+                .iter()
+                .filter(|c| is_short(&c.name) && !super::column::is_serial(c)),
+        );
+        return Some(IndexPart {
+            key: IndexPartKey::Expression(expression::scalar(text, &columns)?),
+            ..IndexPart::column("")
+        });
+    };
+    let prefix = match definition.column(&attribute.name)?.ty {
+        DataType::Json | DataType::Geometry(_) => return None,
+        DataType::Text(_) | DataType::Blob(_) => Some(PREFIX),
+        _ => None,
+    };
+    Some(IndexPart {
+        prefix,
+        ..IndexPart::column(&attribute.name)
+    })
+}

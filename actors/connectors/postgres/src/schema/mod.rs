@@ -1,0 +1,150 @@
+//! PostgreSQL's definitions in MySQL's SQL, with a note of everything that changes.
+
+mod column;
+mod column_types;
+mod constraints;
+mod expression;
+mod index;
+mod listed;
+mod notes;
+mod table;
+mod tokens;
+mod view;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use async_trait::async_trait;
+use oms_core::{Failure, ObjectKind, ObjectName, ObjectType, TableName, codes};
+use oms_mysql_control::ForeignSource;
+use oms_plan::table_name;
+use oms_proto::meta::SelectedObject;
+use oms_schema::{
+    ConversionNote, ConvertOptions, DatabaseDefinition, DestinationTraits, Flavor, ObjectError, SourceObject,
+};
+
+use self::column_types::ColumnTypes;
+pub(crate) use self::listed::{api_object, triggers};
+use crate::{
+    catalog::{self, Constraint, Relation, Table},
+    database::PostgresDatabase,
+    types::{CHARSET, COLLATION},
+};
+
+/// The selected tables together: foreign keys make the types of one depend on another.
+struct Selected<'a> {
+    tables: BTreeMap<u32, Table>,
+    constraints: Vec<Constraint>,
+    destination: &'a DestinationTraits,
+    options: &'a ConvertOptions,
+}
+
+impl Selected<'_> {
+    fn constraints_of(&self, owner: u32) -> impl Iterator<Item = &Constraint> {
+        self.constraints
+            .iter()
+            .filter(move |constraint| constraint.owner == owner)
+    }
+}
+
+fn object(kind: ObjectKind, name: &TableName, definition: Result<String, ObjectError>) -> SourceObject {
+    SourceObject {
+        name: ObjectName {
+            kind,
+            database: name.database.clone(),
+            table: name.table.clone(),
+            part: String::new(),
+        },
+        definition,
+    }
+}
+
+#[async_trait]
+impl ForeignSource for PostgresDatabase {
+    async fn definitions(
+        &self,
+        selection: &[SelectedObject],
+        destination: &DestinationTraits,
+        options: &ConvertOptions,
+    ) -> Result<Vec<(SourceObject, Vec<ConversionNote>)>, Failure> {
+        let session = self.session().await?;
+        let wanted: Vec<(TableName, bool)> = selection
+            .iter()
+            .filter_map(|o| Some((table_name(o.source.as_ref()?), o.view)))
+            .collect();
+        let names: Vec<TableName> = wanted.iter().map(|(name, _)| name.clone()).collect();
+        let relations = catalog::relations_by_name(&session, &names).await?;
+        let tables = catalog::load_relations(
+            &session,
+            relations.values().filter(|r| r.is_table()).cloned().collect(),
+        )
+        .await?;
+        let oids: Vec<u32> = tables.iter().map(|table| table.relation.oid).collect();
+        let domains: Vec<u32> = tables
+            .iter()
+            .flat_map(|table| &table.columns)
+            .flat_map(|column| column.ty.domains.clone())
+            .collect();
+        let selected = Selected {
+            constraints: catalog::constraints(&session, &oids, &domains).await?,
+            tables: oids.into_iter().zip(tables).collect(),
+            destination,
+            options,
+        };
+        let types = ColumnTypes::of(&selected);
+        let mut objects = Vec::new();
+        for schema in names.iter().map(|name| &name.database).collect::<BTreeSet<_>>() {
+            let database = DatabaseDefinition {
+                name: schema.clone(),
+                charset: Some(CHARSET.to_owned()),
+                collation: Some(COLLATION.to_owned()),
+                comment: String::new(),
+                encrypted: false,
+            };
+            objects.push((
+                object(
+                    ObjectKind::Database,
+                    &TableName::new(schema, ""),
+                    Ok(database.to_sql()),
+                ),
+                Vec::new(),
+            ));
+        }
+        for (name, is_view) in &wanted {
+            let relation: Option<&Relation> = relations.get(name);
+            let (definition, notes) = match (relation, relation.and_then(|r| selected.tables.get(&r.oid))) {
+                (_, Some(table)) => {
+                    let (definition, notes) = table::translate(&selected, &types, table);
+                    (Ok(definition.to_sql(name, Flavor::MySql)), notes)
+                }
+                (Some(view), None) if *is_view => view::translate(&session, &selected, view).await?,
+                _ => (
+                    Err(ObjectError::new(codes::src::TABLE_MISSING, name.to_string())),
+                    Vec::new(),
+                ),
+            };
+            objects.push((
+                object(
+                    if *is_view {
+                        ObjectKind::View
+                    } else {
+                        ObjectKind::Table
+                    },
+                    name,
+                    definition,
+                ),
+                notes,
+            ));
+        }
+        Ok(objects)
+    }
+
+    async fn tables(&self, database: &str) -> Result<BTreeSet<TableName>, Failure> {
+        let objects = catalog::objects(&self.session().await?, &[database.to_owned()]).await?;
+        Ok(objects
+            .into_values()
+            .flatten()
+            .filter(|o| o.object_type == ObjectType::Table)
+            .map(|o| o.name)
+            .collect())
+    }
+}

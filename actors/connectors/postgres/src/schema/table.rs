@@ -1,0 +1,132 @@
+//! One table.
+
+use oms_schema::{ConversionNote, GeneratedColumn, IndexKind, IndexPartKey, TableDefinition, TableOptions};
+
+use super::{
+    Selected, column,
+    column_types::ColumnTypes,
+    constraints,
+    expression::{self, Columns},
+    index,
+    notes::Notes,
+};
+use crate::{
+    catalog::{Attribute, RelationKind, Table},
+    types::{CHARSET, COLLATION, Kind},
+};
+
+pub(super) fn translate(
+    selected: &Selected<'_>,
+    types: &ColumnTypes,
+    table: &Table,
+) -> (TableDefinition, Vec<ConversionNote>) {
+    let (relation, mut notes) = (&table.relation, Notes::default());
+    let options = TableOptions {
+        charset: Some(CHARSET.to_owned()),
+        collation: Some(COLLATION.to_owned()),
+        comment: notes.comment("table", &relation.comment, 2_048),
+        ..TableOptions::default()
+    };
+    let mut definition = TableDefinition {
+        name: relation.name.table.clone(),
+        options,
+        ..TableDefinition::default()
+    };
+    if relation.kind == RelationKind::Partitioned {
+        notes.weakened(
+            "table",
+            "partitioning, with the indexes and constraints of single partitions",
+            &format!("{} partitions", table.leaves.len()),
+            "one table",
+        );
+    } else if relation.has_children || relation.inherits {
+        notes.lost("table", "inheritance; each table has only its own rows, and queries of the parent do not find those of children", "INHERITS");
+    }
+    // MySQL refuses checks and generated columns that read an AUTO_INCREMENT column, or one that a foreign key changes.
+    let acts = |number: i16| {
+        selected.constraints_of(relation.oid).any(|key| {
+            key.columns.contains(&number)
+                && [key.on_update, key.on_delete]
+                    .iter()
+                    .any(|action| b"cnd".contains(action))
+        })
+    };
+    let readable = Columns::of(
+        table
+            .columns
+            .iter()
+            .filter(|c| !column::is_serial(c) && c.generated.is_none() && !acts(c.number)),
+    );
+    for attribute in &table.columns {
+        let Some(ty) = types.get(relation.oid, attribute.number) else {
+            continue;
+        };
+        let generated = match (attribute.generated, attribute.default.as_deref()) {
+            (Some(kept), Some(text)) => {
+                let Some(expression) = expression::generated(text, attribute, &readable) else {
+                    notes.lost(
+                        &column::label(attribute),
+                        "generated column whose expression cannot be translated",
+                        text,
+                    );
+                    continue;
+                };
+                Some(GeneratedColumn { expression, kept })
+            }
+            _ => None,
+        };
+        let mut column = column::translate(attribute, ty, &mut notes);
+        column.generated = generated;
+        definition.columns.push(column);
+    }
+    definition.indexes = table
+        .indexes
+        .iter()
+        .filter_map(|i| index::translate(table, i, &definition, &mut notes))
+        .collect();
+    for attribute in table
+        .columns
+        .iter()
+        .filter(|attribute| column::is_serial(attribute))
+    {
+        auto_increment(attribute, &mut definition, &mut notes);
+    }
+    definition.checks = constraints::checks(selected, table, &readable, &mut notes);
+    definition.foreign_keys = constraints::foreign_keys(selected, types, table, &mut notes);
+    (definition, notes.0)
+}
+
+/// A table can have one such column, which must begin an index.
+fn auto_increment(attribute: &Attribute, definition: &mut TableDefinition, notes: &mut Notes) {
+    let (label, from) = (
+        column::label(attribute),
+        attribute.default.as_deref().unwrap_or("GENERATED AS IDENTITY"),
+    );
+    let key = IndexPartKey::Column(attribute.name.clone());
+    let is_first = definition.indexes.iter().any(|index| {
+        index.kind != IndexKind::Plain && index.parts.first().is_some_and(|part| part.key == key)
+    });
+    let may = is_first
+        && matches!(attribute.ty.kind, Kind::Integer(_))
+        && !definition.columns.iter().any(|column| column.auto_increment);
+    match definition
+        .columns
+        .iter_mut()
+        .find(|column| may && column.name == attribute.name)
+    {
+        Some(column) => {
+            column.auto_increment = true;
+            notes.changed(
+                &label,
+                "default from a sequence; the counter is the table's own and rises by 1",
+                from,
+                "AUTO_INCREMENT",
+            );
+        }
+        None => notes.lost(
+            &label,
+            "default from a sequence; only one integer column that begins a key can be AUTO_INCREMENT",
+            from,
+        ),
+    }
+}

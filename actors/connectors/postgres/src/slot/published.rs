@@ -1,0 +1,145 @@
+//! The tables of a publication as they were defined, kept in its comment so that every node finds them.
+
+use std::collections::BTreeMap;
+
+use oms_core::{Failure, TableName, codes, listed};
+use serde::{Deserialize, Serialize};
+
+use super::{Slot, identity_statement, unidentified, unpublishable};
+use crate::{
+    catalog::{Attribute, RelationKind, Table},
+    connection::Session,
+    sql,
+};
+
+/// The publication's comment. It is stored: add fields with defaults, and change none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Published {
+    /// Whether the slot has been created.
+    pub(super) has_slot: bool,
+    pub(super) tables: Vec<PublishedTable>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct PublishedTable {
+    pub(super) oid: u32,
+    pub(super) name: TableName,
+    /// The relations that hold its rows, each with its file.
+    pub(super) leaves: BTreeMap<u32, u32>,
+    /// Whether the server publishes partitions that are added.
+    pub(super) takes_partitions: bool,
+    /// By `attnum`; also those that have been dropped since.
+    pub(super) columns: BTreeMap<i16, PublishedColumn>,
+    pub(super) key: Vec<i16>,
+    /// How it was changed beyond what can be followed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) redefined: Option<String>,
+}
+
+/// Name, type and modifier.
+pub(super) type PublishedColumn = (String, u32, i32);
+
+pub(super) fn column(column: &Attribute) -> PublishedColumn {
+    (column.name.clone(), column.type_oid, column.modifier)
+}
+
+pub(super) fn key(table: &Table) -> Vec<i16> {
+    table
+        .row_key()
+        .iter()
+        .flat_map(|index| &index.parts)
+        .map(|(number, _)| *number)
+        .collect()
+}
+
+impl Published {
+    /// `None`: there is no such publication.
+    pub(super) async fn read(session: &Session, slot: &Slot) -> Result<Option<Self>, Failure> {
+        if session.version < crate::wal::FIRST_WITH_CAPTURE {
+            return Ok(None);
+        }
+        let query = format!(
+            "SELECT obj_description(oid, 'pg_publication'), pubinsert AND pubupdate AND pubdelete {} FROM pg_publication WHERE pubname::text = $1",
+            session.since(110_000, "AND pubtruncate", "")
+        );
+        let rows = session.rows(&query, &[&slot.name]).await?;
+        let Some(row) = rows.first() else { return Ok(None) };
+        let published = serde_json::from_str(session.get::<Option<&str>>(row, 0)?.unwrap_or_default());
+        match (published, session.get(row, 1)?) {
+            (Ok(published), true) => Ok(Some(published)),
+            _ => Err(slot.publication_lost()),
+        }
+    }
+
+    /// Publishes the tables, unless that would make the application's writes fail.
+    pub(super) async fn create(session: &Session, slot: &Slot, tables: &[Table]) -> Result<Self, Failure> {
+        let refused: Vec<String> = tables.iter().filter_map(unpublishable).collect();
+        if !refused.is_empty() {
+            return Err(Failure::new(codes::src::NO_LOGICAL_DECODING, listed(&refused)));
+        }
+        let statements: Vec<String> = tables
+            .iter()
+            .flat_map(|table| unidentified(table, false))
+            .map(identity_statement)
+            .collect();
+        if !statements.is_empty() {
+            return Err(Failure::new(codes::src::REPLICA_IDENTITY, statements.join(" ")));
+        }
+        let (mut members, mut published) = (Vec::new(), Vec::new());
+        for table in tables {
+            // A new partition inherits the primary key, but not REPLICA IDENTITY FULL.
+            let takes_partitions = session.version >= 130_000
+                && table.relation.kind == RelationKind::Partitioned
+                && table.row_key().is_some_and(|key| key.is_primary);
+            let root = takes_partitions.then_some(&table.relation);
+            members.extend(
+                table
+                    .leaves
+                    .iter()
+                    .chain(root)
+                    .map(|member| format!("ONLY {}", sql::table(&member.name))),
+            );
+            published.push(PublishedTable {
+                oid: table.relation.oid,
+                name: table.name().clone(),
+                leaves: table.leaves.iter().map(|leaf| (leaf.oid, leaf.file)).collect(),
+                takes_partitions,
+                columns: table.columns.iter().map(|c| (c.number, column(c))).collect(),
+                key: key(table),
+                redefined: None,
+            });
+        }
+        let published = Self {
+            has_slot: false,
+            tables: published,
+        };
+        let members = if members.is_empty() {
+            String::new()
+        } else {
+            format!("FOR TABLE {}", members.join(", "))
+        };
+        // Version 18 refuses updates under REPLICA IDENTITY FULL unless stored generated columns are published.
+        let options = session.since(180_000, "WITH (publish_generated_columns = stored)", "");
+        // While it waits for a table it holds others, and DDL of the application would queue behind it.
+        let create = format!(
+            "SET TRANSACTION READ WRITE; SET LOCAL lock_timeout = '10s'; CREATE PUBLICATION {} {members} {options}; {}",
+            slot.name,
+            published.saving(slot)
+        );
+        session
+            .execute(&create)
+            .await
+            .map_err(|failure| failure.context("creating the publication"))?;
+        Ok(published)
+    }
+
+    /// The statements that store it.
+    pub(super) fn saving(&self, slot: &Slot) -> String {
+        let comment = serde_json::to_string(self).unwrap_or_default();
+        format!(
+            "SET TRANSACTION READ WRITE; COMMENT ON PUBLICATION {} IS {}",
+            slot.name,
+            sql::string(&comment)
+        )
+    }
+}

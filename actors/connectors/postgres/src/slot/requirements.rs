@@ -1,0 +1,68 @@
+//! What server and tables must be like before anything is published. The precheck and the Store both ask.
+
+use oms_core::{Failure, codes};
+
+use crate::{
+    catalog::{Identity, Relation, RelationKind, Table},
+    connection::Session,
+    sql,
+    wal::FIRST_WITH_CAPTURE,
+};
+
+/// Why the server cannot stream changes, and what to do.
+pub(crate) async fn server_problem(session: &Session) -> Result<Option<Failure>, Failure> {
+    let problem = |detail: &str| Ok(Some(Failure::new(codes::src::NO_LOGICAL_DECODING, detail)));
+    if session.is_greenplum() || session.version < FIRST_WITH_CAPTURE {
+        return problem(
+            "changes are captured from PostgreSQL 10 and later, and not from Greenplum; stop the writers and leave out the step `incremental` (migrate --no-incremental)",
+        );
+    }
+    let [level, is_standby] = session
+        .texts("SELECT current_setting('wal_level'), pg_is_in_recovery()")
+        .await?;
+    if is_standby == "t" {
+        problem("the server is a standby; name the primary in the data source")
+    } else if level != "logical" {
+        problem(&format!(
+            "wal_level is {level}; run ALTER SYSTEM SET wal_level = logical; and restart the server"
+        ))
+    } else {
+        Ok(None)
+    }
+}
+
+/// The leaves of a table whose replica identity does not suffice. Other unique keys than the row key need the old values, too:
+/// changes are ordered by them.
+pub(crate) fn unidentified(table: &Table, needs_old_rows: bool) -> impl Iterator<Item = &Relation> {
+    let needs_full = needs_old_rows || table.has_other_keys();
+    table.leaves.iter().filter(move |leaf| match needs_full {
+        true => leaf.identity != Identity::Full,
+        false => !table.is_identified(leaf),
+    })
+}
+
+/// What gives any table a sufficient replica identity.
+pub(crate) fn identity_statement(leaf: &Relation) -> String {
+    format!("ALTER TABLE {} REPLICA IDENTITY FULL;", sql::table(&leaf.name))
+}
+
+/// Why a table cannot be published whatever its replica identity.
+pub(crate) fn unpublishable(table: &Table) -> Option<String> {
+    let is_virtual = table
+        .columns
+        .iter()
+        .any(|column| column.generated == Some(oms_core::Generated::Virtual));
+    let needs_full = unidentified(table, false).next().is_some();
+    table.leaves.iter().find_map(|leaf| {
+let name = sql::table(&leaf.name);
+if leaf.kind != RelationKind::Table {
+Some(format!("{name} is a foreign table"))
+} else if !leaf.is_logged {
+Some(format!("{name} is unlogged (ALTER TABLE {name} SET LOGGED;)"))
+} else if is_virtual && (needs_full || leaf.identity == Identity::Full) {
+Some(format!("{name} has a virtual generated column, so its updates would fail if it were published with REPLICA IDENTITY FULL"))
+} else {
+None
+}
+})
+}

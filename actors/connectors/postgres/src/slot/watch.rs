@@ -1,0 +1,247 @@
+//! Finds changes of tables that pgoutput does not tell: it sends no DDL.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use oms_core::{Failure, TableName};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Slot,
+    published::{self, Published, PublishedTable},
+};
+use crate::{
+    catalog::{self, Relation, Table},
+    connection::Session,
+    sql,
+};
+
+/// A table was changed so that its rows at the destination cannot follow.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Redefinition {
+    pub(crate) table: TableName,
+    pub(crate) how: String,
+}
+
+/// Compares the catalogue with the publication's record, and keeps that up to date with what can be followed.
+pub(crate) struct Watch {
+    slot: Slot,
+    published: Published,
+    /// The table of each leaf, by its place in `published`.
+    tables: BTreeMap<u32, usize>,
+    /// Changes whenever a row of the catalogue does that concerns the tables.
+    fingerprint: String,
+    told: BTreeSet<u32>,
+}
+
+impl Watch {
+    pub(crate) fn new(slot: Slot) -> Self {
+        let published = Published {
+            has_slot: true,
+            tables: Vec::new(),
+        };
+        Self {
+            slot,
+            published,
+            tables: BTreeMap::new(),
+            fingerprint: String::new(),
+            told: BTreeSet::new(),
+        }
+    }
+
+    /// The table whose rows a relation holds, and how many relations hold its rows.
+    pub(crate) fn table_of(&self, relation: u32) -> Option<(&TableName, usize)> {
+        let table = self.published.tables.get(*self.tables.get(&relation)?)?;
+        Some((&table.name, table.leaves.len()))
+    }
+
+    /// The redefinitions that this watch has not given yet. Cheap while nothing changes.
+    ///
+    /// # Errors
+    /// `OMS-SRC-0008` when the publication is gone or altered.
+    pub(crate) async fn look(&mut self, session: &Session) -> Result<Vec<Redefinition>, Failure> {
+        let query = "SELECT count(*) || ' ' || coalesce(sum(x::text::int8), 0) FROM (\
+ SELECT xmin AS x FROM pg_class WHERE oid = ANY ($1::oid[]) \
+ UNION ALL SELECT xmin FROM pg_attribute WHERE attrelid = ANY ($1::oid[]) AND attnum > 0 \
+ UNION ALL SELECT xmin FROM pg_index WHERE indrelid = ANY ($1::oid[]) \
+ UNION ALL SELECT xmin FROM pg_inherits UNION ALL SELECT xmin FROM pg_namespace WHERE nspname !~ '^pg_' \
+ UNION ALL SELECT xmin FROM pg_publication UNION ALL SELECT xmin FROM pg_publication_rel) AS versions";
+        let roots = self.published.tables.iter().map(|table| table.oid);
+        let oids: Vec<u32> = roots.chain(self.tables.keys().copied()).collect();
+        let rows = session.rows(query, &[&oids]).await?;
+        let fingerprint: String = rows
+            .first()
+            .map(|row| session.get(row, 0))
+            .transpose()?
+            .unwrap_or_default();
+        if fingerprint != self.fingerprint {
+            self.compare(session).await?;
+            self.fingerprint = fingerprint;
+        }
+        let redefined = self
+            .published
+            .tables
+            .iter()
+            .filter_map(|table| Some((table, table.redefined.clone()?)));
+        let new = redefined.filter(|(table, _)| self.told.insert(table.oid));
+        Ok(new
+            .map(|(table, how)| Redefinition {
+                table: table.name.clone(),
+                how,
+            })
+            .collect())
+    }
+
+    async fn compare(&mut self, session: &Session) -> Result<(), Failure> {
+        let recorded = Published::read(session, &self.slot)
+            .await?
+            .ok_or_else(|| self.slot.publication_lost())?;
+        let query = format!(
+            "SELECT r.prrelid FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname::text = $1 {}",
+            session.since(150_000, "AND r.prqual IS NULL AND r.prattrs IS NULL", "")
+        );
+        let members = session.rows(&query, &[&self.slot.name]).await?;
+        let members: BTreeSet<u32> = members
+            .iter()
+            .map(|row| session.get(row, 0))
+            .collect::<Result<_, _>>()?;
+        let oids: Vec<u32> = recorded.tables.iter().map(|table| table.oid).collect();
+        let present =
+            catalog::load_relations(session, catalog::relations_by_oid(session, &oids).await?).await?;
+        let present: BTreeMap<u32, &Table> =
+            present.iter().map(|table| (table.relation.oid, table)).collect();
+        let mut published = recorded.clone();
+        for record in &mut published.tables {
+            let Some(table) = present.get(&record.oid) else {
+                record.redefined.get_or_insert_with(|| "was dropped".to_owned());
+                continue;
+            };
+            let how = partitions(session, record, table, &members)
+                .await?
+                .or_else(|| definition(record, table));
+            record.redefined = record.redefined.take().or(how);
+            if table.leaves.iter().any(|leaf| !table.is_identified(leaf)) {
+                record
+                    .redefined
+                    .get_or_insert_with(|| "has lost its replica identity".to_owned());
+                self.unpublish(session, table, &members).await?;
+            }
+        }
+        if published != recorded {
+            session.execute(&published.saving(&self.slot)).await?;
+        }
+        let leaves = published
+            .tables
+            .iter()
+            .enumerate()
+            .flat_map(|(at, table)| table.leaves.keys().map(move |leaf| (*leaf, at)));
+        self.tables = leaves.collect();
+        self.published = published;
+        Ok(())
+    }
+
+    /// The application's updates and deletes of a table without a replica identity fail while it is published.
+    async fn unpublish(
+        &self,
+        session: &Session,
+        table: &Table,
+        members: &BTreeSet<u32>,
+    ) -> Result<(), Failure> {
+        let all = table
+            .leaves
+            .iter()
+            .chain([&table.relation])
+            .filter(|member| members.contains(&member.oid));
+        let names: BTreeSet<String> = all
+            .map(|member| format!("ONLY {}", sql::table(&member.name)))
+            .collect();
+        if names.is_empty() {
+            return Ok(());
+        }
+        let names = Vec::from_iter(names).join(", ");
+        session.execute(&format!("SET TRANSACTION READ WRITE; SET LOCAL lock_timeout = '10s'; ALTER PUBLICATION {} DROP TABLE {names}", self.slot.name)).await
+    }
+}
+
+/// Records new partitions, and says what happened to rows without being logged.
+async fn partitions(
+    session: &Session,
+    record: &mut PublishedTable,
+    table: &Table,
+    members: &BTreeSet<u32>,
+) -> Result<Option<String>, Failure> {
+    let mut how = None;
+    if record
+        .leaves
+        .keys()
+        .any(|oid| table.leaves.iter().all(|leaf| leaf.oid != *oid))
+    {
+        how = Some("has lost a partition".to_owned());
+    }
+    let is_covered = record.takes_partitions && members.contains(&record.oid);
+    for leaf in &table.leaves {
+        let is_published = is_covered || members.contains(&leaf.oid);
+        match record.leaves.get(&leaf.oid) {
+            None if is_published && leaf.is_logged && began_empty(session, leaf).await? => {}
+            None => {
+                how = Some(format!(
+                    "has the new partition {}, whose rows were not published",
+                    leaf.name
+                ))
+            }
+            Some(_) if !is_published => how = Some("was taken out of the publication".to_owned()),
+            Some(file) if *file != leaf.file && session.version < 110_000 => {
+                how = Some("was truncated or rewritten, which PostgreSQL 10 does not publish".to_owned())
+            }
+            Some(_) => {}
+        }
+        record.leaves.entry(leaf.oid).or_insert(leaf.file);
+    }
+    Ok(how)
+}
+
+/// Whether a partition was attached by the transaction that created it, and that has left no rows in it.
+async fn began_empty(session: &Session, leaf: &Relation) -> Result<bool, Failure> {
+    let rows = match leaf.is_readable {
+        true => format!(
+            "AND NOT EXISTS (SELECT 1 FROM ONLY {} r WHERE r.xmin = i.xmin)",
+            sql::table(&leaf.name)
+        ),
+        false => return Ok(false),
+    };
+    let query = format!(
+        "SELECT 1 FROM pg_inherits i JOIN pg_class c ON c.oid = i.inhrelid JOIN pg_type t ON t.oid = c.reltype WHERE c.oid = $1 AND i.xmin = t.xmin {rows}"
+    );
+    Ok(!session.rows(&query, &[&leaf.oid]).await?.is_empty())
+}
+
+/// Records added columns, and says what else has changed. Dropped columns need nothing.
+fn definition(record: &mut PublishedTable, table: &Table) -> Option<String> {
+    if *table.name() != record.name {
+        return Some(format!("was renamed to {}", table.name()));
+    }
+    if published::key(table) != record.key && !record.key.is_empty() {
+        return Some("has another key".to_owned());
+    }
+    for column in &table.columns {
+        let (now, name) = (published::column(column), &column.name);
+        match record.columns.get(&column.number) {
+            Some(before) if *before == now => {}
+            Some((before, ..)) if before != name => {
+                return Some(format!("has its column `{before}` renamed to `{name}`"));
+            }
+            Some(_) => return Some(format!("has its column `{name}` changed to {}", column.declared)),
+            None if record.columns.values().any(|(before, ..)| before == name) => {
+                return Some(format!("has its column `{name}` dropped and added again"));
+            }
+            None if column.generated.is_none() && column.in_older_rows().is_none() => {
+                return Some(format!(
+                    "has the new column `{name}` with a default whose values were not logged"
+                ));
+            }
+            None => {
+                record.columns.insert(column.number, now);
+            }
+        }
+    }
+    None
+}

@@ -1,0 +1,237 @@
+//! Reads rows by COPY.
+
+mod query;
+mod rows;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use async_trait::async_trait;
+use oms_core::{
+    ChunkRange, Failure, KeyOrder, LsnPosition, Position, Row, RowBatch, RowCondition, SnapshotReader,
+    TableName, TableRead, TableSchema, codes,
+};
+
+use self::{query::Query, rows::CopyRows};
+use crate::{
+    catalog::{self, Table},
+    connection::{Endpoint, Replication, Session, Side},
+    dialect,
+    slot::Slot,
+    sql, wal,
+};
+
+/// Reads rows over one connection.
+pub(crate) struct Reader {
+    endpoint: Endpoint,
+    session: Session,
+    /// The project's slot: with one, a consistent snapshot must have an exact position.
+    slot: Option<Slot>,
+    /// Definitions as they were first read.
+    tables: BTreeMap<TableName, Arc<Table>>,
+    restrictions: BTreeMap<TableName, RowCondition>,
+    /// The schemas that follow `pg_catalog` in the session's `search_path`.
+    search_path: String,
+    reading: Option<CopyRows>,
+    in_snapshot: bool,
+}
+
+impl Reader {
+    pub(crate) async fn open(endpoint: &Endpoint, side: Side, slot: Option<Slot>) -> Result<Self, Failure> {
+        Ok(Self {
+            endpoint: endpoint.clone(),
+            session: Session::open(endpoint, side).await?,
+            slot,
+            tables: BTreeMap::new(),
+            restrictions: BTreeMap::new(),
+            search_path: String::new(),
+            reading: None,
+            in_snapshot: false,
+        })
+    }
+
+    /// Gives up what was not read.
+    async fn stop_reading(&mut self) -> Result<(), Failure> {
+        // The driver reads the rest of a COPY before the next answer. Only a snapshot is worth that.
+        if self.reading.take().is_some() && !self.in_snapshot {
+            self.session = Session::open(&self.endpoint, self.session.side).await?;
+            self.search_path.clear();
+        }
+        Ok(())
+    }
+
+    async fn query(&mut self, schema: &TableSchema) -> Result<Query, Failure> {
+        self.stop_reading().await?;
+        if !self.tables.contains_key(&schema.name) {
+            let loaded = catalog::load(&self.session, std::slice::from_ref(&schema.name)).await?;
+            self.tables.extend(
+                loaded
+                    .into_iter()
+                    .map(|table| (table.name().clone(), Arc::new(table))),
+            );
+        }
+        let missing = || Failure::new(codes::src::TABLE_MISSING, schema.name.to_string());
+        let query = Query::new(self.tables.get(&schema.name).ok_or_else(missing)?, schema)?;
+        if query.search_path != self.search_path {
+            self.session
+                .execute(&format!("SET search_path = pg_catalog{}", query.search_path))
+                .await?;
+            self.search_path.clone_from(&query.search_path);
+        }
+        Ok(query)
+    }
+
+    async fn one_key(
+        &self,
+        query: &Query,
+        after: Option<&Row>,
+        order: &str,
+        skip: u64,
+    ) -> Result<Option<Row>, Failure> {
+        let mut rows = CopyRows::start(&self.session, query.key_at(after, order, skip)?).await?;
+        let batch = rows.next_batch(usize::MAX).await?;
+        Ok(batch.and_then(|batch| batch.rows.into_iter().next()))
+    }
+
+    async fn start(
+        &mut self,
+        table: &TableName,
+        query: &Query,
+        mut conditions: Vec<String>,
+        order: KeyOrder,
+    ) -> Result<(), Failure> {
+        conditions.extend(
+            self.restrictions
+                .get(table)
+                .filter(|c| query.can_evaluate(c))
+                .map(dialect::row_condition),
+        );
+        self.reading = Some(CopyRows::start(&self.session, query.rows(&conditions, order)).await?);
+        Ok(())
+    }
+
+    /// Begins a transaction in the snapshot of a temporary slot, which is exactly that of the slot's LSN.
+    async fn begin_at_slot(&self) -> Result<u64, Failure> {
+        let mut exporter = Replication::open(&self.endpoint, self.session.version).await?;
+        let command = format!(
+            "CREATE_REPLICATION_SLOT {} TEMPORARY LOGICAL pgoutput EXPORT_SNAPSHOT",
+            Slot::temporary_name()
+        );
+        let [_, lsn, snapshot, ..] = &exporter.query(&command).await?[..] else {
+            return Err(Failure::new(
+                codes::import::SNAPSHOT_POSITION_UNKNOWN,
+                "the server exported no snapshot",
+            ));
+        };
+        self.session
+            .execute(&format!(
+                "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT {}",
+                sql::string(snapshot)
+            ))
+            .await?;
+        wal::lsn(lsn)
+    }
+}
+
+#[async_trait]
+impl SnapshotReader for Reader {
+    async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
+        let query = self.query(table).await?;
+        let least = self.one_key(&query, None, "", 0).await?;
+        Ok(least.zip(self.one_key(&query, None, " DESC", 0).await?))
+    }
+
+    async fn chunk_end(
+        &mut self,
+        table: &TableSchema,
+        after: Option<&Row>,
+        rows: u64,
+    ) -> Result<Option<Row>, Failure> {
+        let query = self.query(table).await?;
+        self.one_key(&query, after, "", rows.saturating_sub(1)).await
+    }
+
+    async fn read_chunk(
+        &mut self,
+        table: Arc<TableSchema>,
+        range: &ChunkRange,
+        order: KeyOrder,
+    ) -> Result<(), Failure> {
+        let query = self.query(&table).await?;
+        self.start(&table.name, &query, query.within(range)?, order).await
+    }
+
+    fn restrict(&mut self, table: &TableName, condition: Option<&RowCondition>) {
+        match condition {
+            Some(condition) => self.restrictions.insert(table.clone(), condition.clone()),
+            None => self.restrictions.remove(table),
+        };
+    }
+
+    async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
+        let query = self.query(&table).await?;
+        self.start(&table.name, &query, vec![query.among(keys)], KeyOrder::Any)
+            .await
+    }
+
+    async fn begin_consistent(&mut self, _: &[TableName]) -> Result<Position, Failure> {
+        self.end_consistent().await?;
+        let end = wal::inserted(&self.session).await?.position;
+        let is_captured = match &self.slot {
+            Some(slot) => slot.state(&self.session).await?.is_some(),
+            None => false,
+        };
+        let lsn = if is_captured {
+            self.begin_at_slot().await?
+        } else {
+            // Without a slot no change is ever compared with the position, and the account need not be allowed to replicate.
+            let level = self.session.since(90_100, "REPEATABLE READ", "SERIALIZABLE");
+            self.session
+                .execute(&format!("BEGIN ISOLATION LEVEL {level} READ ONLY; SELECT 1"))
+                .await?;
+            end.lsn
+        };
+        self.in_snapshot = true;
+        Ok(LsnPosition { lsn, ..end }.into())
+    }
+
+    async fn end_consistent(&mut self) -> Result<(), Failure> {
+        let was_in_snapshot = std::mem::take(&mut self.in_snapshot);
+        if self.reading.is_some() {
+            return self.stop_reading().await;
+        }
+        match was_in_snapshot {
+            true => self.session.execute("COMMIT").await,
+            false => Ok(()),
+        }
+    }
+
+    async fn read_all(&mut self, table: Arc<TableSchema>) -> Result<TableRead, Failure> {
+        let query = self.query(&table).await?;
+        self.start(&table.name, &query, Vec::new(), KeyOrder::Any).await?;
+        Ok(TableRead {
+            estimated_rows: table.estimated_rows,
+        })
+    }
+
+    async fn next_batch(&mut self, max_bytes: usize) -> Result<Option<RowBatch>, Failure> {
+        let Some(reading) = &mut self.reading else {
+            return Ok(None);
+        };
+        let batch = reading.next_batch(max_bytes).await?;
+        if reading.has_ended() {
+            self.reading = None;
+        }
+        Ok(batch)
+    }
+
+    async fn count(&mut self, table: &TableSchema) -> Result<u64, Failure> {
+        let query = self.query(table).await?;
+        let [count] = self.session.texts(&query.count()).await?;
+        count.parse().map_err(|_| {
+            Failure::new(
+                codes::src::STATEMENT_FAILED,
+                format!("{} has no count", table.name),
+            )
+        })
+    }
+}

@@ -1,0 +1,161 @@
+//! A database as a source of rows and changes.
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use async_trait::async_trait;
+use oms_connector::SourceOptions;
+use oms_core::{
+    Capture, CapturedTables, Failure, LogDecoder, Position, SnapshotReader, Source, TableMap, TableName,
+    TableSchema, codes,
+};
+use parking_lot::Mutex;
+
+use crate::{
+    capture::{self, SlotUse},
+    catalog,
+    connection::{Endpoint, Session, Side},
+    decoder::{DecodedTable, Decoder},
+    slot::Slot,
+    snapshot::Reader,
+    wal,
+};
+
+/// Every call opens a connection of its own; captures and readers keep theirs.
+pub(crate) struct PostgresSource {
+    endpoint: Endpoint,
+    options: SourceOptions,
+    /// Whether this is the Store's source. Others read from a copy of the slot, and leave the Store alone.
+    is_prepared: AtomicBool,
+    /// What a [`TableSchema`] does not say of the tables that were loaded: decoders need it.
+    loaded: Mutex<BTreeMap<TableName, Arc<DecodedTable>>>,
+}
+
+impl fmt::Debug for PostgresSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PostgresSource")
+            .field("endpoint", &self.endpoint)
+            .finish_non_exhaustive()
+    }
+}
+
+impl PostgresSource {
+    pub(crate) fn new(endpoint: Endpoint, options: SourceOptions) -> Self {
+        Self {
+            endpoint,
+            options,
+            is_prepared: AtomicBool::new(false),
+            loaded: Mutex::default(),
+        }
+    }
+
+    async fn session(&self) -> Result<Session, Failure> {
+        Session::open(&self.endpoint, Side::Source).await
+    }
+
+    fn slot(&self) -> Result<Slot, Failure> {
+        let project = self.options.project.as_ref();
+        project
+            .map(Slot::of)
+            .ok_or_else(|| Failure::new(codes::api::INTERNAL, "only a project has a replication slot"))
+    }
+}
+
+#[async_trait]
+impl Source for PostgresSource {
+    async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
+        let session = self.session().await?;
+        let read_at = wal::inserted(&session).await?.position.lsn;
+        let tables = catalog::load(&session, names).await?;
+        let decoded = tables
+            .iter()
+            .map(|table| (table.name().clone(), Arc::new(DecodedTable::of(table, read_at))));
+        self.loaded.lock().extend(decoded);
+        Ok(tables.iter().map(catalog::Table::schema).collect())
+    }
+
+    async fn prepare(&self) -> Result<(), Failure> {
+        let CapturedTables::These(tables) = &self.options.tables else {
+            return Err(Failure::new(
+                codes::api::INVALID_ARGUMENT,
+                "DDL of PostgreSQL cannot be replicated",
+            ));
+        };
+        self.slot()?.create(&self.session().await?, tables).await?;
+        self.is_prepared.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn release(&self) -> Result<(), Failure> {
+        self.slot()?.remove(&self.session().await?).await
+    }
+
+    fn keeps(&self) -> Option<String> {
+        self.slot()
+            .ok()
+            .map(|slot| slot.describe(&self.endpoint.database))
+    }
+
+    async fn current_position(&self) -> Result<Position, Failure> {
+        Ok(wal::reachable_end(&self.session().await?).await?.position.into())
+    }
+
+    async fn start_position(&self) -> Result<Position, Failure> {
+        let session = self.session().await?;
+        let start = wal::reachable_end(&session).await?.position;
+        wal::wait_for_open_transactions(&session).await?;
+        Ok(start.into())
+    }
+
+    async fn check_position(&self, position: &Position) -> Result<(), Failure> {
+        self.slot()?
+            .check(&self.session().await?, wal::lsn_position(position)?)
+            .await
+    }
+
+    async fn retained_bytes(&self) -> Result<Option<u64>, Failure> {
+        let state = self.slot()?.state(&self.session().await?).await?;
+        Ok(state.map(|state| state.retained_bytes))
+    }
+
+    async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
+        let slot_use = if self.is_prepared.load(Ordering::Relaxed) {
+            SlotUse::Own
+        } else {
+            SlotUse::Copy
+        };
+        Box::pin(capture::open(
+            &self.endpoint,
+            self.slot()?,
+            slot_use,
+            wal::lsn_position(from)?,
+        ))
+        .await
+    }
+
+    fn decoder(&self, tables: Arc<TableMap>, _: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
+        let loaded = self.loaded.lock();
+        let decoded = tables.iter().map(|table| {
+            let found = loaded.get(&table.name).filter(|loaded| loaded.is(table));
+            found
+                .cloned()
+                .ok_or_else(|| Failure::new(codes::src::COLUMNS_CHANGED, table.name.to_string()))
+        });
+        Ok(Box::new(Decoder::new(
+            decoded.collect::<Result<_, _>>()?,
+            self.options.loop_filter.clone(),
+        )))
+    }
+
+    async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
+        Ok(Box::new(
+            Reader::open(&self.endpoint, Side::Source, self.slot().ok()).await?,
+        ))
+    }
+}

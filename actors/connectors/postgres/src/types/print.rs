@@ -1,0 +1,108 @@
+//! From a value to text that the server reads.
+
+use oms_core::{CivilDate, CivilDateTime, Value, json};
+
+use super::{Kind, array, geometry};
+
+/// The text of a value for a column of this kind, under the settings of [`crate::connection::Session`]; `None` for NULL. The
+/// inverse of [`super::push`]. Characters must be UTF-8, and members of ENUM and SET given as their labels.
+///
+/// # Errors
+/// Why the column cannot have the value, without the value.
+pub(crate) fn to_text(kind: &Kind, value: Value<'_>) -> Result<Option<String>, &'static str> {
+    const KIND: &str = "the value has no form in the column's type";
+    let text = match (value, kind) {
+        (Value::Null, _) => return Ok(None),
+        (Value::Absent, _) => return Err("absent in the row image"),
+        (Value::Int(0) | Value::UInt(0) | Value::Bit(0), Kind::Boolean) => "f".to_owned(),
+        (Value::Int(1) | Value::UInt(1) | Value::Bit(1), Kind::Boolean) => "t".to_owned(),
+        (_, Kind::Boolean) => return Err("a boolean is 0 or 1"),
+        (Value::Int(number), _) => number.to_string(),
+        (Value::Bit(bits), Kind::Bit(width)) => format!("{bits:0width$b}", width = usize::from(*width)),
+        (Value::UInt(number) | Value::Bit(number), _) => number.to_string(),
+        (Value::Year(year), _) => year.to_string(),
+        (Value::Float(number), Kind::Float) if number.is_finite() => format!("{number:e}"),
+        (Value::Float(number), _) => real(number.into()),
+        (Value::Double(number), _) => real(number),
+        (Value::Decimal(digits), Kind::Money { .. }) => money(digits).ok_or(KIND)?,
+        (Value::Decimal(digits), Kind::Numeric { bounded: false, .. }) if digits.contains('.') => {
+            digits.trim_end_matches('0').trim_end_matches('.').to_owned()
+        }
+        (Value::Decimal(digits), _) => digits.to_owned(),
+        (Value::Date(day), _) => date(day)?,
+        (Value::DateTime(moment), Kind::TimestampTz(_)) => date_time(moment)? + "+00",
+        (Value::DateTime(moment), _) => date_time(moment)?,
+        (Value::Timestamp(0), _) => return Err(NO_DATE),
+        (Value::Timestamp(micros), _) => {
+            date_time(CivilDateTime::from_epoch_micros(micros).ok_or(NO_DATE)?)? + "+00"
+        }
+        (Value::Time(span), _) => {
+            let (sign, micros) = (if span.0 < 0 { "-" } else { "" }, span.0.unsigned_abs());
+            let seconds = micros / 1_000_000;
+            format!(
+                "{sign}{:02}:{:02}:{:02}.{:06}",
+                seconds / 3_600,
+                seconds / 60 % 60,
+                seconds % 60,
+                micros % 1_000_000
+            )
+        }
+        (Value::Json(document), Kind::Array(_)) => {
+            array::from_json(document).ok_or("the document is no JSON array")?
+        }
+        (Value::Json(document), _) => json::unmarked(document).into_owned(),
+        (Value::Text(bytes), _) => {
+            let text = std::str::from_utf8(bytes).map_err(|_| "bytes that are not UTF-8")?;
+            match kind {
+                // MariaDB keeps JSON as text.
+                Kind::Array(_) => array::from_json(text).ok_or("the text is no JSON array")?,
+                _ => text.to_owned(),
+            }
+        }
+        (Value::Bytes(bytes), Kind::Bytes) => format!("\\x{}", hex::encode(bytes)),
+        (Value::Geometry(bytes), Kind::Point) => {
+            geometry::to_point(bytes).ok_or("the geometry is no point")?
+        }
+        (Value::Geometry(bytes), Kind::PostGis) => hex::encode_upper(geometry::to_ewkb(bytes).ok_or(KIND)?),
+        (Value::Bytes(_) | Value::Geometry(_) | Value::Enum(_) | Value::Set(_), _) => return Err(KIND),
+    };
+    match text.contains('\0') {
+        true => Err("PostgreSQL has no NUL character"),
+        false => Ok(Some(text)),
+    }
+}
+
+const NO_DATE: &str = "a date that the calendar does not have";
+
+fn real(number: f64) -> String {
+    match number {
+        f64::INFINITY => "Infinity".to_owned(),
+        f64::NEG_INFINITY => "-Infinity".to_owned(),
+        _ => format!("{number:e}"),
+    }
+}
+
+/// The stored integer with the two digits behind the point that the locale C has.
+fn money(digits: &str) -> Option<String> {
+    let units: i64 = digits.replace('.', "").parse().ok()?;
+    let (sign, units) = (if units < 0 { "-" } else { "" }, units.unsigned_abs());
+    Some(format!("{sign}{}.{:02}", units / 100, units % 100))
+}
+
+fn date(day: CivilDate) -> Result<String, &'static str> {
+    match day.year > 0 && day.exists() {
+        true => Ok(format!("{:04}-{:02}-{:02}", day.year, day.month, day.day)),
+        false => Err(NO_DATE),
+    }
+}
+
+fn date_time(at: CivilDateTime) -> Result<String, &'static str> {
+    Ok(format!(
+        "{} {:02}:{:02}:{:02}.{:06}",
+        date(at.date)?,
+        at.hour,
+        at.minute,
+        at.second,
+        at.micros
+    ))
+}

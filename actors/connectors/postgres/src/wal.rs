@@ -1,0 +1,101 @@
+//! Where the write-ahead log stands.
+
+use oms_core::{Failure, LsnPosition, Position, codes};
+
+use crate::{connection::Session, sql::parse_lsn};
+
+/// The first `server_version_num` with pgoutput.
+pub(crate) const FIRST_WITH_CAPTURE: u32 = 100_000;
+
+pub(crate) fn lsn(text: &str) -> Result<u64, Failure> {
+    parse_lsn(text).ok_or_else(|| Failure::new(codes::src::STATEMENT_FAILED, format!("{text:?} is no LSN")))
+}
+
+/// The position of PostgreSQL that this is.
+pub(crate) fn lsn_position(position: &Position) -> Result<LsnPosition, Failure> {
+    match position {
+        Position::Lsn(at) => Ok(**at),
+        other => Err(Failure::new(
+            codes::src::SERVER_CHANGED,
+            format!("{other} is no position of PostgreSQL"),
+        )),
+    }
+}
+
+/// The end of the log, and the server's time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WalEnd {
+    pub(crate) position: LsnPosition,
+    /// Microseconds since 1970.
+    pub(crate) time_us: i64,
+    /// Whether replication can reach it without a further write.
+    is_flushed: bool,
+}
+
+/// Every commit so far is before it, asynchronous ones included. Of a server whose changes cannot be captured it is always 0.
+pub(crate) async fn inserted(session: &Session) -> Result<WalEnd, Failure> {
+    if session.version < FIRST_WITH_CAPTURE || session.is_greenplum() {
+        return Ok(WalEnd {
+            position: LsnPosition {
+                system: 0,
+                lsn: 0,
+                part: 0,
+            },
+            time_us: 0,
+            is_flushed: true,
+        });
+    }
+    let query = "SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::int8, (SELECT system_identifier FROM pg_control_system()), \
+ CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END, \
+ CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() END";
+    let [time, system, end, flushed] = session.texts(query).await?;
+    let number = |text: &str| {
+        text.parse::<i64>()
+            .map_err(|e| Failure::new(codes::src::STATEMENT_FAILED, e.to_string()))
+    };
+    let end = lsn(&end)?;
+    Ok(WalEnd {
+        position: LsnPosition {
+            system: number(&system)?.cast_unsigned(),
+            lsn: end,
+            part: 0,
+        },
+        time_us: number(&time)?,
+        is_flushed: parse_lsn(&flushed).is_none_or(|flushed| flushed >= end),
+    })
+}
+
+/// [`inserted`], which replication will reach also on an idle database.
+pub(crate) async fn reachable_end(session: &Session) -> Result<WalEnd, Failure> {
+    let end = inserted(session).await?;
+    if !end.is_flushed {
+        // Only flushed WAL is sent, and only a commit has a partial page flushed. This commits nothing but a transaction id.
+        session.execute("SELECT txid_current()").await?;
+    }
+    Ok(end)
+}
+
+/// Waits until all transactions have ended that have written so far. One whose commit is in the log may not be visible yet,
+/// for example while it waits for a synchronous standby.
+pub(crate) async fn wait_for_open_transactions(session: &Session) -> Result<(), Failure> {
+    let ours: i64 = match session.rows("SELECT txid_current()", &[]).await?.first() {
+        Some(row) => session.get(row, 0)?,
+        None => {
+            return Err(Failure::new(
+                codes::src::STATEMENT_FAILED,
+                "txid_current() gave no row",
+            ));
+        }
+    };
+    while session
+        .rows(
+            "SELECT 1 WHERE txid_snapshot_xmin(txid_current_snapshot()) > $1",
+            &[&ours],
+        )
+        .await?
+        .is_empty()
+    {
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,114 @@
+//! Applies TRUNCATE of a source that logs it as a change of rows.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use oms_apply::{AfterDdl, DdlHandler};
+use oms_core::{
+    Announcement, Claim, DefinitionKind, Failure, LoggedDdl, Position, TableName, TablePair, Watermark, codes,
+};
+
+use super::{incr_sync::IncrSyncSettings, manual_ddl::ManualDdl};
+
+/// Empties the destination's tables under the fence, or announces the statement. Both may be repeated, because nothing behind
+/// the statement is applied until the checkpoint has passed it.
+pub(super) struct Truncation {
+    /// Tables whose destination holds nothing but their rows.
+    sole_writers: Vec<TableName>,
+    snapshots: Vec<(TableName, Position)>,
+    publishes: bool,
+}
+
+/// The same for one run.
+pub(super) struct ClaimedTruncation {
+    rules: Arc<Truncation>,
+    claim: Arc<dyn Claim>,
+    pairs: Arc<Vec<TablePair>>,
+    /// Stops where the destination may hold other rows.
+    manual: Arc<ManualDdl>,
+}
+
+impl Truncation {
+    pub(super) fn new(sole_writers: Vec<TableName>, settings: &IncrSyncSettings) -> Self {
+        Self {
+            sole_writers,
+            snapshots: settings.snapshots.clone(),
+            publishes: settings.publishes,
+        }
+    }
+
+    /// Under the claim of a run.
+    pub(super) fn under(
+        self: &Arc<Self>,
+        claim: Arc<dyn Claim>,
+        pairs: Arc<Vec<TablePair>>,
+        manual: Arc<ManualDdl>,
+    ) -> ClaimedTruncation {
+        ClaimedTruncation {
+            rules: self.clone(),
+            claim,
+            pairs,
+            manual,
+        }
+    }
+
+    fn is_in_snapshot(&self, table: &TableName, at: &Position) -> bool {
+        self.snapshots
+            .iter()
+            .any(|(name, snapshot)| name == table && at <= snapshot)
+    }
+}
+
+#[async_trait]
+impl DdlHandler for ClaimedTruncation {
+    fn concerns(&self, _: &LoggedDdl) -> bool {
+        true
+    }
+
+    async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
+        let Self {
+            rules,
+            claim,
+            pairs,
+            manual,
+        } = self;
+        let Position::Lsn(at) = &ddl.position else {
+            return Err(Failure::new(codes::apply::INTERNAL, "TRUNCATE without an LSN"));
+        };
+        let due = ddl
+            .context
+            .truncated
+            .iter()
+            .filter(|table| !rules.is_in_snapshot(table, &ddl.position));
+        let (truncated, shared): (Vec<&TableName>, Vec<&TableName>) =
+            due.partition(|table| rules.sole_writers.contains(table));
+        if let Some(table) = shared.first().filter(|_| manual.concerns(ddl)) {
+            let why = format!(
+                "the destination of {table} may hold other rows, as it is merged or has a `dml` filter or a conflict rule"
+            );
+            return manual
+                .on_ddl(ddl, watermark)
+                .await
+                .map_err(|failure| failure.context(why));
+        }
+        let emptied = (0u32..)
+            .zip(pairs.iter())
+            .filter(|(_, pair)| truncated.contains(&&pair.source.name));
+        for (number, pair) in emptied {
+            if !rules.publishes {
+                claim.clear_table(number).await?;
+                continue;
+            }
+            let announcement = Announcement {
+                number: (at.lsn, u64::from(at.part) << 32 | u64::from(number)),
+                kind: DefinitionKind::TruncateTable,
+                statement: format!("TRUNCATE TABLE {}", pair.destination.name),
+                tables: vec![(pair.source.name.clone(), pair.destination.name.clone())],
+                position: ddl.position.clone(),
+                source_time_us: ddl.source_time_us,
+            };
+            claim.announce(&announcement).await?;
+        }
+        Ok(AfterDdl::Continue)
+    }
+}

@@ -22,6 +22,8 @@ pub struct Capabilities {
     pub ddl_replication: bool,
     /// TRUNCATE is the only statement in its log, and is applied like a change of rows.
     pub logs_truncate: bool,
+    /// It keeps changes only for a reader that exists already, so no project can begin at an earlier position.
+    pub needs_slot: bool,
     /// How omsnode's own writes are told from those of applications.
     pub loop_prevention: LoopPrevention,
     /// It lists its replicas with their lag (`full.max_replica_lag_seconds`).
@@ -43,6 +45,7 @@ impl Capabilities {
         as_of_reads: false,
         ddl_replication: false,
         logs_truncate: false,
+        needs_slot: false,
         loop_prevention: LoopPrevention::None,
         replica_lag: false,
         write_freeze: false,

@@ -362,9 +362,14 @@ pub(crate) fn failure_of(error: ChangeLogError) -> Failure {
 #[async_trait]
 impl Behavior for Store {
     async fn run(&self, context: &Context) -> Result<Completion, Failure> {
-        self.source.prepare().await?;
         let settings = &self.settings;
-        if self.starts_at_present && settings.start.is_none() && self.start.get().is_none() {
+        let begins_again = self.starts_at_present && settings.start.is_none() && self.start.get().is_none();
+        if begins_again {
+            // A slot that is lost, or whose tables have changed, is made again.
+            self.source.release().await?;
+        }
+        self.source.prepare().await?;
+        if begins_again {
             let present = self.source.start_position().await?;
             self.start.get_or_init(|| present);
         }

@@ -44,9 +44,8 @@ struct TokenArgs {
 
 impl TokenArgs {
     /// The token, if there is one. A node that has joined already needs none.
-    fn read(&self, out: &Output) -> Result<String, CliError> {
+    fn read(&self, has_joined: bool) -> Result<String, CliError> {
         if let Some(token) = &self.token {
-            out.note("warning: a token on the command line can be seen by other users of this machine")?;
             return Ok(token.trim().to_owned());
         }
         let Some(file) = &self.token_file else {
@@ -63,7 +62,7 @@ impl TokenArgs {
             let name = "standard input";
             let read = std::io::stdin().lock().take(MAX_BYTES).read_to_string(&mut text);
             read.map_err(CliError::io(name))?;
-        } else {
+        } else if !has_joined || file.exists() {
             let name = format!("--token-file {}", file.display());
             let open = std::fs::File::open(file).map_err(CliError::io(&name))?;
             open.take(MAX_BYTES)
@@ -106,9 +105,12 @@ pub(crate) fn run(arguments: &JoinArgs, out: &Output) -> Result<Exit, CliError> 
         let origin = "advertise".to_owned();
         return Err(ConfigError::Invalid { origin, message }.into());
     }
+    if arguments.token.token.is_some() {
+        out.note("warning: a token on the command line can be seen by other users of this machine")?;
+    }
     let options = JoinOptions {
         seeds: arguments.nodes.clone(),
-        token: arguments.token.read(out)?,
+        token: arguments.token.read(config.data_dir.join("meta").is_dir())?,
         witness: arguments.witness,
     };
     daemon(&config, Some(options), out)
@@ -117,6 +119,16 @@ pub(crate) fn run(arguments: &JoinArgs, out: &Output) -> Result<Exit, CliError> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_node_that_has_joined_does_without_its_token_file() {
+        let arguments = TokenArgs {
+            token_file: Some("/nonexistent".into()),
+            token: None,
+        };
+        assert_eq!(arguments.read(true).unwrap(), "");
+        assert!(arguments.read(false).is_err());
+    }
 
     #[test]
     fn a_node_must_be_reachable_for_the_others() {

@@ -18,6 +18,8 @@ const DESCRIPTOR: Descriptor = Descriptor {
     capabilities: Capabilities {
         product: "PostgreSQL",
         logs_truncate: true,
+        needs_slot: true,
+        write_freeze: true,
         loop_prevention: LoopPrevention::LogMarker,
         is_system_database: is_system_schema,
         ..Capabilities::NONE

@@ -5,11 +5,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use oms_codec::DbType;
 use oms_connector::{
-    Catalog, DataSource, Database, PreparedTransactions, Route, Routine, SourceDatabase, SourceOptions,
+    Catalog, DataSource, Database, DestinationDatabase, PreparedTransactions, Route, Routine, SourceDatabase,
+    SourceOptions, WriteFreeze,
 };
 use oms_core::{
     CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
-    TableName, TableSchema, codes,
+    TableName, TableSchema,
 };
 use oms_mysql_control::FamilyDestination;
 use oms_plan::MessageOrigin;
@@ -18,6 +19,7 @@ use oms_proto::v1::ServerFacts;
 use crate::{
     catalog,
     connection::{Endpoint, Session, Side},
+    destination::FromMysqlFamily,
     dialect::PostgresSql,
     precheck,
     route::ToMysqlFamily,
@@ -62,7 +64,22 @@ impl Database for PostgresDatabase {
         Some(self)
     }
 
+    fn as_destination(&self) -> Option<&dyn DestinationDatabase> {
+        Some(self)
+    }
+
+    fn write_freeze(&self) -> Option<&dyn WriteFreeze> {
+        Some(self)
+    }
+
     fn route(&self, source: &DataSource, destination: &DataSource) -> Option<Arc<dyn Route>> {
+        if let Some(family) = FamilyDestination::of(source) {
+            return Some(Arc::new(FromMysqlFamily {
+                source: source.clone(),
+                family,
+                destination: destination.downcast::<Self>()?.clone(),
+            }));
+        }
         Some(Arc::new(ToMysqlFamily {
             source: source.downcast::<Self>()?.clone(),
             destination: FamilyDestination::of(destination)?,
@@ -97,9 +114,8 @@ impl SourceDatabase for PostgresDatabase {
             .items
     }
 
-    async fn loop_test(&self, _: ClaimToken, side: PrecheckSide, _: &[TableName]) -> PrecheckItem {
-        let failure = Failure::new(codes::api::INVALID_ARGUMENT, "omsnode cannot write to PostgreSQL");
-        PrecheckItem::failed("LOOP_TEST", side, &failure, "Release the reverse project.")
+    async fn loop_test(&self, writer: ClaimToken, side: PrecheckSide, _: &[TableName]) -> PrecheckItem {
+        precheck::loop_test(&self.endpoint, writer, side).await
     }
 
     async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure> {

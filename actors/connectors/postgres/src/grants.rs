@@ -2,14 +2,17 @@
 
 use oms_connector::{AccountRole, GrantRequest};
 
-use crate::sql::{identifier, string};
+use crate::{
+    sink::replica_role_statement,
+    sql::{identifier, string},
+};
 
 /// To be run by a superuser in the database that moves. The request's databases are its schemas.
 pub(crate) fn grants(request: &GrantRequest) -> Option<Vec<String>> {
-    if request.role != AccountRole::Source {
-        return None;
-    }
     let role = identifier(&request.account);
+    if request.role == AccountRole::Destination {
+        return Some(for_writing(request, &role));
+    }
     let mut statements = Vec::new();
     for schema in request.databases.iter().map(|name| identifier(name)) {
         statements.push(format!("GRANT USAGE ON SCHEMA {schema} TO {role};"));
@@ -48,4 +51,29 @@ pub(crate) fn grants(request: &GrantRequest) -> Option<Vec<String>> {
         statements.push(format!("DO {tag} {body} {tag};"));
     }
     Some(statements)
+}
+
+/// For reverse replication, and for the switchovers around it.
+fn for_writing(request: &GrantRequest, role: &str) -> Vec<String> {
+    let mut statements = Vec::new();
+    for schema in request.databases.iter().map(|name| identifier(name)) {
+        statements.push(format!("GRANT USAGE ON SCHEMA {schema} TO {role};"));
+        statements.push(format!(
+            "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {schema} TO {role};"
+        ));
+        statements.push(format!(
+            "GRANT SELECT, UPDATE ON ALL SEQUENCES IN SCHEMA {schema} TO {role};"
+        ));
+    }
+    let body = format!(
+        "BEGIN EXECUTE format('GRANT CREATE ON DATABASE %I TO %I', current_database(), {}); END",
+        string(&request.account)
+    );
+    statements.push(format!("DO {};", string(&body)));
+    statements.push(
+        "-- Triggers and foreign keys then do not act in the account's sessions: no application may use it."
+            .to_owned(),
+    );
+    statements.push(replica_role_statement(&request.account));
+    statements
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_connector::{ObjectsReport, Route, SchemaCheck, SchemaPlan, ServerObjects};
-use oms_core::{Failure, PrecheckItem, PrecheckPlan, codes};
+use oms_connector::{Route, SchemaCheck, SchemaPlan, ServerObjects};
+use oms_core::{Failure, PrecheckItem, PrecheckPlan};
 use oms_mysql_control::FamilyDestination;
 use oms_plan::SwitchoverScope;
 use oms_proto::{
@@ -16,6 +16,7 @@ use crate::{
     database::PostgresDatabase,
     precheck::{self, Target},
     schema,
+    switchover::FromPostgresObjects,
 };
 
 /// Definitions are translated to MySQL's, and go on from there as those of MySQL do.
@@ -55,44 +56,11 @@ impl Route for ToMysqlFamily {
             .schema_check(Arc::new(self.source.clone()), project)
     }
 
-    fn server_objects(&self, _: SwitchoverScope) -> Box<dyn ServerObjects> {
-        Box::new(NoSwitchover)
-    }
-}
-
-/// Refuses a switchover at its first step.
-struct NoSwitchover;
-
-fn refused<T>() -> Result<T, Failure> {
-    Err(Failure::new(
-        codes::api::INVALID_ARGUMENT,
-        "omsnode cannot switch over from PostgreSQL: stop the writers, verify, and move the applications",
-    ))
-}
-
-#[async_trait]
-impl ServerObjects for NoSwitchover {
-    async fn hidden(&self) -> Result<Vec<String>, Failure> {
-        refused()
-    }
-
-    async fn list(&self) -> Result<ObjectsReport, Failure> {
-        refused()
-    }
-
-    async fn pause_events(&self) -> Result<(), Failure> {
-        refused()
-    }
-
-    async fn resume_events(&self) -> Result<String, Failure> {
-        Ok(String::new())
-    }
-
-    async fn create(&self) -> Result<ObjectsReport, Failure> {
-        refused()
-    }
-
-    async fn activate(&self) -> Result<ObjectsReport, Failure> {
-        refused()
+    fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects> {
+        Box::new(FromPostgresObjects {
+            source: self.source.clone(),
+            destination: self.destination.clone(),
+            scope,
+        })
     }
 }

@@ -22,6 +22,7 @@ use crate::{
     catalog,
     connection::{Endpoint, Session, Side},
     decoder::{DecodedTable, Decoder},
+    sink::publish_marker,
     slot::Slot,
     snapshot::Reader,
     wal,
@@ -87,7 +88,12 @@ impl Source for PostgresSource {
                 "DDL of PostgreSQL cannot be replicated",
             ));
         };
-        self.slot()?.create(&self.session().await?, tables).await?;
+        let session = self.session().await?;
+        self.slot()?.create(&session, tables).await?;
+        // Before the start position is taken, so that every later write of the other direction is marked.
+        if let Some(project) = &self.options.project {
+            publish_marker(&session, project).await?;
+        }
         self.is_prepared.store(true, Ordering::Relaxed);
         Ok(())
     }

@@ -60,6 +60,12 @@ pub trait Freezer: Send + Sync {
 
 /// Runs every check but [`a_claim_ends_what_stands_still_anywhere`], which takes most of a minute.
 pub async fn run_all(bed: &dyn SinkBed) {
+    run_without_ddl(bed).await;
+    definitions_are_kept_from_former_owners(bed).await;
+}
+
+/// The same for a sink without a [`crate::Definer`].
+pub async fn run_without_ddl(bed: &dyn SinkBed) {
     newer_claims_fence_older_ones(bed).await;
     a_claim_waits_for_an_open_transaction(bed).await;
     a_claim_ends_a_stopped_owner(bed).await;
@@ -74,7 +80,6 @@ pub async fn run_all(bed: &dyn SinkBed) {
     clearing_is_fenced(bed).await;
     forgetting_removes_everything(bed).await;
     what_is_applied_can_be_read_without_claiming(bed).await;
-    definitions_are_kept_from_former_owners(bed).await;
     records::run_all(&Records(bed.sink())).await;
 }
 
@@ -529,7 +534,7 @@ pub async fn strict_mode_is_exact(bed: &dyn SinkBed) {
     let changed = TableShape::row(1, Some(1), Some("changed"));
     let gone = plain(77);
     let short_lived = [insert(&plain(3)), delete(&plain(3))];
-    let cases: [(Vec<RowOp>, ErrorCode); 6] = [
+    let cases: [(Vec<RowOp>, ErrorCode); 5] = [
         (
             vec![insert(&plain(9)), insert(&plain(2))],
             codes::apply::ROW_EXISTS,
@@ -541,8 +546,15 @@ pub async fn strict_mode_is_exact(bed: &dyn SinkBed) {
             codes::apply::ROW_MISSING,
         ),
         (vec![update(&plain(1), &plain(2))], codes::apply::ROW_EXISTS),
-        (short_lived.to_vec(), codes::apply::ROW_MISSING),
     ];
+    // A sink that applies net effects sees only that the row is not absent.
+    let failure = apply(claim.as_ref(), &short_lived, 2)
+        .await
+        .expect_err("the row is there");
+    assert!(
+        [codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS].contains(&failure.code()),
+        "{failure}"
+    );
     for (ops, code) in cases {
         refused_with(apply(claim.as_ref(), &ops, 2).await, code);
     }

@@ -227,6 +227,13 @@ fn check_reversible(
         );
     }
     if matches!(wanted.start, ReverseStart::At(_)) {
+        if destination.needs_slot {
+            problems.push(format!(
+                "{} keeps changes only for a project that runs already: create the reverse project (`reverse_of`) before the \
+                 switchover, or switch over with `--no-reverse REASON`",
+                destination.product
+            ));
+        }
         return;
     }
     if follows(spec.incremental) {

@@ -146,7 +146,16 @@ impl Switchover {
                 Report::of(Said::ProgramsCreated, ends.server_objects()?.create().await?)
             }
             SwitchoverWork::ActivatePrograms => {
-                Report::of(Said::ProgramsActivated, ends.server_objects()?.activate().await?)
+                let mut activated = ends.server_objects()?.activate().await?;
+                // Elsewhere the sub-step `reverse` does it, which such a destination never has after a switchover.
+                if ends.destination.capabilities().needs_slot
+                    && let Some(project) = &ends.scope.record.public
+                    && let Some(before) = reverse::writes_before(&*self.metadata.latest().await?, project)
+                {
+                    let set = ends.destination.write_freeze()?.restore(&before).await?;
+                    activated.summary.push_str(&format!("; at the destination {set}"));
+                }
+                Report::of(Said::ProgramsActivated, activated)
             }
             SwitchoverWork::WayBack => {
                 let reverse = ReverseStep {

@@ -182,7 +182,7 @@ impl ReverseStep<'_> {
 }
 
 /// How a reverse project's destination could be written before the switchover of its project set it read-only.
-fn writes_before(state: &MetaState, project: &Project) -> Option<SourceWrites> {
+pub(super) fn writes_before(state: &MetaState, project: &Project) -> Option<SourceWrites> {
     let forward = state.project(&project.reverse_of)?;
     switched_over(forward.public.as_ref()?)?.source_writes
 }

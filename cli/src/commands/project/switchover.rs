@@ -300,6 +300,11 @@ fn words(name: &str, switchover: &Switchover) -> String {
 
 /// What the user is to do.
 fn wants(name: &str, switchover: &Switchover, step: &SwitchStep) -> String {
+    // Reverse projects have a space and parentheses in their names.
+    let name = match name.chars().all(|c| c.is_alphanumeric() || "._-".contains(c)) {
+        true => name.to_owned(),
+        false => format!("'{}'", name.replace('\'', r"'\''")),
+    };
     match (step.state(), step.kind()) {
         (SwitchStepState::NeedsUser, SwitchStepKind::WritesStopped) => format!(
             ": stop everything that writes to the source, then `omsnode project switchover confirm {name} writes-stopped`"

@@ -93,6 +93,9 @@ impl Projects {
         if lost.iter().any(|code| code.as_str() == error) {
             return wrong(format!("after {error} changes of every table may be missing"));
         }
+        if source.capabilities().needs_slot && error == codes::apply::DDL_NOT_FOLLOWED.as_str() {
+            return wrong("the replication slot holds the former definition".to_owned());
+        }
         if synchronizes && source.capabilities().net_changes {
             return wrong(format!(
                 "single tables of {} cannot be copied while it is polled for changes",

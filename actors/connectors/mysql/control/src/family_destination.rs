@@ -12,10 +12,10 @@ use oms_mysql::{
     connection::{Endpoint, Side},
     precheck::run_destination,
 };
-use oms_plan::options::schema::convert_options;
+use oms_plan::{SwitchoverScope, options::schema::convert_options};
 use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
-    v1::ProjectSpec,
+    v1::{ProjectSpec, SwitchoverItem},
 };
 use oms_schema::{
     ConversionNote, ConvertOptions, DestinationTraits, Flavor, MigrationPlan, PlanRequest, SourceObject,
@@ -27,6 +27,7 @@ use crate::{
     schema,
     schema_check::{CheckedSource, ProjectSchemaCheck},
     server::Server,
+    switchover::counters,
     traits::destination_traits,
 };
 
@@ -64,6 +65,32 @@ impl FamilyDestination {
     /// The prechecks of this end, for a source that has these tables.
     pub async fn precheck(&self, plan: &PrecheckPlan, tables: Vec<TableSchema>) -> Vec<PrecheckItem> {
         Box::pin(run_destination(&self.0, plan, tables)).await
+    }
+
+    /// The AUTO_INCREMENT column of each of these tables that has one, with the number that it gives next.
+    ///
+    /// # Errors
+    /// Those of the connection, by the side that the server is on.
+    pub async fn counters(
+        &self,
+        side: Side,
+        tables: &[TableName],
+    ) -> Result<BTreeMap<TableName, (String, u128)>, Failure> {
+        counters::read_counters(&self.0, side, tables).await
+    }
+
+    /// Raises AUTO_INCREMENT counters for a switchover, never lowers one, and says how many were raised. What cannot be
+    /// raised is added to `left`.
+    ///
+    /// # Errors
+    /// Those of the connection.
+    pub async fn raise_counters(
+        &self,
+        scope: &SwitchoverScope,
+        wanted: BTreeMap<TableName, u128>,
+        left: &mut Vec<SwitchoverItem>,
+    ) -> Result<usize, Failure> {
+        counters::raise_to(&self.0, scope.is_read_back, wanted, left).await
     }
 
     /// What schema migration would do, and the tables that are here already.

@@ -172,7 +172,7 @@ pub(super) async fn destination(
         code,
         &missing,
         "missing privileges",
-        &granting(&missing, &account, "Run at the destination:"),
+        &granting(&missing, &account, "Run at that server:"),
     );
     if plan.steps.follows_ddl {
         followed(conn, &grants, plan, ledger).await?;

@@ -1,5 +1,6 @@
 //! The prechecks of PostgreSQL as a source. They change nothing.
 
+mod destination;
 mod replication;
 mod tables;
 
@@ -11,6 +12,8 @@ use crate::{
     catalog::Table,
     connection::{Endpoint, Session, Side},
 };
+
+pub(crate) use self::destination::{destination, loop_test};
 
 const SIDE: PrecheckSide = PrecheckSide::Source;
 /// The releases that the tests run against.

@@ -61,6 +61,14 @@ impl Slot {
         }
     }
 
+    /// What the names of all slots of the project's family begin with.
+    pub(crate) fn family_prefix(project: &ProjectId) -> String {
+        let own = project.as_str().len() - project.family().len();
+        let mut name = Self::of(project).name;
+        name.truncate(name.len().saturating_sub(own));
+        name
+    }
+
     /// It needs no quotes.
     pub(crate) fn name(&self) -> &str {
         &self.name

@@ -9,7 +9,7 @@ area! {
         "Stop whatever else writes to the destination. `omsnode project repair PROJECT --until verified` then makes the table equal and goes on. `omsnode project failed-change PROJECT` shows the key; `project resume` also takes `--safe-mode`, or `--skip-transaction NUMBER`.";
     DDL_NOT_FOLLOWED = "OMS-APPLY-0003", StopAndAsk, "a table of the project was changed by DDL",
         "The source executed a statement that changes the definition of a migrated table; this project does not replicate DDL.",
-        "Apply the statement at the destination, then `omsnode project resume PROJECT --ddl-applied`. To have later ones replicated, first run `omsnode project set PROJECT incremental.ddl=follow`. If the table was dropped or renamed, take it out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume.";
+        "Apply the statement at the destination, then `omsnode project resume PROJECT --ddl-applied`. To have later ones replicated, first run `omsnode project set PROJECT incremental.ddl=follow`. If the table was dropped or renamed, take it out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume. From PostgreSQL, drop a changed table at the destination and `omsnode project recopy PROJECT --all`.";
     FENCED = "OMS-APPLY-0004", Fenced, "another owner has taken over",
         "A newer owner of this component has claimed the destination.",
         "Nothing: the newer owner continues. If no newer owner is running, restart the component.";

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use oms_core::{Failure, TableName};
+use oms_core::{Failure, TableName, codes};
 use oms_mysql::{
     catalog::ObjectType,
-    connection::{Flavor, Side},
+    connection::{Endpoint, Flavor, Side},
 };
 use oms_plan::items;
 use oms_proto::v1::SwitchoverItem;
@@ -80,10 +80,6 @@ pub(super) async fn raise(
     source: &mut Server,
     left: &mut Vec<SwitchoverItem>,
 ) -> Result<usize, Failure> {
-    let item = |table: &TableName| format!("counter/{}.{}", table.database, table.table);
-    let what = |table: &TableName| {
-        format!("raise the AUTO_INCREMENT counter of {table} at the destination to the source's")
-    };
     // Of tables that are merged, the highest.
     let mut wanted: BTreeMap<TableName, u128> = BTreeMap::new();
     for (from, to) in ends.all_tables() {
@@ -101,10 +97,55 @@ pub(super) async fn raise(
             )),
         }
     }
-    let mut destination = Server::open(&ends.destination, Side::Destination).await?;
+    raise_to(&ends.destination, ends.is_read_back, wanted, left).await
+}
+
+fn item(table: &TableName) -> String {
+    format!("counter/{}.{}", table.database, table.table)
+}
+
+fn what(table: &TableName) -> String {
+    format!("raise the AUTO_INCREMENT counter of {table} at the destination to the source's")
+}
+
+/// The number that each of these tables gives next, with its column; tables without AUTO_INCREMENT have no entry.
+pub(crate) async fn read_counters(
+    endpoint: &Endpoint,
+    side: Side,
+    tables: &[TableName],
+) -> Result<BTreeMap<TableName, (String, u128)>, Failure> {
+    let mut server = Server::open(endpoint, side).await?;
+    let mut found = BTreeMap::new();
+    for table in tables {
+        let counter = Counter::read(&mut server, table).await?.map_err(|refusal| {
+            let code = match side {
+                Side::Source => codes::src::STATEMENT_FAILED,
+                Side::Destination => codes::dst::STATEMENT_FAILED,
+            };
+            Failure::new(code, format!("reading the counter of {table}: {refusal}"))
+        })?;
+        if let Some(quoted) = &counter.column {
+            let bare = quoted.strip_prefix('`').and_then(|name| name.strip_suffix('`'));
+            found.insert(
+                table.clone(),
+                (bare.unwrap_or(quoted).replace("``", "`"), counter.next),
+            );
+        }
+    }
+    Ok(found)
+}
+
+/// Raises counters to these numbers. `is_read_back`: a project reads the server's log, and would stop at DDL.
+pub(crate) async fn raise_to(
+    endpoint: &Endpoint,
+    is_read_back: bool,
+    wanted: BTreeMap<TableName, u128>,
+    left: &mut Vec<SwitchoverItem>,
+) -> Result<usize, Failure> {
+    let mut destination = Server::open(endpoint, Side::Destination).await?;
     let mut raised = 0;
     for (table, next) in wanted {
-        match raise_one(ends, &mut destination, &table, next).await? {
+        match raise_one(is_read_back, &mut destination, &table, next).await? {
             Ok(was_raised) => raised += usize::from(was_raised),
             Err(error) => left.push(items::left(
                 item(&table),
@@ -123,7 +164,7 @@ fn alter(table: &TableName, next: u128) -> String {
 
 /// Whether it had to be raised, or why it could not be.
 async fn raise_one(
-    ends: &Ends,
+    is_read_back: bool,
     server: &mut Server,
     table: &TableName,
     next: u128,
@@ -135,7 +176,7 @@ async fn raise_one(
     let Some(column) = now.column.filter(|_| now.next < next || now.cached) else {
         return Ok(Ok(false));
     };
-    let error = match ends.is_read_back {
+    let error = match is_read_back {
         true => "ALTER TABLE would stop the project that reads the destination".to_owned(),
         false => match server.execute(&alter(table, next.max(now.next))).await? {
             Ok(()) => return Ok(Ok(true)),

@@ -2,7 +2,7 @@
 
 mod accounts;
 mod activation;
-mod counters;
+pub(crate) mod counters;
 mod creation;
 mod inventory;
 mod listing;

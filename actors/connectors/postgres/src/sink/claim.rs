@@ -1,0 +1,194 @@
+//! Taking over, and what the owner may do then.
+
+use std::{collections::BTreeSet, fmt, sync::Arc};
+
+use async_trait::async_trait;
+use oms_core::{
+    Applier, ApplyCheckpoint, CascadeGraph, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken,
+    Failure, LaneId, LaneState, RecordWriter, SinkOptions, TableName, codes,
+};
+
+use super::{
+    applier::PostgresApplier,
+    chunk_writer::{self, PostgresChunkWriter},
+    existing_tables,
+    fence::{self, Holder, OWN_ROW},
+    impossible, meta,
+    plan::TablePlan,
+    record, silence_triggers,
+    statements::counts,
+    writing_session,
+};
+use crate::{
+    catalog::Table,
+    connection::{Endpoint, Session},
+    sql,
+};
+
+/// Rows that one transaction of `clear_table` deletes at most.
+const CLEAR_ROWS: u64 = 5_000;
+
+/// What the writers of a claim share.
+pub(super) struct Claimed {
+    pub(super) endpoint: Endpoint,
+    pub(super) holder: Holder,
+    pub(super) cascades: CascadeGraph,
+    plans: Vec<TablePlan>,
+    tables: Vec<Table>,
+    lanes: u32,
+}
+
+/// The right to write to a database.
+pub(super) struct PostgresClaim(Arc<Claimed>);
+
+impl fmt::Debug for PostgresClaim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("PostgresClaim").field(&self.0.holder).finish()
+    }
+}
+
+pub(super) async fn take(
+    endpoint: &Endpoint,
+    token: ClaimToken,
+    options: SinkOptions,
+) -> Result<PostgresClaim, Failure> {
+    if options.conflicts.is_some() {
+        let detail =
+            "PostgreSQL as a destination has no rules for conflicts; create the projects without `conflicts`";
+        return Err(Failure::new(codes::apply::CONFLICT, detail));
+    }
+    let session = writing_session(endpoint).await?;
+    let names: Vec<TableName> = options
+        .tables
+        .iter()
+        .map(|pair| pair.destination.name.clone())
+        .collect();
+    let found = existing_tables(&session, &names).await?;
+    let plans = options.tables.iter().map(|pair| {
+        let name = &pair.destination.name;
+        TablePlan::new(
+            pair,
+            found
+                .get(name)
+                .ok_or_else(|| Failure::new(codes::dst::TABLE_MISSING, name.to_string()))?,
+        )
+    });
+    let plans = plans.collect::<Result<_, _>>()?;
+    meta::create(&session).await?;
+    meta::publish_marker(&session, token.component.project()).await?;
+    Ok(PostgresClaim(Arc::new(Claimed {
+        endpoint: endpoint.clone(),
+        holder: fence::claim(&session, token).await?,
+        cascades: CascadeGraph::of(&options.tables),
+        plans,
+        tables: found.into_values().collect(),
+        lanes: options.lanes,
+    })))
+}
+
+impl Claimed {
+    pub(super) fn plan(&self, table: u32) -> Result<&TablePlan, Failure> {
+        self.plans
+            .get(table as usize)
+            .ok_or_else(|| impossible(format!("table number {table} was not announced")))
+    }
+
+    /// A connection for the rows of the claim's tables.
+    async fn session(&self) -> Result<Session, Failure> {
+        let session = writing_session(&self.endpoint).await?;
+        silence_triggers(&session, &self.endpoint, &self.tables).await?;
+        // Operators of an extension's type are in its schema; without them no index finds such a key.
+        let schemas: BTreeSet<&str> = self.plans.iter().flat_map(TablePlan::operator_schemas).collect();
+        let path: Vec<String> = ["pg_catalog"]
+            .into_iter()
+            .chain(schemas)
+            .map(sql::identifier)
+            .collect();
+        session
+            .execute(&format!("SET search_path = {}", path.join(", ")))
+            .await?;
+        self.holder.check(&session).await?;
+        Ok(session)
+    }
+}
+
+#[async_trait]
+impl Claim for PostgresClaim {
+    fn number(&self) -> ClaimNumber {
+        self.0.holder.number
+    }
+
+    async fn checkpoint(&self) -> Result<Option<ApplyCheckpoint>, Failure> {
+        let (session, holder) = (writing_session(&self.0.endpoint).await?, &self.0.holder);
+        let checkpoint = fence::checkpoint(&session, &holder.token.component).await?;
+        holder.check(&session).await.map(|()| checkpoint)
+    }
+
+    async fn initialize(&self, state: &LaneState) -> Result<(), Failure> {
+        let (session, holder) = (writing_session(&self.0.endpoint).await?, &self.0.holder);
+        holder.begin(&session).await?;
+        if fence::checkpoint(&session, &holder.token.component)
+            .await?
+            .is_some()
+        {
+            return Err(impossible(format!(
+                "{} has a checkpoint already",
+                holder.token.component
+            )));
+        }
+        holder.commit(&session, &holder.saving(OWN_ROW, state)?).await
+    }
+
+    async fn applier(&self, lane: LaneId) -> Result<Box<dyn Applier>, Failure> {
+        if lane.0 >= self.0.lanes {
+            return Err(impossible(format!(
+                "lane {} of {} was asked for",
+                lane.0, self.0.lanes
+            )));
+        }
+        Ok(Box::new(PostgresApplier::new(
+            self.0.session().await?,
+            self.0.clone(),
+            lane,
+        )))
+    }
+
+    async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure> {
+        Ok(Box::new(PostgresChunkWriter::new(
+            self.0.session().await?,
+            self.0.clone(),
+        )))
+    }
+
+    fn record_writer(&self) -> Result<Arc<dyn RecordWriter>, Failure> {
+        Ok(Arc::new(record::Writer::new(
+            self.0.endpoint.clone(),
+            self.0.holder.clone(),
+        )))
+    }
+
+    async fn receipts(&self, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
+        chunk_writer::receipts(&writing_session(&self.0.endpoint).await?, &self.0.holder, table).await
+    }
+
+    async fn clear_table(&self, table: u32) -> Result<(), Failure> {
+        let (session, holder, plan) = (self.0.session().await?, &self.0.holder, self.0.plan(table)?);
+        let delete = format!(
+            "DELETE FROM {} WHERE {}",
+            plan.target,
+            plan.some_rows("true", CLEAR_ROWS)
+        );
+        loop {
+            holder.begin(&session).await?;
+            if counts(&session, &delete)
+                .await?
+                .last()
+                .is_some_and(|rows| *rows < CLEAR_ROWS)
+            {
+                let receipts = chunk_writer::of_table(holder, &plan.source);
+                return holder.commit(&session, &format!("DELETE {receipts};")).await;
+            }
+            holder.commit(&session, "").await?;
+        }
+    }
+}

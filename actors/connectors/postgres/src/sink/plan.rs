@@ -1,0 +1,254 @@
+//! The parts of statements for one table, prepared once per claim.
+
+use oms_core::{ColumnType, Failure, Key, KeyPart, Row, TableName, TablePair, TableSchema, codes};
+
+use super::{impossible, value::exact_text};
+use crate::{
+    catalog::{Attribute, RelationKind, Table},
+    sql,
+    types::Kind,
+};
+
+/// A table as a destination: with every unique index that is checked at once, by which changes must be ordered.
+pub(crate) fn destination_schema(table: &Table) -> TableSchema {
+    let unique = table
+        .indexes
+        .iter()
+        .filter(|index| index.is_unique && !index.is_deferrable);
+    let keys = unique.map(|index| {
+        let columns = table.key_columns(index);
+        Key {
+            name: if index.is_primary {
+                "PRIMARY".to_owned()
+            } else {
+                index.name.clone()
+            },
+            primary: index.is_primary && columns.is_some(),
+            // A part without a column: which rows collide is not known.
+            parts: match columns {
+                Some(columns) => columns
+                    .into_iter()
+                    .map(|at| KeyPart {
+                        column: Some(at),
+                        prefix: None,
+                    })
+                    .collect(),
+                None => vec![KeyPart {
+                    column: None,
+                    prefix: None,
+                }],
+            },
+        }
+    });
+    TableSchema {
+        keys: keys.collect(),
+        ..table.schema()
+    }
+}
+
+/// A column that is written.
+pub(super) struct ColumnPlan {
+    /// Its place in the source's rows.
+    pub(super) source: usize,
+    from: ColumnType,
+    pub(super) to: Attribute,
+    /// Quoted.
+    pub(super) name: String,
+}
+
+pub(super) struct TablePlan {
+    pub(super) source: TableName,
+    pub(super) name: TableName,
+    /// What follows UPDATE and DELETE FROM.
+    pub(super) target: String,
+    /// An INSERT up to its first row.
+    pub(super) insert: String,
+    pub(super) columns: Vec<ColumnPlan>,
+    /// Places in `columns`: of the key that finds a row, and of all unique keys that are written.
+    pub(super) key: Option<Vec<usize>>,
+    unique: Vec<Vec<usize>>,
+    source_columns: usize,
+    is_partitioned: bool,
+}
+
+impl ColumnPlan {
+    /// Whether it has this text, as its type compares: through an index.
+    pub(super) fn equals(&self, text: &str) -> String {
+        let (name, cast) = (&self.name, self.to.ty.cast());
+        // A domain over an enum has no operators of its own.
+        let column = if self.to.ty.domains.is_empty() {
+            name.clone()
+        } else {
+            format!("{name}::{cast}")
+        };
+        format!("{column} = {}::{cast}", sql::string(text))
+    }
+
+    /// Whether it has this very value. Not every type has `=`, and that of some joins values that differ.
+    fn is_exactly(&self, text: Option<&str>) -> String {
+        let name = &self.name;
+        match (text, &self.to.ty.kind) {
+            // `IS NULL` is also true of a composite whose fields are NULL.
+            (None, _) => format!("num_nulls({name}) = 1"),
+            (Some(text), Kind::Text(_) | Kind::Array(_) | Kind::Point | Kind::PostGis) => {
+                let value = format!("{}::{}", sql::string(text), self.to.ty.cast());
+                format!("num_nulls({name}) = 0 AND concat({name}) COLLATE \"C\" = concat({value})")
+            }
+            (Some(text), _) => self.equals(text),
+        }
+    }
+}
+
+/// A literal that the server reads as the type of its column.
+pub(super) fn literal(text: Option<&str>) -> String {
+    text.map_or_else(|| "NULL".to_owned(), sql::string)
+}
+
+impl TablePlan {
+    /// # Errors
+    /// `OMS-DST-0010` when the table has lost a column of the pair.
+    pub(super) fn new(pair: &TablePair, table: &Table) -> Result<Self, Failure> {
+        let name = table.name();
+        let columns = pair.columns.iter().map(|at| {
+            let (from, to) = (
+                pair.source.columns.get(at.source),
+                pair.destination.columns.get(at.destination),
+            );
+            let (from, wanted) = from
+                .zip(to)
+                .ok_or_else(|| impossible(format!("{name}: a column pair points outside")))?;
+            let to = table.columns.iter().find(|column| column.name == wanted.name);
+            let to = to.ok_or_else(|| {
+                Failure::new(
+                    codes::dst::COLUMN_MISSING,
+                    format!("{name} has no column {}", wanted.name),
+                )
+            })?;
+            Ok(ColumnPlan {
+                source: at.source,
+                from: from.ty.clone(),
+                to: to.clone(),
+                name: sql::identifier(&to.name),
+            })
+        });
+        let columns: Vec<ColumnPlan> = columns.collect::<Result<_, Failure>>()?;
+        let written = |part: &KeyPart| {
+            pair.columns
+                .iter()
+                .position(|at| Some(at.destination) == part.column)
+        };
+        let unique = pair
+            .destination
+            .keys
+            .iter()
+            .filter_map(|key| key.parts.iter().map(written).collect());
+        let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
+        Ok(Self {
+            source: pair.source.name.clone(),
+            name: name.clone(),
+            target: table.own_rows(),
+            insert: format!(
+                "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE VALUES ",
+                sql::table(name),
+                names.join(", ")
+            ),
+            key: pair.key.clone(),
+            unique: unique.collect(),
+            columns,
+            source_columns: pair.source.columns.len(),
+            is_partitioned: table.relation.kind == RelationKind::Partitioned,
+        })
+    }
+
+    /// The schemas that have the operators of its keys, besides `pg_catalog`.
+    pub(super) fn operator_schemas(&self) -> impl Iterator<Item = &str> {
+        let types = self
+            .unique
+            .iter()
+            .flatten()
+            .filter_map(|at| self.columns.get(*at))
+            .map(|column| &column.to.ty);
+        types
+            .filter(|ty| ty.schema != "pg_catalog" && !matches!(ty.kind, Kind::Enum(_)))
+            .map(|ty| ty.schema.as_str())
+    }
+
+    /// The text of a column of a row; `None` for NULL.
+    ///
+    /// # Errors
+    /// `OMS-DST-0008` when the column cannot hold it, `OMS-APPLY-0007` when the row lacks it.
+    pub(super) fn text(&self, column: &ColumnPlan, row: &Row) -> Result<Option<String>, Failure> {
+        if row.len() != self.source_columns {
+            let detail = format!(
+                "{}: a row of {} columns where {} are defined",
+                self.source,
+                row.len(),
+                self.source_columns
+            );
+            return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, detail));
+        }
+        let value = row.get(column.source);
+        exact_text(&column.from, &column.to.ty.kind, value).map_err(|why| {
+            let code = if value.is_absent() {
+                codes::apply::PARTIAL_IMAGE
+            } else {
+                codes::dst::VALUE_NOT_REPRESENTABLE
+            };
+            Failure::new(code, format!("{}: column {}: {why}", self.name, column.to.name))
+        })
+    }
+
+    /// A row of an INSERT.
+    pub(super) fn values(&self, row: &Row) -> Result<String, Failure> {
+        let values = self
+            .columns
+            .iter()
+            .map(|column| Ok(literal(self.text(column, row)?.as_deref())));
+        Ok(format!(
+            "({})",
+            values.collect::<Result<Vec<_>, Failure>>()?.join(", ")
+        ))
+    }
+
+    /// The condition for the row's values of a key; `None` if one is NULL, which collides with nothing.
+    fn by_key(&self, key: &[usize], row: &Row) -> Result<Option<String>, Failure> {
+        let mut parts = Vec::new();
+        for column in key.iter().filter_map(|at| self.columns.get(*at)) {
+            let Some(text) = self.text(column, row)? else {
+                return Ok(None);
+            };
+            parts.push(column.equals(&text));
+        }
+        Ok(Some(parts.join(" AND ")))
+    }
+
+    /// The condition for the one row that a change means: by its key, or any one that is equal in all columns.
+    pub(super) fn finding(&self, row: &Row) -> Result<String, Failure> {
+        if let Some(key) = &self.key {
+            return Ok(self.by_key(key, row)?.unwrap_or_else(|| "false".to_owned()));
+        }
+        let parts = self
+            .columns
+            .iter()
+            .map(|column| Ok(column.is_exactly(self.text(column, row)?.as_deref())));
+        Ok(self.some_rows(&parts.collect::<Result<Vec<_>, Failure>>()?.join(" AND "), 1))
+    }
+
+    /// The condition for all rows that are in the way of this one.
+    pub(super) fn colliding(&self, row: &Row) -> Result<String, Failure> {
+        let mut keys = vec!["false".to_owned()];
+        for key in &self.unique {
+            keys.extend(self.by_key(key, row)?);
+        }
+        Ok(keys.join(" OR "))
+    }
+
+    /// The condition for at most so many of the rows that meet another.
+    pub(super) fn some_rows(&self, condition: &str, rows: u64) -> String {
+        let from = format!("FROM {} WHERE {condition} LIMIT {rows}", self.target);
+        match self.is_partitioned {
+            true => format!("(tableoid, ctid) IN (SELECT tableoid, ctid {from})"),
+            false => format!("ctid = ANY (ARRAY(SELECT ctid {from}))"),
+        }
+    }
+}

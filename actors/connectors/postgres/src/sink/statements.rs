@@ -1,0 +1,190 @@
+//! Statements that are sent together, each with the number of rows that it must find.
+
+use std::pin::pin;
+
+use futures::TryStreamExt as _;
+use oms_core::{ApplyMode, Failure, Row, RowOp, codes};
+use tokio_postgres::{SimpleQueryMessage, error::SqlState};
+
+use super::{
+    impossible,
+    plan::{ColumnPlan, TablePlan, literal},
+};
+use crate::connection::{Session, failure};
+
+/// Bytes of SQL after which a request is sent.
+const REQUEST_BYTES: usize = 1 << 20;
+
+/// The rows that each statement has found, up to the one that failed.
+async fn execute(session: &Session, request: &str) -> (Vec<u64>, Result<(), tokio_postgres::Error>) {
+    let mut found = Vec::new();
+    let ended = async {
+        let mut answers = pin!(session.client.simple_query_raw(request).await?);
+        while let Some(answer) = answers.try_next().await? {
+            if let SimpleQueryMessage::CommandComplete(rows) = answer {
+                found.push(rows);
+            }
+        }
+        Ok(())
+    };
+    let ended = ended.await;
+    (found, ended)
+}
+
+/// The rows that each of these statements has found.
+pub(super) async fn counts(session: &Session, request: &str) -> Result<Vec<u64>, Failure> {
+    let (found, ended) = execute(session, request).await;
+    ended
+        .map(|()| found)
+        .map_err(|error| failure(error, session.side))
+}
+
+struct Expected<'p> {
+    plan: &'p TablePlan,
+    what: &'static str,
+    /// `None`: any number.
+    rows: Option<u64>,
+}
+
+/// Collects the statements of changes, in their order.
+#[derive(Default)]
+pub(super) struct Statements<'p> {
+    sql: String,
+    expected: Vec<Expected<'p>>,
+}
+
+impl<'p> Statements<'p> {
+    fn push(&mut self, plan: &'p TablePlan, what: &'static str, rows: Option<u64>, statement: &str) {
+        self.sql.push(';');
+        self.sql.push_str(statement);
+        self.expected.push(Expected { plan, what, rows });
+    }
+
+    /// Neighbours of one table share a statement.
+    pub(super) fn insert(&mut self, plan: &'p TablePlan, row: &Row) -> Result<(), Failure> {
+        let values = plan.values(row)?;
+        match self.expected.last_mut() {
+            Some(Expected {
+                plan: last,
+                what: "insert",
+                rows: Some(rows),
+            }) if std::ptr::eq(*last, plan) => {
+                *rows += 1;
+                self.sql.push(',');
+            }
+            _ => self.push(plan, "insert", Some(1), &plan.insert),
+        }
+        self.sql.push_str(&values);
+        Ok(())
+    }
+
+    /// Inserts a row in place of all that have one of its keys.
+    pub(super) fn replace(&mut self, plan: &'p TablePlan, row: &Row) -> Result<(), Failure> {
+        self.push(
+            plan,
+            "delete",
+            None,
+            &format!("DELETE FROM {} WHERE {}", plan.target, plan.colliding(row)?),
+        );
+        self.insert(plan, row)
+    }
+
+    fn delete(&mut self, plan: &'p TablePlan, row: &Row, rows: Option<u64>) -> Result<(), Failure> {
+        self.push(
+            plan,
+            "delete",
+            rows,
+            &format!("DELETE FROM {} WHERE {}", plan.target, plan.finding(row)?),
+        );
+        Ok(())
+    }
+
+    fn update(
+        &mut self,
+        plan: &'p TablePlan,
+        (before, after): (&Row, &Row),
+        rows: Option<u64>,
+    ) -> Result<(), Failure> {
+        let changes = |c: &&ColumnPlan| {
+            !after.get(c.source).is_absent() && after.cell(c.source) != before.cell(c.source)
+        };
+        let changed: Vec<&ColumnPlan> = plan.columns.iter().filter(changes).collect();
+        // GENERATED ALWAYS AS IDENTITY takes a value only in an INSERT.
+        if changed.iter().any(|column| column.to.is_identity) && !after.is_partial() {
+            self.delete(plan, before, rows)?;
+            return self.insert(plan, after);
+        }
+        let set = changed.iter().map(|c| {
+            Ok(format!(
+                "{} = {}",
+                c.name,
+                literal(plan.text(c, after)?.as_deref())
+            ))
+        });
+        let (set, condition) = (set.collect::<Result<Vec<_>, Failure>>()?, plan.finding(before)?);
+        let statement = match set.is_empty() {
+            true => format!("SELECT 1 FROM {} WHERE {condition}", plan.target),
+            false => format!("UPDATE {} SET {} WHERE {condition}", plan.target, set.join(", ")),
+        };
+        self.push(plan, "update", rows, &statement);
+        Ok(())
+    }
+
+    /// Adds a change of one row.
+    pub(super) fn change(&mut self, plan: &'p TablePlan, op: &RowOp) -> Result<(), Failure> {
+        match (op.mode, &op.before, &op.after) {
+            (_, None, None) => Err(impossible(format!("{}: a change without a row", plan.name))),
+            (ApplyMode::Strict, None, Some(after)) => self.insert(plan, after),
+            (ApplyMode::Strict, Some(before), Some(after)) => self.update(plan, (before, after), Some(1)),
+            (ApplyMode::Strict, Some(before), None) => self.delete(plan, before, Some(1)),
+            (ApplyMode::Safe, ..) if plan.key.is_none() => {
+                Err(impossible(format!("{}: safe mode without a key", plan.name)))
+            }
+            (ApplyMode::Safe, Some(before), Some(after)) if after.is_partial() => {
+                self.update(plan, (before, after), None)
+            }
+            (ApplyMode::Safe, before, after) => {
+                before.iter().try_for_each(|row| self.delete(plan, row, None))?;
+                after.iter().try_for_each(|row| self.replace(plan, row))
+            }
+        }
+    }
+
+    /// Sends what was collected, if that is enough for a request.
+    pub(super) async fn send_if_full(&mut self, session: &Session) -> Result<(), Failure> {
+        match self.sql.len() >= REQUEST_BYTES {
+            true => self.send(session).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Sends what was collected, and fails with the first statement that does not end as expected.
+    pub(super) async fn send(&mut self, session: &Session) -> Result<(), Failure> {
+        let Self { sql, expected } = std::mem::take(self);
+        if expected.is_empty() {
+            return Ok(());
+        }
+        let (found, ended) = execute(session, &sql).await;
+        for (found, Expected { plan, what, rows }) in found.iter().zip(&expected) {
+            if let Some(rows) = rows.filter(|rows| rows != found) {
+                let detail = format!(
+                    "{}: {what}: {found} rows found where {rows} were expected",
+                    plan.name
+                );
+                return Err(Failure::new(codes::apply::ROW_MISSING, detail));
+            }
+        }
+        let Err(error) = ended else { return Ok(()) };
+        let refused = match error
+            .as_db_error()
+            .filter(|e| *e.code() == SqlState::UNIQUE_VIOLATION)
+        {
+            Some(duplicate) => Failure::new(codes::apply::ROW_EXISTS, duplicate.message()),
+            None => failure(error, session.side),
+        };
+        Err(match expected.get(found.len()) {
+            Some(statement) => refused.context(format_args!("{}: {}", statement.plan.name, statement.what)),
+            None => refused,
+        })
+    }
+}

@@ -1,0 +1,103 @@
+//! A switchover from PostgreSQL to the MySQL family.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use oms_connector::{ObjectsReport, ServerObjects};
+use oms_core::{Failure, TableName};
+use oms_mysql_control::FamilyDestination;
+use oms_plan::{SwitchoverScope, items};
+use oms_proto::v1::SwitchoverItem;
+
+use super::{nothing_to_activate, report, sequences::sequences, source_databases, untranslated};
+use crate::{catalog, connection::Side, database::PostgresDatabase};
+
+pub(crate) struct FromPostgresObjects {
+    pub(crate) source: PostgresDatabase,
+    pub(crate) destination: FamilyDestination,
+    pub(crate) scope: SwitchoverScope,
+}
+
+impl FromPostgresObjects {
+    /// The numbers that the destination's counters must give next, and what is left to the user.
+    async fn inventory(&self) -> Result<(BTreeMap<TableName, u128>, Vec<SwitchoverItem>), Failure> {
+        let (session, schemas) = (self.source.session().await?, source_databases(&self.scope));
+        let tables: BTreeMap<TableName, TableName> = self.scope.all_tables().into_iter().collect();
+        let counters = self
+            .destination
+            .counters(Side::Destination, &Vec::from_iter(tables.values().cloned()))
+            .await?;
+        let mut left = untranslated(&self.scope, catalog::routines(&session, &schemas).await?);
+        let mut wanted: BTreeMap<TableName, u128> = BTreeMap::new();
+        for sequence in sequences(&session, &schemas).await? {
+            let moved: Vec<_> = sequence
+                .columns
+                .iter()
+                .filter_map(|(table, column)| Some((tables.get(table)?, column)))
+                .collect();
+            if moved.is_empty() && !sequence.columns.is_empty() {
+                continue;
+            }
+            let mut is_carried = moved.len() == 1 && sequence.increment > 0;
+            for (table, column) in moved {
+                match (counters.get(table), u128::try_from(sequence.next)) {
+                    (Some((counter, _)), Ok(next)) if counter == column => {
+                        let highest = wanted.entry(table.clone()).or_default();
+                        *highest = next.max(*highest);
+                    }
+                    _ => is_carried = false,
+                }
+            }
+            if !is_carried {
+                let what = format!(
+                    "give the applications its numbers at the destination, from {} on",
+                    sequence.next
+                );
+                let why = "it is not the AUTO_INCREMENT counter of exactly one table there".to_owned();
+                left.push(items::left(sequence.item_name(), what, &[], why));
+            }
+        }
+        Ok((wanted, left))
+    }
+}
+
+#[async_trait]
+impl ServerObjects for FromPostgresObjects {
+    // The catalogue shows every routine to every account.
+    async fn hidden(&self) -> Result<Vec<String>, Failure> {
+        Ok(Vec::new())
+    }
+
+    async fn list(&self) -> Result<ObjectsReport, Failure> {
+        let (wanted, left) = self.inventory().await?;
+        report(
+            &format!("counters that follow a sequence: {}", wanted.len()),
+            left,
+        )
+    }
+
+    // PostgreSQL has no events.
+    async fn pause_events(&self) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    async fn resume_events(&self) -> Result<String, Failure> {
+        Ok(String::new())
+    }
+
+    async fn create(&self) -> Result<ObjectsReport, Failure> {
+        let (wanted, mut left) = self.inventory().await?;
+        let raised = self
+            .destination
+            .raise_counters(&self.scope, wanted, &mut left)
+            .await?;
+        report(
+            &format!("AUTO_INCREMENT counters that were raised: {raised}"),
+            left,
+        )
+    }
+
+    async fn activate(&self) -> Result<ObjectsReport, Failure> {
+        Ok(nothing_to_activate())
+    }
+}

@@ -1,0 +1,66 @@
+//! What a switchover moves besides rows. Sequences and AUTO_INCREMENT counters become each other; all else is the user's.
+
+mod from_postgres;
+mod sequences;
+mod to_postgres;
+
+use oms_connector::{ObjectsReport, Routine};
+use oms_core::Failure;
+use oms_plan::{SwitchoverScope, items};
+use oms_proto::v1::SwitchoverItem;
+
+pub(crate) use self::{from_postgres::FromPostgresObjects, to_postgres::ToPostgresObjects};
+
+/// The source's databases that have tables of the project.
+fn source_databases(scope: &SwitchoverScope) -> Vec<String> {
+    let mut all: Vec<String> = scope
+        .all_tables()
+        .into_iter()
+        .map(|(from, _)| from.database)
+        .collect();
+    all.sort_unstable();
+    all.dedup();
+    all
+}
+
+/// Items for what is written in the source's procedural language, and for accounts if they were asked for.
+fn untranslated(scope: &SwitchoverScope, routines: Vec<Routine>) -> Vec<SwitchoverItem> {
+    let why = || "omsnode does not translate it".to_owned();
+    let mut all: Vec<SwitchoverItem> = routines
+        .into_iter()
+        .map(|Routine { kind, database, name }| {
+            let what = format!("write the {kind} for the destination, if applications need it there");
+            items::left(format!("{kind}/{database}.{name}"), what, &[], why())
+        })
+        .collect();
+    if scope
+        .switchover()
+        .is_some_and(|switchover| switchover.move_accounts)
+    {
+        all.push(items::left(
+            "accounts".to_owned(),
+            "create the applications' accounts at the destination".to_owned(),
+            &[],
+            why(),
+        ));
+    }
+    all
+}
+
+fn report(said: &str, mut all: Vec<SwitchoverItem>) -> Result<ObjectsReport, Failure> {
+    all.sort_by(|a, b| a.name.cmp(&b.name));
+    let left = all.iter().filter(|item| !item.automatic).count();
+    Ok(ObjectsReport {
+        summary: format!("{said}; items left to the user: {left}"),
+        items: items::bounded(all)?,
+        accounts: Vec::new(),
+    })
+}
+
+/// Nothing is enabled or disabled: triggers of PostgreSQL do not fire for replicated rows.
+fn nothing_to_activate() -> ObjectsReport {
+    ObjectsReport {
+        summary: "no trigger or event changes sides".to_owned(),
+        ..ObjectsReport::default()
+    }
+}

@@ -1,0 +1,142 @@
+//! A switchover from the MySQL family to PostgreSQL.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use oms_connector::{DataSource, ObjectsReport, ServerObjects};
+use oms_core::{Failure, TableName};
+use oms_mysql_control::FamilyDestination;
+use oms_plan::{SwitchoverScope, items};
+use oms_proto::v1::SwitchoverItem;
+
+use super::{
+    nothing_to_activate, report,
+    sequences::{Sequence, sequences},
+    source_databases, untranslated,
+};
+use crate::{
+    connection::{Endpoint, Side},
+    sink::writing_session,
+    sql,
+};
+
+pub(crate) struct ToPostgresObjects {
+    pub(crate) source: DataSource,
+    pub(crate) family: FamilyDestination,
+    pub(crate) destination: Endpoint,
+    pub(crate) scope: SwitchoverScope,
+}
+
+impl ToPostgresObjects {
+    async fn routines(&self) -> Result<Vec<SwitchoverItem>, Failure> {
+        let routines = self
+            .source
+            .as_source()?
+            .catalog()
+            .routines(&source_databases(&self.scope))
+            .await?;
+        Ok(untranslated(&self.scope, routines))
+    }
+
+    /// Advances the sequences of the project's tables past the source's counters and past all rows, and says how many.
+    async fn advance_sequences(&self, left: &mut Vec<SwitchoverItem>) -> Result<usize, Failure> {
+        let sources: BTreeMap<TableName, TableName> = self
+            .scope
+            .all_tables()
+            .into_iter()
+            .map(|(from, to)| (to, from))
+            .collect();
+        let counters = self
+            .family
+            .counters(Side::Source, &Vec::from_iter(sources.values().cloned()))
+            .await?;
+        let session = writing_session(&self.destination).await?;
+        let schemas: Vec<String> = sources.keys().map(|table| table.database.clone()).collect();
+        let mut advanced = 0;
+        for sequence in sequences(&session, &schemas).await? {
+            let what = "advance it past the numbers that were given at the source".to_owned();
+            if sequence.columns.is_empty() || sequence.increment < 0 {
+                left.push(items::left(
+                    sequence.item_name(),
+                    what,
+                    &[],
+                    "no counter of the source stands for it".to_owned(),
+                ));
+                continue;
+            }
+            let mut given = vec!["NULL".to_owned()];
+            for (table, column) in &sequence.columns {
+                let Some(source) = sources.get(table) else {
+                    continue;
+                };
+                given.push(format!(
+                    "(SELECT max({})::numeric FROM {})",
+                    sql::identifier(column),
+                    sql::table(table)
+                ));
+                given.extend(
+                    counters
+                        .get(source)
+                        .filter(|(name, _)| name == column)
+                        .map(|(_, next)| format!("{next} - 1")),
+                );
+            }
+            let statement = advancing(&sequence, &given);
+            match session.rows(&statement, &[]).await {
+                Ok(rows) => advanced += rows.len(),
+                Err(failure) if failure.is_transient() => return Err(failure),
+                Err(failure) => left.push(items::left(
+                    sequence.item_name(),
+                    what,
+                    &[statement],
+                    failure.detail().to_owned(),
+                )),
+            }
+        }
+        Ok(advanced)
+    }
+}
+
+/// The statement that sets a sequence to the highest of some numbers, unless that would set it back.
+fn advancing(sequence: &Sequence, given: &[String]) -> String {
+    let name = sql::string(&sql::table(&sequence.name));
+    format!(
+        "SELECT setval({name}, n::int8) FROM (SELECT greatest({})::numeric) AS given (n) WHERE n >= {}",
+        given.join(", "),
+        sequence.next
+    )
+}
+
+#[async_trait]
+impl ServerObjects for ToPostgresObjects {
+    // No routine is moved, so none that is hidden is missed by omsnode; the summary says whose list it is.
+    async fn hidden(&self) -> Result<Vec<String>, Failure> {
+        Ok(Vec::new())
+    }
+
+    async fn list(&self) -> Result<ObjectsReport, Failure> {
+        report(
+            "routines are listed as far as the account sees them",
+            self.routines().await?,
+        )
+    }
+
+    // An event that writes after the stop is found in the log, as any late write is.
+    async fn pause_events(&self) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    async fn resume_events(&self) -> Result<String, Failure> {
+        Ok(String::new())
+    }
+
+    async fn create(&self) -> Result<ObjectsReport, Failure> {
+        let mut left = self.routines().await?;
+        let advanced = self.advance_sequences(&mut left).await?;
+        report(&format!("sequences that were advanced: {advanced}"), left)
+    }
+
+    async fn activate(&self) -> Result<ObjectsReport, Failure> {
+        Ok(nothing_to_activate())
+    }
+}

@@ -105,6 +105,11 @@ pub trait Catalog: Send + Sync {
     /// The triggers, stored routines and events of these databases.
     async fn routines(&self, databases: &[String]) -> Result<Vec<Routine>, Failure>;
 
+    /// Whether a switchover creates these at the destination.
+    fn routines_move(&self) -> bool {
+        true
+    }
+
     /// Whether names of databases and tables are stored in lower case. Changes then have them so, too.
     async fn folds_names(&self) -> Result<bool, Failure>;
 

@@ -138,6 +138,10 @@ impl Catalog for PostgresDatabase {
         catalog::routines(&self.session().await?, databases).await
     }
 
+    fn routines_move(&self) -> bool {
+        false
+    }
+
     async fn folds_names(&self) -> Result<bool, Failure> {
         Ok(false)
     }

@@ -172,8 +172,12 @@ pub(super) async fn programs(
 ) -> Result<Vec<UnselectedObject>, Failure> {
     let databases: Vec<String> = databases.cloned().collect();
     let mut found = Vec::new();
-    for routine in source.as_source()?.catalog().routines(&databases).await? {
+    let catalog = source.as_source()?.catalog();
+    for routine in catalog.routines(&databases).await? {
         let reason = match routine.kind.as_str() {
+            _ if !catalog.routines_move() => {
+                "triggers, functions and procedures are not translated: write them anew for the destination"
+            }
             "trigger" => {
                 "triggers are not created at the destination before the switchover: what they wrote at the source arrives as rows"
             }

@@ -1,7 +1,7 @@
 //! Statements that write rows. Pure.
 
 use bytes::Bytes;
-use oms_core::{ColumnType, Failure, Row, codes};
+use oms_core::{ColumnType, Failure, Row, Value, codes};
 
 use super::{
     batch::Change,
@@ -49,6 +49,28 @@ pub(crate) fn unfit(plan: &TablePlan, column: &ColumnPlan, reason: Unfit) -> Fai
         code,
         format!("{}: column {}: {}", plan.name, column.label, reason.0),
     )
+}
+
+/// [`unfit`], with the row's key as far as it consists of integers and UUIDs: errors are logged, and other keys may be personal.
+fn unfit_in(plan: &TablePlan, row: &Row, column: &ColumnPlan, reason: Unfit) -> Failure {
+    let failure = unfit(plan, column, reason);
+    let is_uuid = |text: &[u8]| text.len() == 36 && text.iter().all(|b| b.is_ascii_hexdigit() || *b == b'-');
+    let key: Vec<String> = plan
+        .key_plans()
+        .map(|part| match row.get(part.source) {
+            Value::Int(number) => format!("{} = {number}", part.label),
+            Value::UInt(number) => format!("{} = {number}", part.label),
+            Value::Text(text) if is_uuid(text) => format!("{} = {}", part.label, text.escape_ascii()),
+            _ => format!("{} = …", part.label),
+        })
+        .collect();
+    match key.is_empty() {
+        true => failure,
+        false => Failure::new(
+            failure.code(),
+            format!("{} (key {})", failure.detail(), key.join(", ")),
+        ),
+    }
 }
 
 /// Rows of an INSERT or REPLACE, collected until the statement is large enough.
@@ -106,14 +128,14 @@ impl RowsStatement {
             }
             let value = row.get(column.source);
             if plan.longest_literal.is_none()
-                && let Some(long) = value::long(column, value).map_err(|e| unfit(plan, column, e))?
+                && let Some(long) = value::long(column, value).map_err(|e| unfit_in(plan, row, column, e))?
             {
                 self.sql.push(b'?');
                 values.push(row.as_bytes().slice_ref(long));
                 continue;
             }
             let (lax, pieces) = value::write_beginning(&mut self.sql, column, value, plan.longest_literal)
-                .map_err(|e| unfit(plan, column, e))?;
+                .map_err(|e| unfit_in(plan, row, column, e))?;
             relaxed |= lax;
             appends.extend(pieces.into_iter().map(|piece| (column, piece)));
         }
@@ -368,7 +390,7 @@ fn set(
         sql.push(b'=');
         if changed {
             let (lax, pieces) = value::write_beginning(&mut sql, column, new, plan.longest_literal)
-                .map_err(|e| unfit(plan, column, e))?;
+                .map_err(|e| unfit_in(plan, before, column, e))?;
             relaxed |= lax;
             appends.extend(pieces.into_iter().map(|piece| (column, piece)));
         } else {
@@ -500,7 +522,8 @@ pub(crate) fn update_together<'c>(
             if quoted {
                 sql.push(b'\'');
             }
-            let relaxed = value::write(&mut sql, column, value).map_err(|e| unfit(plan, column, e))?;
+            let relaxed = value::write(&mut sql, column, value)
+                .map_err(|e| unfit_in(plan, &change.before, column, e))?;
             if relaxed {
                 return Ok(None);
             }

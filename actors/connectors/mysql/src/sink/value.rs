@@ -334,7 +334,14 @@ fn text<F: Form>(out: &mut Vec<u8>, column: &ColumnPlan, value: &[u8]) -> Result
     check_length(column, value)?;
     match &column.text {
         TextPath::Utf8 => {
-            std::str::from_utf8(value).map_err(|_| CHARACTER)?;
+            let text = std::str::from_utf8(value).map_err(|_| CHARACTER)?;
+            // The server would refuse it, too, but without saying which row.
+            if let ColumnType::VarChar { length, .. } = column.to
+                && value.len() > length as usize
+                && text.chars().count() > length as usize
+            {
+                return Err(LONG);
+            }
             F::text(out, value);
         }
         TextPath::Introducer(_, true) if value.is_ascii() => F::text(out, value),

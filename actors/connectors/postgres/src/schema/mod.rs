@@ -18,9 +18,7 @@ use oms_core::{Failure, ObjectKind, ObjectName, ObjectType, TableName, codes};
 use oms_mysql_control::ForeignSource;
 use oms_plan::table_name;
 use oms_proto::meta::SelectedObject;
-use oms_schema::{
-    ConversionNote, ConvertOptions, DatabaseDefinition, DestinationTraits, Flavor, ObjectError, SourceObject,
-};
+use oms_schema::{ConversionNote, ConvertOptions, DestinationTraits, Flavor, ObjectError, SourceObject};
 
 use self::column_types::ColumnTypes;
 pub(crate) use self::listed::{api_object, triggers};
@@ -93,19 +91,11 @@ impl ForeignSource for PostgresDatabase {
         let types = ColumnTypes::of(&selected);
         let mut objects = Vec::new();
         for schema in names.iter().map(|name| &name.database).collect::<BTreeSet<_>>() {
-            let database = DatabaseDefinition {
-                name: schema.clone(),
-                charset: Some(CHARSET.to_owned()),
-                collation: Some(COLLATION.to_owned()),
-                comment: String::new(),
-                encrypted: false,
-            };
+            let name = oms_sql::quote_identifier(schema);
+            let database =
+                format!("CREATE DATABASE {name} DEFAULT CHARACTER SET {CHARSET} COLLATE {COLLATION}");
             objects.push((
-                object(
-                    ObjectKind::Database,
-                    &TableName::new(schema, ""),
-                    Ok(database.to_sql()),
-                ),
+                object(ObjectKind::Database, &TableName::new(schema, ""), Ok(database)),
                 Vec::new(),
             ));
         }

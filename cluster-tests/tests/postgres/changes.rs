@@ -1,0 +1,169 @@
+//! TOAST, TRUNCATE, large transactions, and tables that change.
+
+use oms_proto::v1::{ObjectName, RemoveObjectsRequest};
+use oms_testbed::{Postgres, ServerKind};
+
+use super::Bed;
+
+/// Text that does not compress, so it is stored out of line.
+const LONG: &str = "(SELECT string_agg(md5(n::text), '') FROM generate_series(1, 2000) n)";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn toast_truncate_and_partitions_are_applied() {
+    let bed = Bed::usual(&format!("
+    CREATE TABLE docs (id int PRIMARY KEY, n int, body text); INSERT INTO docs VALUES (1, 0, {LONG}), (2, 0, {LONG});
+    CREATE TABLE whole (n int, body text); ALTER TABLE whole REPLICA IDENTITY FULL; INSERT INTO whole VALUES (0, {LONG});
+    CREATE TABLE stage (id int PRIMARY KEY); INSERT INTO stage SELECT generate_series(1, 100);
+    CREATE TABLE child (extra int, PRIMARY KEY (id)) INHERITS (stage); INSERT INTO child VALUES (1, 1);
+    CREATE TABLE sales (day int, id int, PRIMARY KEY (day, id)) PARTITION BY RANGE (day);
+    CREATE TABLE sales_0 PARTITION OF sales FOR VALUES FROM (0) TO (10);
+    CREATE TABLE sales_1 (id int NOT NULL, day int NOT NULL); ALTER TABLE sales ATTACH PARTITION sales_1 FOR VALUES FROM (10) TO (20);
+    INSERT INTO sales VALUES (1, 100), (11, 101)")).await;
+    bed.migrate("").await;
+    bed.run("UPDATE docs SET n = 1; UPDATE docs SET id = 3 WHERE id = 2; UPDATE whole SET n = 1")
+        .await;
+    bed.run("INSERT INTO stage VALUES (101); TRUNCATE ONLY stage; INSERT INTO stage VALUES (1), (101); UPDATE docs SET n = 2; \
+ TRUNCATE ONLY stage, sales; INSERT INTO stage VALUES (1), (7); INSERT INTO sales VALUES (2, 102), (12, 103)").await;
+    bed.run("CREATE TABLE sales_2 PARTITION OF sales FOR VALUES FROM (20) TO (30)")
+        .await;
+    bed.run("INSERT INTO sales VALUES (21, 104); UPDATE sales SET day = 22 WHERE id = 103; UPDATE child SET extra = 2").await;
+    bed.verify().await;
+    for (columns, table) in [
+        ("id, n, md5(body)", "docs"),
+        ("n, md5(body)", "whole"),
+        ("*", "ONLY stage"),
+        ("*", "child"),
+        ("*", "sales"),
+    ] {
+        bed.assert_same(columns, table).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn selection_filters_and_renames_apply() {
+    let bed = Bed::usual("
+    CREATE TABLE a (id int PRIMARY KEY, n int, flag boolean, secret numeric); ALTER TABLE a REPLICA IDENTITY FULL;
+    INSERT INTO a SELECT n, n, n % 2 = 0, 'NaN' FROM generate_series(1, 10) n;
+    CREATE TABLE unselected (n int); INSERT INTO unselected VALUES (1)").await;
+    bed.migrate("databases: [{name: public, rename_to: shop, tables: [{name: a, rename_to: b, filter: 'n > 5 AND flag = 1', omit_columns: [secret]}]}]").await;
+    bed.run("UPDATE a SET n = 0 WHERE id = 6; UPDATE a SET n = 9 WHERE id = 2; UPDATE unselected SET n = 2")
+        .await;
+    bed.verify().await;
+    assert_eq!(
+        bed.at_destination("SELECT * FROM shop.b ORDER BY id").await,
+        [["2", "9", "1"], ["8", "8", "1"], ["10", "10", "1"]]
+    );
+}
+
+async fn large(megabytes: u64) {
+    let bed = Bed::usual("CREATE TABLE t (id int PRIMARY KEY, body text)").await;
+    bed.migrate("").await;
+    bed.node.reset_peak_memory().unwrap();
+    bed.run(&format!(
+        "INSERT INTO t SELECT n, repeat(md5(n::text), 2048) FROM generate_series(1, {megabytes} * 16) n"
+    ))
+    .await;
+    bed.project
+        .wait_caught_up_within(&bed.node, std::time::Duration::from_secs(900))
+        .await
+        .unwrap();
+    let peak = bed.node.peak_memory().unwrap() >> 20;
+    assert!(peak < 300, "{peak} MiB");
+    bed.assert_same("id, md5(body)", "t").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_transaction_takes_bounded_memory() {
+    large(400).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_gigabytes_take_bounded_memory() {
+    large(2_048).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn added_and_dropped_columns_are_followed() {
+    let bed =
+        Bed::usual("CREATE TABLE t (id int PRIMARY KEY, old text); INSERT INTO t VALUES (1, 'a')").await;
+    bed.migrate("").await;
+    bed.at_destination("ALTER TABLE shop.t ADD first int").await;
+    bed.run("INSERT INTO t VALUES (2, 'b'); ALTER TABLE t ADD first int; INSERT INTO t VALUES (3, 'c', 3)")
+        .await;
+    bed.caught_up().await;
+    bed.assert_same("*", "t").await;
+
+    bed.run("INSERT INTO t VALUES (4, 'd', 4); ALTER TABLE t ADD second int NOT NULL DEFAULT 7; INSERT INTO t VALUES (5, 'e', 5, 5)").await;
+    bed.assert_stops("OMS-DST-0010", &["`t`", "second"]).await;
+    bed.at_destination("ALTER TABLE shop.t ADD second int NOT NULL DEFAULT 7")
+        .await;
+    bed.resume().await;
+    bed.run("UPDATE t SET old = 'z'; ALTER TABLE t DROP old; INSERT INTO t VALUES (6, 6, 6); UPDATE t SET first = 0 WHERE id = 1").await;
+    bed.caught_up().await;
+    bed.assert_same("id, first, second", "t").await;
+}
+
+/// Each change stops the project with its table, and the others go on when that is taken out.
+async fn stops_at(release: u32, changes: &[(&str, &str)]) {
+    let bed = Bed::start(
+        release,
+        ServerKind::MariaDb,
+        "CREATE TABLE stays (id int PRIMARY KEY)",
+    )
+    .await;
+    for (at, (change, _)) in changes.iter().enumerate() {
+        bed.run(&match change.contains("_part") {
+true => format!("CREATE TABLE t{at} (id int PRIMARY KEY, n int) PARTITION BY LIST (id); CREATE TABLE t{at}_part PARTITION OF t{at} FOR VALUES IN (1); \
+ CREATE TABLE t{at}_rest PARTITION OF t{at} FOR VALUES IN (2)"),
+false => format!("CREATE TABLE t{at} (id int PRIMARY KEY, n int)"),
+}).await;
+        bed.run(&format!("INSERT INTO t{at} VALUES (1, 1)")).await;
+    }
+    bed.migrate("").await;
+    for (at, (change, words)) in changes.iter().enumerate() {
+        let table = format!("t{at}");
+        bed.run(&change.replace('@', &table)).await;
+        bed.assert_stops("OMS-APPLY-0003", &[&format!("`{table}`"), words])
+            .await;
+        if change.contains("pkey") {
+            bed.run(&format!("UPDATE {table} SET n = 2")).await;
+        }
+        let request = RemoveObjectsRequest {
+            project: "test".to_owned(),
+            objects: vec![ObjectName {
+                database: "public".to_owned(),
+                table,
+            }],
+        };
+        bed.node
+            .projects()
+            .await
+            .unwrap()
+            .remove_objects(request)
+            .await
+            .unwrap();
+        bed.resume().await;
+        bed.run(&format!("INSERT INTO stays VALUES ({at})")).await;
+        bed.caught_up().await;
+    }
+    bed.assert_same("*", "stays").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_changes_stop_their_table() {
+    stops_at(Postgres::USUAL, &[
+("ALTER TABLE @ RENAME n TO m; UPDATE @ SET m = 2", "`n` renamed to `m`"),
+("ALTER TABLE @ ALTER n TYPE bigint USING n * 2", "changed to bigint"),
+("ALTER TABLE @ ADD r float8 DEFAULT random()", "values were not logged"),
+("ALTER TABLE @ DROP CONSTRAINT @_pkey", "another key"),
+("DROP TABLE @", "was dropped"),
+("DROP TABLE @_part", "lost a partition"),
+("TRUNCATE @_part", "some of its partitions"),
+("CREATE TABLE @_part3 (LIKE @); INSERT INTO @_part3 VALUES (3, 3); ALTER TABLE @ ATTACH PARTITION @_part3 FOR VALUES IN (3)", "new partition"),
+]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn release_10_stops_at_truncate() {
+    stops_at(10, &[("TRUNCATE @", "truncated or rewritten")]).await;
+}

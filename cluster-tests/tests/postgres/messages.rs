@@ -1,0 +1,148 @@
+//! To Kafka and RocketMQ.
+
+use oms_proto::v1::{Connection, CreateDataSourceRequest, DataSourceKind, ProjectSpec, StepKind, StepState};
+use oms_rocketmq::{RocketmqSettings, RocketmqSink};
+use oms_testbed::{
+    KafkaCluster, Listener, OmsNode, Postgres, ProjectClient, RocketmqCluster, RocketmqRelease,
+};
+use serde_json::Value;
+
+use crate::kafka_bed::committed;
+
+const FORMATS: [&str; 9] = [
+    "default",
+    "default_with_schema",
+    "canal",
+    "dataworks_v2",
+    "shareplex",
+    "debezium",
+    "debezium_flatten",
+    "debezium_smt",
+    "maxwell",
+];
+
+/// Sends a table's rows and changes to the topic of each format's name.
+async fn send(queue: Connection, formats: &[&str]) {
+    let (folder, section) = (tempfile::tempdir().unwrap(), queue.kind().name());
+    let source = Postgres::start(Postgres::USUAL, &[]).await.unwrap();
+    let node = OmsNode::start(&folder.path().join("node")).await.unwrap();
+    source.register(&node, "src").await.unwrap();
+    let request = CreateDataSourceRequest {
+        name: "dst".to_owned(),
+        connection: Some(queue),
+        ..Default::default()
+    };
+    node.data_sources()
+        .await
+        .unwrap()
+        .create_data_source(request)
+        .await
+        .unwrap();
+    let sql = source.client().await.unwrap();
+    sql.execute("CREATE TABLE items (id int PRIMARY KEY, name text, price numeric(6, 2), at timestamptz, tags int[], ok boolean); \
+ ALTER TABLE items REPLICA IDENTITY FULL; INSERT INTO items VALUES (1, 'copied', 1.5, now(), '{1,2}', true)").await.unwrap();
+    let projects: Vec<ProjectClient> = formats
+        .iter()
+        .map(|format| ProjectClient {
+            name: (*format).to_owned(),
+        })
+        .collect();
+    for ProjectClient { name } in &projects {
+        let more = format!(
+            "steps: {{schema: true, full: true, incremental: true}}, {section}: {{format: {name}, topic: {name}, partitions: 1}}"
+        );
+        node.launch(ProjectSpec {
+            name: name.clone(),
+            ..super::spec(&more)
+        })
+        .await
+        .unwrap();
+    }
+    for project in &projects {
+        project
+            .wait_step(&node, StepKind::IncrTransfer, &[StepState::Monitoring])
+            .await
+            .unwrap();
+    }
+    sql.execute("INSERT INTO items (id, name) VALUES (2, 'inserted'); UPDATE items SET name = 'updated' WHERE id = 1; DELETE FROM items WHERE id = 2").await.unwrap();
+    sql.execute("TRUNCATE items; ALTER TABLE items ADD stock text; INSERT INTO items (id, stock) VALUES (3, 'widened')").await.unwrap();
+    for project in &projects {
+        project.wait_caught_up(&node).await.unwrap();
+    }
+}
+
+fn judge(format: &str, messages: &[Value]) {
+    let mut wanted = vec![
+        "copied",
+        "inserted",
+        "updated",
+        "inserted",
+        "TRUNCATE TABLE",
+        "widened",
+    ];
+    // Debezium's formats have no message for a statement.
+    wanted.retain(|word| !(format.starts_with("debezium") && word.starts_with("TRUNCATE")));
+    assert_eq!(messages.len(), wanted.len(), "{format}: {messages:#?}");
+    for (message, word) in messages.iter().zip(wanted) {
+        // SharePlex names a deleted row by its key.
+        assert!(
+            message.to_string().contains(word) || format == "shareplex" && message["meta"]["op"] == "del",
+            "{format}: no {word} in {message}"
+        );
+    }
+    if format == "default" {
+        let update = &messages[2];
+        assert_eq!(update["allMetaData"]["dbType"], "POSTGRESQL");
+        assert_eq!(
+            (&update["prevStruct"]["name"], &update["postStruct"]["tags"]),
+            (&"copied".into(), &"[1, 2]".into())
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_format_reaches_kafka() {
+    let kafka = KafkaCluster::start(1).await.unwrap();
+    let bootstrap = kafka.bootstrap(Listener::Plain);
+    send(
+        Connection {
+            kind: DataSourceKind::Kafka as i32,
+            host: bootstrap.clone(),
+            port: 9092,
+            ..Connection::default()
+        },
+        &FORMATS,
+    )
+    .await;
+    for format in FORMATS {
+        judge(format, &committed(&bootstrap, format)[&0]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_format_reaches_rocketmq() {
+    let cluster = RocketmqCluster::start(RocketmqRelease::V5, 1).await.unwrap();
+    let formats = &FORMATS[..8];
+    send(
+        Connection {
+            kind: DataSourceKind::Rocketmq as i32,
+            host: "127.0.0.1".to_owned(),
+            port: cluster.port().into(),
+            ..Connection::default()
+        },
+        formats,
+    )
+    .await;
+    let sink = RocketmqSink::new(&RocketmqSettings::new(vec![cluster.name_server_address()]));
+    for format in formats {
+        let stored = sink.read(format).await.unwrap();
+        judge(
+            format,
+            &stored
+                .iter()
+                .flatten()
+                .map(|message| serde_json::from_slice(&message.body).unwrap())
+                .collect::<Vec<_>>(),
+        );
+    }
+}

@@ -1,0 +1,152 @@
+//! What definitions become, and that every loss is told.
+
+use oms_proto::v1::{ConversionSeverity, ObjectState};
+use oms_testbed::{Postgres, ServerKind};
+
+use super::Bed;
+
+const SCHEMA: &str = r#"
+    CREATE TYPE state AS ENUM ('new', 'paid');
+    CREATE DOMAIN year AS int CHECK (VALUE >= 1901 AND VALUE <= 2155);
+    CREATE TABLE customers (
+        id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, email text NOT NULL UNIQUE, name varchar(40) DEFAULT 'it''s \',
+        born year, active boolean NOT NULL DEFAULT true, since timestamptz DEFAULT now(), seen timestamp(3) DEFAULT CURRENT_TIMESTAMP,
+        day date DEFAULT CURRENT_DATE, token uuid DEFAULT gen_random_uuid(), tags text[] DEFAULT '{}', luck float8 DEFAULT random(),
+        credit numeric(6, 2) DEFAULT -1.5 CHECK (credit > -100), code text CHECK (code ~ '^[a-z]'));
+    ALTER TABLE customers REPLICA IDENTITY FULL;
+    COMMENT ON TABLE customers IS 'who buys';
+    CREATE UNIQUE INDEX one_name ON customers (lower(name));
+    CREATE INDEX of_active ON customers (code) WHERE active;
+    CREATE INDEX by_tag ON customers USING gin (tags);
+    CREATE TABLE orders (
+        id serial PRIMARY KEY, customer int REFERENCES customers ON DELETE CASCADE, email text REFERENCES customers (email),
+        state state NOT NULL DEFAULT 'new', kind varchar(5) CHECK (kind IN ('a', 'b')), n int, price numeric(6, 2), number serial,
+        total numeric(12, 2) GENERATED ALWAYS AS (n * price) STORED,
+        words tsvector GENERATED ALWAYS AS (to_tsvector('simple', kind)) STORED);
+    CREATE TABLE wide (a varchar(9000), b varchar(9000), c varchar(100000), k1 text, k2 bytea, k3 uuid, k4 state, PRIMARY KEY (k1, k2, k3, k4));
+    CREATE TABLE folded (k citext PRIMARY KEY);
+    CREATE VIEW spent AS SELECT c.name || '!' AS who, sum(o.price) AS spent, count(*) FROM customers c
+        LEFT JOIN orders o ON o.customer = c.id WHERE c.active AND o.state = 'new' GROUP BY c.name;
+    CREATE VIEW ranked AS SELECT rank() OVER (ORDER BY id) FROM orders;
+    CREATE MATERIALIZED VIEW kept AS SELECT id FROM orders;
+    CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+    CREATE TRIGGER touched BEFORE UPDATE ON orders FOR EACH ROW EXECUTE FUNCTION touch();
+    INSERT INTO customers (email, name) VALUES ('a@x', 'Ann'), ('A@x', 'Bob'), ('gone', 'Cy');
+    INSERT INTO orders (customer, email, kind, n, price) VALUES (1, 'a@x', 'a', 3, 1.25), (3, NULL, 'b', 1, 2);
+    INSERT INTO wide SELECT 'a', 'b', 'c', n, n::text::bytea, md5(n::text)::uuid, 'paid' FROM generate_series(1, 3000) n;
+    INSERT INTO folded SELECT CASE WHEN n % 2 = 0 THEN upper(md5(n::text)) ELSE md5(n::text) END FROM generate_series(1, 3000) n"#;
+
+async fn translates(release: u32, destination: ServerKind) {
+    let bed = Bed::start(release, destination, "").await;
+    bed.run_as_superuser("CREATE EXTENSION citext").await;
+    bed.run(SCHEMA).await;
+    bed.migrate("full: {chunk_rows: 100}").await;
+    bed.run(
+        "UPDATE orders SET n = 4; DELETE FROM customers WHERE id = 3; UPDATE wide SET a = 'x' WHERE k1 = '7'",
+    )
+    .await;
+    bed.verify().await;
+    for (columns, table) in [
+        ("id, email", "customers"),
+        ("id, customer, total", "orders"),
+        ("*", "spent"),
+        ("a, k1, k3, k4", "wide"),
+        ("*", "folded"),
+    ] {
+        bed.assert_same(columns, table).await;
+    }
+
+    let objects = bed.project.objects(&bed.node).await.unwrap();
+    let lost = |c: &&oms_proto::v1::Conversion| {
+        matches!(
+            c.severity(),
+            ConversionSeverity::Lossy | ConversionSeverity::NotMoved
+        )
+    };
+    let losses: Vec<String> = objects
+        .iter()
+        .flat_map(|o| {
+            o.conversions
+                .iter()
+                .filter(lost)
+                .map(move |c| format!("{} {}: {}", o.table, c.part, c.what))
+        })
+        .collect();
+    for told in [
+        "customers column `email`: type of a key",
+        "customers column `since`: type; values are in UTC",
+        "customers column `luck`: default",
+        "customers column `tags`: type",
+        "customers constraint `customers_code_check`",
+        "customers key `one_name`: unique",
+        "customers key `by_tag`",
+        "orders column `number`: default from a sequence",
+        "orders column `words`: generated",
+        "orders trigger `touched`",
+        "folded column `k`: collation",
+        "ranked view",
+        "kept view: materialized",
+    ] {
+        assert!(
+            losses.iter().any(|loss| loss.starts_with(told)),
+            "{told} is not in {losses:#?}"
+        );
+    }
+    assert!(
+        objects
+            .iter()
+            .any(|o| o.table == "ranked" && o.state() == ObjectState::Skipped)
+    );
+
+    let mut client = bed.destination.client().await.unwrap();
+    client.query_drop("SET time_zone = '+05:00'").await.unwrap();
+    client
+        .query_drop("INSERT INTO shop.customers (email) VALUES ('new')")
+        .await
+        .unwrap();
+    let query = "SELECT id > 2, name, active, credit, ABS(TIMESTAMPDIFF(MINUTE, since, UTC_TIMESTAMP())) < 30, LENGTH(token), seen IS NOT NULL, day IS NOT NULL FROM shop.customers WHERE email = 'new'";
+    assert_eq!(
+        client.query_strings(query).await.unwrap(),
+        [["1", "it's \\", "1", "-1.50", "1", "36", "1", "1"]]
+    );
+    for refused in [
+        "customers (email) VALUES ('a@x')",
+        "customers (email, name, born) VALUES ('b', 'b', 1800)",
+        "customers (email, name, credit) VALUES ('c', 'c', -100)",
+        "orders (number, kind) VALUES (1, 'c')",
+        "orders (number, customer) VALUES (1, 99)",
+        "orders (number, email) VALUES (1, 'nobody')",
+    ] {
+        assert!(
+            client
+                .query_drop(&format!("INSERT INTO shop.{refused}"))
+                .await
+                .is_err(),
+            "{refused}"
+        );
+    }
+    client
+        .query_drop("INSERT INTO shop.orders (number, customer, email, kind) VALUES (1, 1, 'a@x', 'b')")
+        .await
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn for_mariadb() {
+    translates(Postgres::USUAL, ServerKind::MariaDb).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn for_mysql() {
+    translates(Postgres::USUAL, ServerKind::Mysql84).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn for_oceanbase() {
+    translates(Postgres::USUAL, ServerKind::SeekDb).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn release_18() {
+    translates(18, ServerKind::Mysql97).await;
+}

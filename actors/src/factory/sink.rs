@@ -5,7 +5,10 @@ use std::sync::Arc;
 use oms_connector::SinkSettings;
 use oms_core::{ComponentId, ComponentKind, Failure, ProjectId, Sink, Source};
 use oms_plan::{mappings, message_options, publication};
-use oms_proto::{meta::ProjectRecord, v1::ObjectChangeState};
+use oms_proto::{
+    meta::ProjectRecord,
+    v1::{DdlSynchronization, ObjectChangeState},
+};
 use oms_publish::TopicSink;
 
 use super::Assignment;
@@ -24,7 +27,15 @@ impl Assignment<'_> {
             self.destination.as_queue()?,
             self.source.as_source()?.message_origin(),
         );
-        let mut publication = publication(spec, &options, &origin, mappings(self.project))?;
+        // TRUNCATE is announced as replicated DDL is, which takes a lane of its own.
+        let mut announcing = spec.clone();
+        if self.source.capabilities().logs_truncate {
+            announcing
+                .incremental
+                .get_or_insert_default()
+                .set_ddl(DdlSynchronization::Follow);
+        }
+        let mut publication = publication(&announcing, &options, &origin, mappings(self.project))?;
         publication.registry = queue.schema_registry(spec)?;
         let metadata = self.metadata();
         let clock = Arc::new(move || metadata.now_ms());

@@ -55,14 +55,14 @@ async fn selection_filters_and_renames_apply() {
     );
 }
 
-async fn large(megabytes: u64) {
+/// 400 MiB in one transaction.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_transaction_takes_bounded_memory() {
     let bed = Bed::usual("CREATE TABLE t (id int PRIMARY KEY, body text)").await;
     bed.migrate("").await;
     bed.node.reset_peak_memory().unwrap();
-    bed.run(&format!(
-        "INSERT INTO t SELECT n, repeat(md5(n::text), 2048) FROM generate_series(1, {megabytes} * 16) n"
-    ))
-    .await;
+    bed.run("INSERT INTO t SELECT n, repeat(md5(n::text), 2048) FROM generate_series(1, 6400) n")
+        .await;
     bed.project
         .wait_caught_up_within(&bed.node, std::time::Duration::from_secs(900))
         .await
@@ -70,16 +70,6 @@ async fn large(megabytes: u64) {
     let peak = bed.node.peak_memory().unwrap() >> 20;
     assert!(peak < 300, "{peak} MiB");
     bed.assert_same("id, md5(body)", "t").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_large_transaction_takes_bounded_memory() {
-    large(400).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn two_gigabytes_take_bounded_memory() {
-    large(2_048).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

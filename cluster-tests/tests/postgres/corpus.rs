@@ -119,7 +119,7 @@ async fn fill(bed: &Bed, cases: &[Case]) {
     bed.run(&format!("CREATE TABLE keyed (id int PRIMARY KEY, {columns}); CREATE TABLE keyless (id int, {columns}); ALTER TABLE keyless REPLICA IDENTITY FULL")).await;
     insert(bed, cases, 0).await;
     // Settings that change how values are printed must not reach omsnode.
-    bed.run("ALTER DATABASE shop SET DateStyle = 'German'; ALTER DATABASE shop SET TimeZone = 'Asia/Kolkata'; ALTER DATABASE shop SET bytea_output = 'escape'; \
+    bed.run("ALTER DATABASE shop SET DateStyle = 'German'; ALTER DATABASE shop SET TimeZone = 'IST-5:30'; ALTER DATABASE shop SET bytea_output = 'escape'; \
  ALTER DATABASE shop SET extra_float_digits = -3; ALTER DATABASE shop SET IntervalStyle = 'postgres_verbose'; ALTER DATABASE shop SET client_encoding = 'LATIN1'").await;
 }
 
@@ -231,7 +231,7 @@ async fn release_9_is_copied_and_verified() {
     bed.node
         .launch(oms_proto::v1::ProjectSpec {
             name: "live".to_owned(),
-            ..super::spec("")
+            ..super::spec("databases: [{name: public, rename_to: live}]")
         })
         .await
         .unwrap();
@@ -262,7 +262,7 @@ async fn a_value_that_does_not_fit_stops_with_table_key_and_column() {
         ("f", "f = NULL, k = repeat('k', 769)"),
         ("k", "k = NULL"),
     ] {
-        bed.assert_stops("OMS-DST-0008", &["`t`", "4711", &format!("`{column}`")])
+        bed.assert_stops("OMS-DST-0008", &["`t`", "4711", &format!("column {column}:")])
             .await;
         // The old value is in the log, too, so the project begins again.
         bed.project.release(&bed.node).await.unwrap().unwrap();
@@ -274,5 +274,6 @@ async fn a_value_that_does_not_fit_stops_with_table_key_and_column() {
     bed.verified().await;
     bed.run("INSERT INTO t (id, at) VALUES (815, '0044-03-15 BC')")
         .await;
-    bed.assert_stops("OMS-DST-0008", &["`t`", "815", "`at`"]).await;
+    bed.assert_stops("OMS-DST-0008", &["`t`", "815", "column at:"])
+        .await;
 }

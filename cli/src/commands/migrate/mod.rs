@@ -75,6 +75,7 @@ async fn migrate(arguments: &MigrateArgs, context: &Context) -> Result<Exit, Cli
         credentials: None,
         ..context.at(&daemon.address().to_string())
     };
+    let has_slot = migration.has_slot && !arguments.release;
     let work = project::carry_out(&node, migration, arguments);
     let ended = tokio::select! {
         ended = arguments.timeout.limit(plan::PROJECT, work) => ended,
@@ -87,6 +88,9 @@ async fn migrate(arguments: &MigrateArgs, context: &Context) -> Result<Exit, Cli
     tokio::select! {
         () = Box::pin(daemon.stop()) => {}
         () = signals.next() => {}
+    }
+    if has_slot && !context.out.is_json() {
+        context.out.note("once capture has begun, a replication slot keeps WAL at the source until this command is run with --release")?;
     }
     if matches!(ended, Ok(Exit::Differences) | Err(CliError::ProjectFailed { .. })) && !context.out.is_json()
     {

@@ -18,6 +18,8 @@ pub(super) struct End {
 pub(super) struct Migration {
     pub(super) ends: [End; 2],
     pub(super) spec: ProjectSpec,
+    /// Whether the source keeps its log for the migration, also when no command runs.
+    pub(super) has_slot: bool,
 }
 
 impl Migration {
@@ -74,7 +76,9 @@ impl Migration {
             End::new("source", source, context).await?,
             End::new("destination", destination, context).await?,
         ];
-        Ok(Self { ends, spec })
+        // Only PostgreSQL has schemas, and only it has slots.
+        let has_slot = usual_schema.is_some() && !arguments.no_incremental;
+        Ok(Self { ends, spec, has_slot })
     }
 }
 

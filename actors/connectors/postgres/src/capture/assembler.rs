@@ -13,8 +13,8 @@ const RECORD_BYTES: usize = 256 << 10;
 /// PostgreSQL counts from 2000-01-01.
 const EPOCH_US: i64 = 946_684_800_000_000;
 
-/// The table whose rows a relation holds, and how many relations hold its rows.
-pub(super) type TableOf<'t> = &'t dyn Fn(u32) -> Option<(TableName, usize)>;
+/// The table whose rows a relation holds, and the relations that may hold some now.
+pub(super) type TableOf<'t> = &'t dyn Fn(u32) -> Option<(TableName, Vec<u32>)>;
 
 struct Transaction {
     /// Where its commit record begins.
@@ -228,16 +228,18 @@ impl Assembler {
     /// Statements stand between transactions, so TRUNCATE divides its own.
     fn truncate(&mut self, mut fields: Fields<'_>, table_of: TableOf<'_>) -> Option<()> {
         let (count, _options) = (fields.u32()?, fields.byte()?);
-        let mut left: BTreeMap<TableName, usize> = BTreeMap::new();
+        let mut left: BTreeMap<TableName, Vec<u32>> = BTreeMap::new();
         for _ in 0..count {
-            if let Some((table, leaves)) = table_of(fields.u32()?) {
-                let left = left.entry(table).or_insert(leaves);
-                *left = left.saturating_sub(1);
+            let relation = fields.u32()?;
+            if let Some((table, leaves)) = table_of(relation) {
+                left.entry(table)
+                    .or_insert(leaves)
+                    .retain(|leaf| *leaf != relation);
             }
         }
         let mut truncation = Truncation::default();
         for (table, left) in left {
-            if left == 0 {
+            if left.is_empty() {
                 &mut truncation.tables
             } else {
                 &mut truncation.partly

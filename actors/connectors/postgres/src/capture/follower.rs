@@ -114,20 +114,17 @@ impl Follower {
     async fn take(&mut self, message: WalMessage) -> Result<(), Failure> {
         match message {
             WalMessage::Data(data) => {
-                // The server describes a relation again after each DDL on it.
-                if data.starts_with(b"R")
-                    && self
-                        .assembler
-                        .receiving()
-                        .is_some_and(|commit| commit >= self.seen)
-                {
-                    self.look().await?;
-                }
-                let table_of = |relation| {
+                let commit = self.assembler.receiving().unwrap_or_default();
+                // The server describes a relation before its first change, and again after each DDL on it.
+                if let [b'R', a, b, c, d, ..] = *data {
+                    if commit >= self.seen {
+                        self.look().await?;
+                    }
                     self.watch
-                        .table_of(relation)
-                        .map(|(table, leaves)| (table.clone(), leaves))
-                };
+                        .changed(&self.session, u32::from_be_bytes([a, b, c, d]), commit)
+                        .await?;
+                }
+                let table_of = |relation| self.watch.table_of(relation, commit);
                 self.assembler.take(&data, &table_of)?;
                 if let Some(record) = self.assembler.records.last() {
                     self.complete_us = self.complete_us.max(record.source_time_us);

@@ -56,8 +56,8 @@ pub(super) fn refused(state: &str, message: &str, side: Side) -> Failure {
         ("53100", _) => at(side, src::TRANSIENT, dst::DISK_FULL),
         ("55P03" | "57014" | "25P03", _) | (_, "40" | "53") => at(side, src::TRANSIENT, dst::TRANSIENT),
         (_, "08" | "57") => at(side, src::UNREACHABLE, dst::UNREACHABLE),
-        // The texts of data exceptions quote the value.
-        (_, "22") => {
+        // The texts of data exceptions quote the value; 22023 is about a setting or an argument.
+        (_, "22") if state != "22023" => {
             let what = message.split(['"', ':']).next().unwrap_or_default().trim();
             let code = at(side, src::STATEMENT_FAILED, dst::VALUE_NOT_REPRESENTABLE);
             return Failure::new(code, format!("SQLSTATE {state}: {what}"));

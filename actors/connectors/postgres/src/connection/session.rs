@@ -21,7 +21,8 @@ use super::{
 const SETTINGS: [(u32, &str); 16] = [
     (0, "search_path = pg_catalog"),
     (0, "DateStyle = 'ISO, YMD'"),
-    (0, "TimeZone = 'UTC'"),
+    // The one zone that needs no time zone files.
+    (0, "TimeZone = 'GMT'"),
     (0, "lc_monetary = 'C'"),
     (0, "extra_float_digits = 2"),
     (0, "standard_conforming_strings = on"),

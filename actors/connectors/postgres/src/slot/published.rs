@@ -26,6 +26,9 @@ pub(super) struct PublishedTable {
     pub(super) name: TableName,
     /// The relations that hold its rows, each with its file.
     pub(super) leaves: BTreeMap<u32, u32>,
+    /// The partitions that were added empty, each with the commit LSN of its first change if it has had one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) added: BTreeMap<u32, Option<u64>>,
     /// Whether the server publishes partitions that are added.
     pub(super) takes_partitions: bool,
     /// By `attnum`; also those that have been dropped since.
@@ -103,6 +106,7 @@ impl Published {
                 oid: table.relation.oid,
                 name: table.name().clone(),
                 leaves: table.leaves.iter().map(|leaf| (leaf.oid, leaf.file)).collect(),
+                added: BTreeMap::new(),
                 takes_partitions,
                 columns: table.columns.iter().map(|c| (c.number, column(c))).collect(),
                 key: key(table),

@@ -48,10 +48,37 @@ impl Watch {
         }
     }
 
-    /// The table whose rows a relation holds, and how many relations hold its rows.
-    pub(crate) fn table_of(&self, relation: u32) -> Option<(&TableName, usize)> {
+    /// The table whose rows a relation holds, and the relations that may have held some at the commit with this LSN.
+    pub(crate) fn table_of(&self, relation: u32, lsn: u64) -> Option<(TableName, Vec<u32>)> {
         let table = self.published.tables.get(*self.tables.get(&relation)?)?;
-        Some((&table.name, table.leaves.len()))
+        let had_rows = |leaf: &u32| {
+            table
+                .added
+                .get(leaf)
+                .is_none_or(|first| first.is_some_and(|first| first <= lsn))
+        };
+        Some((
+            table.name.clone(),
+            table.leaves.keys().copied().filter(had_rows).collect(),
+        ))
+    }
+
+    /// Notes that the commit with this LSN changes a relation.
+    pub(crate) async fn changed(
+        &mut self,
+        session: &Session,
+        relation: u32,
+        lsn: u64,
+    ) -> Result<(), Failure> {
+        let table = self
+            .tables
+            .get(&relation)
+            .and_then(|at| self.published.tables.get_mut(*at));
+        let Some(first @ None) = table.and_then(|table| table.added.get_mut(&relation)) else {
+            return Ok(());
+        };
+        *first = Some(lsn);
+        session.execute(&self.published.saving(&self.slot)).await
     }
 
     /// The redefinitions that this watch has not given yet. Cheap while nothing changes.
@@ -181,7 +208,9 @@ async fn partitions(
     for leaf in &table.leaves {
         let is_published = is_covered || members.contains(&leaf.oid);
         match record.leaves.get(&leaf.oid) {
-            None if is_published && leaf.is_logged && began_empty(session, leaf).await? => {}
+            None if is_published && leaf.is_logged && began_empty(session, leaf).await? => {
+                record.added.insert(leaf.oid, None);
+            }
             None => {
                 how = Some(format!(
                     "has the new partition {}, whose rows were not published",

@@ -116,6 +116,7 @@ pub struct Store {
     recreates_log: Option<Live<bool>>,
     starts_at_present: bool,
     applied: Option<Live<Option<Position>>>,
+    keeps_slot: Option<Live<bool>>,
 }
 
 impl Store {
@@ -129,6 +130,7 @@ impl Store {
             recreates_log: None,
             starts_at_present: false,
             applied: None,
+            keeps_slot: None,
         }
     }
 
@@ -154,6 +156,17 @@ impl Store {
     pub fn confirming(mut self, applied: Live<Option<Position>>) -> Self {
         self.applied = Some(applied);
         self
+    }
+
+    /// The same, which neither advances nor drops a replication slot while this is true: somebody else reads from it.
+    #[must_use]
+    pub fn keeping_slot(mut self, wanted: Live<bool>) -> Self {
+        self.keeps_slot = Some(wanted);
+        self
+    }
+
+    fn keeps_slot(&self) -> bool {
+        self.keeps_slot.as_ref().is_some_and(Live::now)
     }
 
     fn recreates_log(&self) -> bool {
@@ -209,7 +222,8 @@ impl Store {
                         }
                     }
                     _ = confirm.tick(), if self.applied.is_some() => {
-                        if let Some(applied) = self.applied.as_ref().and_then(Live::now) {
+                        // In this order: a state that has a position after a switchover's stop has the switchover, too.
+                        if let Some(applied) = self.applied.as_ref().and_then(Live::now) && !self.keeps_slot() {
                             capture.confirm(&applied);
                         }
                     }
@@ -434,7 +448,10 @@ impl Behavior for Store {
 
     async fn remove(&self, _: &Context) -> Result<(), Failure> {
         store_log::remove_all(&self.settings.dir).await?;
-        self.source.release().await
+        match self.keeps_slot() {
+            true => Ok(()),
+            false => self.source.release().await,
+        }
     }
 
     fn keeps(&self, context: &Context) -> String {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, ProjectId};
+use oms_meta::reads_from_stop;
 use oms_plan::{captured_tables, facts, log_family, options::incremental, position};
 
 use super::{Assignment, reconciling, shared_log};
@@ -57,7 +58,8 @@ impl Assignment<'_> {
         let restarts = project.recopy.as_ref().is_some_and(|recopy| recopy.all);
         let store = Store::new(source, log_registry, settings)
             .starting_at_present(restarts)
-            .confirming(noted_as_applied(self.metadata(), id));
+            .confirming(noted_as_applied(self.metadata(), id))
+            .keeping_slot(switches_over(self.metadata(), id));
         Ok(Arc::new(match capabilities.as_of_reads {
             true => store.recreating_log(reconciling::is_wanted(self.metadata(), id)),
             false => store,
@@ -71,5 +73,15 @@ fn noted_as_applied(metadata: Metadata, project: &ProjectId) -> Live<Option<Posi
     Live::new(move || {
         let state = metadata.state().ok()?;
         Position::decode(&facts(state.project(&project)?, ComponentKind::IncrSync)?.applied).ok()
+    })
+}
+
+/// Whether a switchover reads the source's log. A state that cannot be read does not say that none does.
+fn switches_over(metadata: Metadata, project: &ProjectId) -> Live<bool> {
+    let project = project.to_string();
+    Live::new(move || {
+        metadata
+            .state()
+            .map_or(true, |state| state.project(&project).is_some_and(reads_from_stop))
     })
 }

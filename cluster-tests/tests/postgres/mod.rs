@@ -5,6 +5,7 @@ mod changes;
 mod corpus;
 mod messages;
 mod prechecks;
+mod reverse;
 mod schema;
 mod slot;
 
@@ -73,11 +74,24 @@ pub(crate) async fn assert_same(
 
 impl Bed {
     async fn start(release: u32, destination: ServerKind, statements: &str) -> Self {
+        Box::pin(Self::start_with(
+            release,
+            (destination, ServerOptions::destination()),
+            statements,
+        ))
+        .await
+    }
+
+    async fn start_with(
+        release: u32,
+        (destination, options): (ServerKind, ServerOptions),
+        statements: &str,
+    ) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("node");
         let (source, destination, node) = tokio::join!(
             Box::pin(Postgres::start(release, &[])),
-            Box::pin(Server::start(destination, ServerOptions::destination())),
+            Box::pin(Server::start(destination, options)),
             Box::pin(OmsNode::start(&data)),
         );
         let (source, destination, node) = (source.unwrap(), destination.unwrap(), node.unwrap());

@@ -1,6 +1,12 @@
 //! Switching over from PostgreSQL, the changes that come back, and switching back.
 
-use std::{process::Command, sync::{Arc, atomic::{AtomicBool, Ordering}}};
+use std::{
+    process::Command,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use oms_testbed::{OmsNode, Postgres, PostgresClient, ServerKind, ServerOptions};
 
@@ -27,7 +33,10 @@ const SCHEMA: &str = "
 fn omsnode(node: &OmsNode, code: i32, words: &str) -> String {
     let mut command = Command::new(OmsNode::binary().unwrap());
     command.args(["--server", node.advertised(), "--yes"]);
-    let output = command.args(words.split(' ').map(|word| word.replace("BACK", BACK))).output().unwrap();
+    let output = command
+        .args(words.split(' ').map(|word| word.replace("BACK", BACK)))
+        .output()
+        .unwrap();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(code), "{words}: {said}");
     said
@@ -38,20 +47,41 @@ fn finish(node: &OmsNode, project: &str) -> String {
     omsnode(node, 0, &format!("project switchover show {project} --watch"));
     let shown = omsnode(node, 0, &format!("project show {project} --output json"));
     let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
-    let items = shown["switchovers"].as_array().unwrap().last().unwrap()["items"].as_array().unwrap();
+    let items = shown["switchovers"].as_array().unwrap().last().unwrap()["items"]
+        .as_array()
+        .unwrap();
     for item in items.iter().filter(|item| item["completed_at_ms"] == 0) {
         let name = project.replace("BACK", BACK);
-        node.client(&["project", "switchover", "complete", &name, item["name"].as_str().unwrap()]).unwrap();
+        node.client(&[
+            "project",
+            "switchover",
+            "complete",
+            &name,
+            item["name"].as_str().unwrap(),
+        ])
+        .unwrap();
     }
-    omsnode(node, 0, &format!("project watch {project} --until finished --timeout 3m"));
+    omsnode(
+        node,
+        0,
+        &format!("project watch {project} --until finished --timeout 3m"),
+    );
     omsnode(node, 0, &format!("project switchover show {project}"))
 }
 
 /// A transfer between two accounts, in the SQL of both servers.
 fn transfer(schema: &str, n: u32) -> [String; 5] {
-    let change = |id: u32, sign: char| format!("UPDATE {schema}.accounts SET balance = balance {sign} 1.25 WHERE id = {id}");
+    let change = |id: u32, sign: char| {
+        format!("UPDATE {schema}.accounts SET balance = balance {sign} 1.25 WHERE id = {id}")
+    };
     let (one, other) = (n % 10 + 1, n % 7 + 11);
-    ["BEGIN".into(), change(one, '-'), change(other, '+'), format!("INSERT INTO {schema}.transfers VALUES ({n}, 'it''s')"), "COMMIT".into()]
+    [
+        "BEGIN".into(),
+        change(one, '-'),
+        change(other, '+'),
+        format!("INSERT INTO {schema}.transfers VALUES ({n}, 'it''s')"),
+        "COMMIT".into(),
+    ]
 }
 
 /// Transfers at PostgreSQL until it refuses, and gives how many it took.
@@ -65,13 +95,27 @@ async fn load_postgres(client: PostgresClient) -> u32 {
 }
 
 async fn bed(release: u32, destination: ServerKind) -> Bed {
-    let bed = Box::pin(Bed::start_with(release, (destination, ServerOptions::source().gtid(true)), SCHEMA)).await;
-    bed.at_destination(&format!("GRANT ALL PRIVILEGES ON *.* TO '{}'@'%'", bed.destination.oms_user())).await;
+    let bed = Box::pin(Bed::start_with(
+        release,
+        (destination, ServerOptions::source().gtid(true)),
+        SCHEMA,
+    ))
+    .await;
+    bed.at_destination(&format!(
+        "GRANT ALL PRIVILEGES ON *.* TO '{}'@'%'",
+        bed.destination.oms_user()
+    ))
+    .await;
     bed
 }
 
 async fn assert_same_bank(bed: &Bed) {
-    for (columns, table) in [("id, balance, touched", "accounts"), ("n, note", "transfers"), ("id, account", "cards"), ("id, coalesce(card, 0)", "uses")] {
+    for (columns, table) in [
+        ("id, balance, touched", "accounts"),
+        ("n, note", "transfers"),
+        ("id, account", "cards"),
+        ("id, coalesce(card, 0)", "uses"),
+    ] {
         bed.assert_same(columns, table).await;
     }
 }
@@ -80,19 +124,37 @@ async fn over_and_back(release: u32, destination: ServerKind) {
     let mut bed = bed(release, destination).await;
     bed.migrate("").await;
     let missing = omsnode(&bed.node, 1, "project switchover start test --dry-run");
-    assert!(missing.contains("ALTER ROLE \"oms\" SET session_replication_role = replica;"), "{missing}");
+    assert!(
+        missing.contains("ALTER ROLE \"oms\" SET session_replication_role = replica;"),
+        "{missing}"
+    );
 
     // The application keeps the session that it has, and with it its trigger.
     let load = tokio::spawn(load_postgres(bed.source.client().await.unwrap()));
     bed.run_as_superuser(&omsnode_grants()).await;
-    omsnode(&bed.node, 0, "project switchover start test --set-read-only --max-lag 60");
+    omsnode(
+        &bed.node,
+        0,
+        "project switchover start test --set-read-only --max-lag 60",
+    );
     let shown = finish(&bed.node, "test");
-    assert!(shown.contains("trigger/public.touch on accounts") && shown.contains("function/public.touch()"), "{shown}");
+    assert!(
+        shown.contains("trigger/public.touch on accounts") && shown.contains("function/public.touch()"),
+        "{shown}"
+    );
     let taken = load.await.unwrap();
     bed.sql = bed.source.client().await.unwrap();
-    assert!(bed.sql.execute("DELETE FROM transfers").await.is_err(), "the source is read-only");
-    let arrived: u32 = bed.at_destination("SELECT COUNT(*) FROM shop.transfers").await[0][0].parse().unwrap();
-    assert!(taken > 0 && (taken..=taken + 1).contains(&arrived), "{arrived} of {taken}");
+    assert!(
+        bed.sql.execute("DELETE FROM transfers").await.is_err(),
+        "the source is read-only"
+    );
+    let arrived: u32 = bed.at_destination("SELECT COUNT(*) FROM shop.transfers").await[0][0]
+        .parse()
+        .unwrap();
+    assert!(
+        taken > 0 && (taken..=taken + 1).contains(&arrived),
+        "{arrived} of {taken}"
+    );
 
     let mut writer = bed.destination.client().await.unwrap();
     let statements = [
@@ -103,13 +165,19 @@ async fn over_and_back(release: u32, destination: ServerKind) {
            '{"a": [1.5, "é"]}', x'005cff', 'wild', 1.50, 'tab\t😀\\')"#,
     ];
     writer.run_all(&statements).await.unwrap();
-    assert_eq!(bed.at_destination("SELECT MAX(id) FROM shop.accounts").await[0][0], "41");
+    assert_eq!(
+        bed.at_destination("SELECT MAX(id) FROM shop.accounts").await[0][0],
+        "41"
+    );
     let stop = Arc::new(AtomicBool::new(false));
     let load = tokio::spawn({
         let stop = stop.clone();
         async move {
             for n in (1_000_000..).take_while(|_| !stop.load(Ordering::Relaxed)) {
-                writer.run_all(&transfer("shop", n).each_ref().map(String::as_str)).await.unwrap();
+                writer
+                    .run_all(&transfer("shop", n).each_ref().map(String::as_str))
+                    .await
+                    .unwrap();
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;
             }
         }
@@ -121,7 +189,11 @@ async fn over_and_back(release: u32, destination: ServerKind) {
     }
     let refused = omsnode(&bed.node, 1, "project switchover start BACK --dry-run");
     assert!(refused.contains("--no-reverse"), "{refused}");
-    omsnode(&bed.node, 0, "project switchover start BACK --no-reverse done --max-lag 60 --watch");
+    omsnode(
+        &bed.node,
+        0,
+        "project switchover start BACK --no-reverse done --max-lag 60 --watch",
+    );
     stop.store(true, Ordering::Relaxed);
     load.await.unwrap();
     omsnode(&bed.node, 0, "project switchover confirm BACK writes-stopped");
@@ -132,18 +204,42 @@ async fn over_and_back(release: u32, destination: ServerKind) {
     let kinds = "SELECT (b, at, span, list, doc, raw, m, n::text, t) = (true, 'epoch'::timestamptz, '1 day 2 hours'::interval, \
         '{1,NULL}'::int[], '{\"a\": [1.5, \"é\"]}'::jsonb, '\\x005cff'::bytea, 'wild'::mood, '1.5'::text, E'tab\\t😀\\\\'::text) FROM kinds";
     assert_eq!(bed.sql.query_one(kinds).await.unwrap(), "t");
-    let next: u32 = bed.sql.query_one("INSERT INTO accounts (balance) VALUES (0) RETURNING id").await.unwrap().parse().unwrap();
+    let next: u32 = bed
+        .sql
+        .query_one("INSERT INTO accounts (balance) VALUES (0) RETURNING id")
+        .await
+        .unwrap()
+        .parse()
+        .unwrap();
     assert!(next > 42, "{next} was given at the other end");
     for project in ["BACK", "test"] {
         omsnode(&bed.node, 0, &format!("project release {project} --watch"));
     }
     assert_eq!(bed.kept().await, "0 0");
-    assert_eq!(bed.sql.query_one("SELECT count(*) FROM omsnode_meta.fence").await.unwrap(), "0");
+    assert_eq!(
+        bed.sql
+            .query_one("SELECT count(*) FROM omsnode_meta.fence")
+            .await
+            .unwrap(),
+        "0"
+    );
 }
 
 fn omsnode_grants() -> String {
-    let words = ["grants", "destination", "--kind", "postgres", "--user", "oms", "--database", "public"];
-    let output = Command::new(OmsNode::binary().unwrap()).args(words).output().unwrap();
+    let words = [
+        "grants",
+        "destination",
+        "--kind",
+        "postgres",
+        "--user",
+        "oms",
+        "--database",
+        "public",
+    ];
+    let output = Command::new(OmsNode::binary().unwrap())
+        .args(words)
+        .output()
+        .unwrap();
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -174,22 +270,42 @@ async fn both_directions_at_once_make_no_loop() {
     bed.run_as_superuser(&omsnode_grants()).await;
     let spec = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&spec, "reverse_of: test").unwrap();
-    omsnode(&bed.node, 0, &format!("project create -f {} --start --until monitoring", spec.path().display()));
+    omsnode(
+        &bed.node,
+        0,
+        &format!(
+            "project create -f {} --start --until monitoring",
+            spec.path().display()
+        ),
+    );
     let mut writer = bed.destination.client().await.unwrap();
     for n in 0..20 {
-        bed.run(&format!("INSERT INTO transfers VALUES ({n}, 'there')")).await;
-        writer.query_drop(&format!("INSERT INTO shop.transfers VALUES ({n}, 'back')")).await.unwrap();
+        bed.run(&format!("INSERT INTO transfers VALUES ({n}, 'there')"))
+            .await;
+        writer
+            .query_drop(&format!("INSERT INTO shop.transfers VALUES ({n}, 'back')"))
+            .await
+            .unwrap();
     }
     // A row that went round would be doubled by now.
     for project in ["test", "BACK", "test", "BACK"] {
         omsnode(&bed.node, 0, &format!("project wait {project} --timeout 2m"));
     }
-    assert_eq!(bed.sql.query_one("SELECT count(*) FROM transfers").await.unwrap(), "40");
+    assert_eq!(
+        bed.sql.query_one("SELECT count(*) FROM transfers").await.unwrap(),
+        "40"
+    );
     assert_same_bank(&bed).await;
 
-    writer.query_drop("INSERT INTO shop.kinds (id, b) VALUES ('a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', 2)").await.unwrap();
+    writer
+        .query_drop("INSERT INTO shop.kinds (id, b) VALUES ('a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', 2)")
+        .await
+        .unwrap();
     let said = omsnode(&bed.node, 1, "project watch BACK --timeout 2m");
-    assert!(said.contains("OMS-DST-0008") && said.contains("column b: a boolean is 0 or 1"), "{said}");
+    assert!(
+        said.contains("OMS-DST-0008") && said.contains("column b: a boolean is 0 or 1"),
+        "{said}"
+    );
     assert!(omsnode(&bed.node, 0, "project failed-change BACK").contains("\"id\" = 'a0eebc99-"));
 }
 
@@ -197,38 +313,79 @@ async fn both_directions_at_once_make_no_loop() {
 async fn rows_go_into_tables_that_exist() {
     let bed = bed(Postgres::USUAL, ServerKind::MariaDb).await;
     bed.run("CREATE TABLE t (id int PRIMARY KEY, v text)").await;
-    let tables = ["CREATE DATABASE shop", "CREATE TABLE shop.t (id INT PRIMARY KEY, v TEXT CHARACTER SET latin1)", "INSERT INTO shop.t VALUES (1, 'é'), (2, '')"];
-    bed.destination.client().await.unwrap().run_all(&tables).await.unwrap();
+    let tables = [
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.t (id INT PRIMARY KEY, v TEXT CHARACTER SET latin1)",
+        "INSERT INTO shop.t VALUES (1, 'é'), (2, '')",
+    ];
+    bed.destination
+        .client()
+        .await
+        .unwrap()
+        .run_all(&tables)
+        .await
+        .unwrap();
     let spec = tempfile::NamedTempFile::new().unwrap();
     let text = "name: in\nsource: dst\ndestination: src\ndatabases: [{name: shop, rename_to: public}]\n";
     std::fs::write(&spec, text).unwrap();
-    assert!(omsnode(&bed.node, 1, &format!("project validate -f {}", spec.path().display())).contains("schema: false"));
+    assert!(
+        omsnode(
+            &bed.node,
+            1,
+            &format!("project validate -f {}", spec.path().display())
+        )
+        .contains("schema: false")
+    );
     std::fs::write(&spec, format!("{text}steps: {{schema: false}}")).unwrap();
-    omsnode(&bed.node, 0, &format!("project create -f {} --start --until verified", spec.path().display()));
+    omsnode(
+        &bed.node,
+        0,
+        &format!(
+            "project create -f {} --start --until verified",
+            spec.path().display()
+        ),
+    );
     bed.assert_same("id, v", "t").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_are_copied_again_after_a_changed_type_and_a_lost_slot() {
-    let mut bed = Bed::usual("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2)").await;
+    let mut bed =
+        Bed::usual("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2)").await;
     bed.migrate("").await;
     bed.at_destination("DELETE FROM shop.t WHERE id = 1").await;
     bed.run("UPDATE t SET v = v + 1").await;
     bed.assert_stops("OMS-APPLY-0001", &["transaction"]).await;
     omsnode(&bed.node, 0, "project repair test --until verified --timeout 2m");
-    omsnode(&bed.node, 0, "project recopy test --table public.t --until verified --timeout 2m");
+    omsnode(
+        &bed.node,
+        0,
+        "project recopy test --table public.t --until verified --timeout 2m",
+    );
 
-    bed.run("ALTER TABLE t ALTER v TYPE text; INSERT INTO t VALUES (3, 'three')").await;
+    bed.run("ALTER TABLE t ALTER v TYPE text; INSERT INTO t VALUES (3, 'three')")
+        .await;
     bed.assert_stops("OMS-APPLY-0003", &[]).await;
     bed.at_destination("DROP TABLE shop.t").await;
-    omsnode(&bed.node, 0, "project recopy test --all --until verified --timeout 2m");
+    omsnode(
+        &bed.node,
+        0,
+        "project recopy test --all --until verified --timeout 2m",
+    );
 
     bed.node.kill().unwrap();
     super::until(&bed.sql, "SELECT NOT bool_or(active) FROM pg_replication_slots").await;
-    bed.run("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots; DELETE FROM t WHERE id = 1").await;
+    bed.run(
+        "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots; DELETE FROM t WHERE id = 1",
+    )
+    .await;
     bed.node.restart().await.unwrap();
     bed.assert_stops("OMS-SRC-0008", &[]).await;
-    omsnode(&bed.node, 0, "project recopy test --all --until verified --timeout 2m");
+    omsnode(
+        &bed.node,
+        0,
+        "project recopy test --all --until verified --timeout 2m",
+    );
     bed.run("INSERT INTO t VALUES (4, 'four')").await;
     bed.caught_up().await;
     bed.assert_same("id, v", "t").await;

@@ -47,7 +47,7 @@ pub use state::{MetaState, StateError};
 pub use steps::{component_of, has_step, steps_of};
 pub use switchover::{
     DEFAULT_MAX_LAG_SECONDS, MAX_PROGRAM_ITEMS, SwitchoverOrder, SwitchoverWork, planned_switchover,
-    switched_over, switchover_missing, switchover_order,
+    reads_from_stop, switched_over, switchover_missing, switchover_order,
 };
 pub use tuning::{MOST_WORKERS, check_full, check_incremental};
 pub use verification::verifies_failed;

@@ -3,6 +3,7 @@
 
 mod capture;
 mod login;
+mod sink_contract;
 mod source_contract;
 
 use std::sync::Arc;

@@ -249,6 +249,7 @@ fn finish(record: &mut ProjectRecord, now: i64) {
         note(switchover, now, format!("done: {words}"));
     }
     end_own(record);
+    super::remove_store_again(record);
     if let Some(project) = record.public.as_mut() {
         project.set_state(ProjectState::Finished);
         for step in &mut project.steps {

@@ -247,6 +247,7 @@ pub(crate) fn abandon(record: &mut ProjectRecord, now: i64) {
         switchover.set_state(SwitchoverState::Canceled);
         switchover.finished_at_ms = now;
         note(switchover, now, "given up: the project was released by force");
+        super::remove_store_again(record);
     }
 }
 

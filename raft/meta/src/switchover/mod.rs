@@ -147,3 +147,25 @@ fn fails(step: &mut SwitchStep, error: ErrorInfo) {
     step.set_state(SwitchStepState::Failed);
     step.error = Some(error);
 }
+
+/// Whether a switchover of the project may still read the source's log from its stop position.
+pub fn reads_from_stop(record: &ProjectRecord) -> bool {
+    record.public.as_ref().and_then(under_way).is_some()
+}
+
+/// A Store that was removed during a switchover has left its replication slot for the last look at the log. Removing it once
+/// more drops that. Switchovers from below feature level 7 have no such source.
+fn remove_store_again(record: &mut ProjectRecord) {
+    let last = record.public.as_ref().and_then(|p| p.switchovers.last());
+    if !last.is_some_and(|s| s.forward_stopped && s.moves_programs) {
+        return;
+    }
+    for store in record
+        .components
+        .iter_mut()
+        .filter(|c| c.kind == ComponentKind::Store.as_str())
+    {
+        store.removed = false;
+        store.epoch = store.epoch.saturating_add(1);
+    }
+}

@@ -26,7 +26,7 @@ use crate::{
 pub(crate) enum SlotUse {
     /// Takes the slot from whoever holds it.
     Own,
-    /// Reads a temporary copy.
+    /// Reads a temporary copy, or borrows the slot where there can be none.
     Copy,
 }
 
@@ -52,14 +52,17 @@ pub(crate) async fn open(
     let mut replication = Replication::open(endpoint, session.version).await?;
     let name = match slot_use {
         SlotUse::Own => {
+            slot.refuse_borrowed(&session).await?;
             slot.take_over(&session).await?;
             slot.name().to_owned()
         }
+        // These releases cannot copy a slot. The Store waits meanwhile, and this reader confirms nothing.
         SlotUse::Copy if session.version < 120_000 => {
-            return Err(Failure::new(
-                codes::src::NO_LOGICAL_DECODING,
-                "before version 12 a slot cannot be read by a second reader",
-            ));
+            replication
+                .query(&format!("SET application_name = '{}'", Slot::BORROWER))
+                .await?;
+            slot.take_over(&session).await?;
+            slot.name().to_owned()
         }
         SlotUse::Copy => {
             let name = Slot::temporary_name();

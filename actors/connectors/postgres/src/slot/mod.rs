@@ -37,13 +37,14 @@ pub(crate) struct SlotState {
 fn lost(what: String) -> Failure {
     Failure::new(
         codes::src::LOG_PURGED,
-        format!(
-            "{what}; the changes cannot be read any more: release the project and import the tables in a new one"
-        ),
+        format!("{what}; the changes cannot be read any more"),
     )
 }
 
 impl Slot {
+    /// The `application_name` of a reader that has the slot for a moment.
+    pub(crate) const BORROWER: &str = "omsnode switchover";
+
     pub(crate) fn of(project: &ProjectId) -> Self {
         let plain = |c: char| {
             if c.is_ascii_alphanumeric() {
@@ -164,6 +165,21 @@ impl Slot {
                 self.name
             ))
             .await
+    }
+
+    /// # Errors
+    /// `OMS-SRC-0028` while a [`Slot::BORROWER`] has it. One that is frozen loses it by `wal_sender_timeout`.
+    pub(crate) async fn refuse_borrowed(&self, session: &Session) -> Result<(), Failure> {
+        let query = "SELECT 1 FROM pg_replication_slots s JOIN pg_stat_activity a ON a.pid = s.active_pid \
+            WHERE s.slot_name::text = $1 AND a.application_name = $2";
+        match session
+            .rows(query, &[&self.name, &Self::BORROWER])
+            .await?
+            .is_empty()
+        {
+            true => Ok(()),
+            false => Err(Failure::new(codes::src::SLOT_BUSY, "a switchover reads the slot")),
+        }
     }
 
     /// Ends the connection that holds the slot, such as that of a frozen node, and waits until it is free.

@@ -24,6 +24,11 @@ const FORMATS: [&str; 9] = [
 /// Sends a table's rows and changes to the topic of each format's name.
 async fn send(queue: Connection, formats: &[&str]) {
     let (folder, section) = (tempfile::tempdir().unwrap(), queue.kind().name());
+    let one = if section == "kafka" {
+        "partitions"
+    } else {
+        "queues"
+    };
     let source = Postgres::start(Postgres::USUAL, &[]).await.unwrap();
     let node = OmsNode::start(&folder.path().join("node")).await.unwrap();
     source.register(&node, "src").await.unwrap();
@@ -49,7 +54,7 @@ async fn send(queue: Connection, formats: &[&str]) {
         .collect();
     for ProjectClient { name } in &projects {
         let more = format!(
-            "steps: {{schema: true, full: true, incremental: true}}, {section}: {{format: {name}, topic: {name}, partitions: 1}}"
+            "steps: {{schema: true, full: true, incremental: true}}, {section}: {{format: {name}, topic: {name}, {one}: 1}}"
         );
         node.launch(ProjectSpec {
             name: name.clone(),

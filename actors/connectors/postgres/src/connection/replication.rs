@@ -58,7 +58,10 @@ impl Replication {
                 read: BytesMut::new(),
             };
             connection.log_in(endpoint).await?;
-            connection.query(&settings(version)).await?;
+            // Older WAL senders take one statement at a time.
+            for statement in settings(version) {
+                connection.query(&statement).await?;
+            }
             Ok(connection)
         })
         .await

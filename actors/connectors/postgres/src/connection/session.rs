@@ -40,9 +40,9 @@ const SETTINGS: [(u32, &str); 16] = [
 ];
 
 /// The statements that every connection begins with.
-pub(super) fn settings(version: u32) -> String {
-    let known = SETTINGS.iter().filter(|(since, _)| version >= *since);
-    known.map(|(_, setting)| format!("SET {setting};")).collect()
+pub(super) fn settings(version: u32) -> impl Iterator<Item = String> {
+    let known = SETTINGS.iter().filter(move |(since, _)| version >= *since);
+    known.map(|(_, setting)| format!("SET {setting};"))
 }
 
 /// A connection with omsnode's settings. Dropping it closes it.
@@ -110,7 +110,9 @@ impl Session {
         session.version = version.parse().map_err(|_| stream::not_postgres(side))?;
         (session.banner, session.time_zone) = (banner, time_zone);
         session.money_scale = u8::try_from(one.matches('0').count()).unwrap_or(2);
-        session.execute(&settings(session.version)).await?;
+        session
+            .execute(&settings(session.version).collect::<String>())
+            .await?;
         session
             .execute(session.since(90_000, "SET application_name = 'omsnode'", ""))
             .await?;

@@ -28,9 +28,15 @@ mod tests {
     fn every_kind_has_a_connector_whose_roles_are_its_capabilities() {
         assert_eq!(CONNECTORS.0.len(), DataSourceKind::NAMES.len());
         for name in DataSourceKind::NAMES {
+            let kind = DataSourceKind::from_name(name).unwrap();
             let record = DataSource {
                 connection: Some(Connection {
-                    kind: DataSourceKind::from_name(name).unwrap() as i32,
+                    kind: kind as i32,
+                    database: kind
+                        .conventions()
+                        .schema
+                        .map(|_| "shop".to_owned())
+                        .unwrap_or_default(),
                     host: "h".into(),
                     port: 1,
                     ..Default::default()

@@ -135,9 +135,7 @@ async fn only_the_named_transaction_is_skipped_and_that_is_recorded() {
     sql(source, &inserts.iter().map(String::as_str).collect::<Vec<_>>()).await;
     ends(0, &scenario, "project resume p");
     let said = stop(&scenario, "OMS-APPLY-0002");
-    let (_, number) = said
-        .rsplit_once(": transaction ")
-        .map_or_else(|| panic!("{said}"), |found| found);
+    let (_, number) = said.rsplit_once(": transaction ").expect(&said);
     let number: u64 = number.split([' ', ',']).next().unwrap().parse().unwrap();
 
     let other = ends(

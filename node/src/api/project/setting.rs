@@ -242,6 +242,7 @@ mod tests {
                 "full.concurrency" | "incremental.concurrency" | "verify.concurrency" => "stable",
                 "full.on_existing_rows" => "ignore",
                 "incremental.commit_order" => "strict",
+                "incremental.ddl" => "follow",
                 "incremental.partial_rows" => "apply",
                 "incremental.lost_changes" => "reconcile",
                 "precheck.skip" => "DB_TIME_SYNC,DB_INCR_LOG",

@@ -6,6 +6,7 @@
 //! processes used ([`Meter`], [`Tool`]), judges the outcome without the product's code ([`content`]) and gives one
 //! [`BenchResult`] per case.
 
+mod arrival;
 mod bench_server;
 mod content;
 mod contest;
@@ -29,6 +30,7 @@ mod kafka;
 mod latency;
 mod memory;
 mod oceanbase_source;
+mod postgres;
 mod verify;
 
 pub use bench_server::BenchServer;
@@ -48,6 +50,7 @@ pub use memory::memory;
 pub use meter::{Meter, ProcessUse};
 pub use oceanbase_source::oceanbase_source;
 pub use options::BenchOptions;
+pub use postgres::postgres;
 pub use report::Report;
 pub use result::{BenchResult, Better};
 pub use tool::{Tool, ToolRun};

@@ -33,7 +33,7 @@ macro_rules! smoke {
 
         #[test]
         fn all_are_tried() {
-            let tried = BTreeSet::from([$($name,)* "kafka"]);
+            let tried = BTreeSet::from([$($name,)* "kafka", "postgres"]);
             let all: BTreeSet<_> = benches().iter().map(|bench| bench.name).collect();
             assert_eq!(tried, all);
         }
@@ -58,4 +58,9 @@ smoke! {
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka() {
     runs_cases("kafka", 4_000, &["rdkafka"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn postgres() {
+    runs_cases("postgres", 4_000, &["import", "transaction"]).await;
 }

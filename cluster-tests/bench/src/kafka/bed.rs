@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use oms_core::{Message, MessageSink as _, TopicPlan};
-use oms_kafka::{BareKafka, KafkaSettings, KafkaSink, ReadyMessage, Watermarks};
+use oms_kafka::{BareKafka, KafkaSettings, KafkaSink, ReadyMessage};
 use oms_proto::v1::{
     ComponentState, Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, KafkaOptions,
     ListComponentsRequest, MessageFormat, ProjectRequest, ProjectSpec, ProjectState, StepKind, StepState,
@@ -17,7 +17,7 @@ use oms_proto::v1::{
 use tempfile::TempDir;
 
 use super::{
-    super::{BenchServer, Tool},
+    super::{BenchServer, Tool, arrival::Watch},
     performance_tool,
     straight::Straight,
 };
@@ -33,16 +33,6 @@ const TABLE_ROWS: u32 = 50_000;
 const CHANGES: u64 = 4;
 const PARTITIONS: u32 = 3;
 const PATIENCE: Duration = Duration::from_secs(120);
-
-/// Where topics end.
-pub(super) struct Watch(Arc<Watermarks>);
-
-impl Watch {
-    pub(super) async fn offsets(&self) -> anyhow::Result<u64> {
-        let marks = self.0.clone();
-        Ok(tokio::task::spawn_blocking(move || marks.sum()).await??)
-    }
-}
 
 pub(super) struct Bed {
     source: Server,
@@ -472,12 +462,7 @@ impl Bed {
     }
 
     pub(super) async fn watch(&self, topics: &[String]) -> anyhow::Result<Watch> {
-        let (kafka, topics) = (self.client(), topics.to_vec());
-        let marks = tokio::task::spawn_blocking(move || {
-            let names: Vec<&str> = topics.iter().map(String::as_str).collect();
-            kafka.watch(&names)
-        });
-        Ok(Watch(Arc::new(marks.await??)))
+        Watch::of(self.client(), topics).await
     }
 
     /// How many messages a reader of committed ones sees.

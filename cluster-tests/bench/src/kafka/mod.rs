@@ -4,12 +4,13 @@ mod bed;
 mod performance_tool;
 mod straight;
 
-use std::time::{Duration, Instant};
-
 use anyhow::{Context, ensure};
 
-use self::bed::{Bed, DATABASE, Watch};
-use super::{BenchOptions, BenchResult, Better, Contest, Figures, Meter, ProcessUse, Spread, Tool};
+use self::bed::{Bed, DATABASE};
+use super::{
+    BenchOptions, BenchResult, Better, Contest, Figures, Meter, ProcessUse, Spread, Tool,
+    arrival::{arriving, until_caught_up},
+};
 
 const OURS: &str = "omsnode";
 const PEER: &str = "Debezium";
@@ -26,10 +27,6 @@ const GOAL_LIMIT: f64 = 0.8;
 const GOAL_MEMORY: f64 = 0.2;
 /// Rounds that count for nothing. After five the broker's compiler still has a fifth of the machine.
 const WARM_UP: usize = 8;
-/// How often brokers and processes are looked at.
-const LOOK: Duration = Duration::from_millis(50);
-/// How long one turn may take.
-const PATIENCE: Duration = Duration::from_secs(280);
 
 /// sysbench's `oltp_write_only` makes `rows` row changes while nothing is sent, on four tables of 50,000 rows; then they are
 /// brought to four topics of three partitions at one broker with `acks=all`, and what was brought is counted. The broker
@@ -136,35 +133,7 @@ async fn ours(
     let topics = bed.watch(&bed.ours()).await?;
     let before = topics.offsets().await?;
     bed.project.resume(&bed.node).await?.context("resuming")?;
-    let deadline = Instant::now() + PATIENCE;
-    let first = loop {
-        let now = topics.offsets().await?;
-        if now > before {
-            break now;
-        }
-        ensure!(Instant::now() < deadline, "nothing is sent");
-        tokio::time::sleep(LOOK).await;
-    };
-    let begun = Instant::now();
-    // The project says a little later that it has caught up.
-    let (mut sent, mut last) = (first, begun);
-    let caught_up = bed.project.wait_caught_up(&bed.node);
-    tokio::pin!(caught_up);
-    let mut ended = false;
-    while !ended {
-        tokio::select! {
-            done = &mut caught_up => {
-                done?;
-                ended = true;
-            }
-            () = tokio::time::sleep(LOOK) => {}
-        }
-        let now = topics.offsets().await?;
-        if now != sent {
-            (sent, last) = (now, Instant::now());
-        }
-    }
-    let rate = pace(first - before, sent - before, last.duration_since(begun));
+    let rate = until_caught_up(&topics, before, &bed.project, &bed.node).await?;
     used.extend(meter.stop()?);
     bed.pause().await?;
     // An end takes an offset in each partition that its transaction wrote to.
@@ -261,40 +230,4 @@ async fn limit(bed: &mut Bed, used: &mut Vec<ProcessUse>) -> anyhow::Result<f64>
     let seen = topics.offsets().await? - before;
     ensure!(seen == changes, "{seen} messages for {changes} in {DATABASE}");
     Ok(rate)
-}
-
-/// Messages a second from those that are seen first to the last of so many, while who sends them is well.
-async fn arriving(
-    topics: &Watch,
-    before: u64,
-    changes: u64,
-    mut well: impl FnMut() -> anyhow::Result<()>,
-) -> anyhow::Result<f64> {
-    let deadline = Instant::now() + PATIENCE;
-    let mut begun = None;
-    loop {
-        well()?;
-        let now = topics.offsets().await? - before;
-        if now > 0 {
-            let (first, since) = *begun.get_or_insert_with(|| (now, Instant::now()));
-            if now >= changes {
-                return Ok(pace(first, now, since.elapsed()));
-            }
-        }
-        ensure!(
-            Instant::now() < deadline,
-            "this takes too long: ask for fewer rows"
-        );
-        tokio::time::sleep(LOOK).await;
-    }
-}
-
-/// Messages a second, where `first` were there at the first look and `all` after such a time. Where the first look shows all
-/// of them, they took as long as a look at most.
-fn pace(first: u64, all: u64, time: Duration) -> f64 {
-    if all > first {
-        (all - first) as f64 / time.as_secs_f64()
-    } else {
-        all as f64 / LOOK.as_secs_f64()
-    }
 }

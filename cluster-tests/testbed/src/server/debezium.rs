@@ -1,4 +1,4 @@
-//! Debezium's MariaDB connector in a stand-alone Kafka Connect.
+//! Debezium's connectors for MariaDB and PostgreSQL in a stand-alone Kafka Connect.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -6,13 +6,11 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use super::process::{ServerProcess, log_end};
-use super::{STOP_BOUND, Server, servers_folder};
+use super::{Postgres, STOP_BOUND, Server, servers_folder};
 use crate::error::{Result, TestbedError};
 use crate::port::PortLease;
 
 const NAME: &str = "debezium";
-/// Where `deploy/servers debezium` puts the jars, below the directory of all servers.
-const JARS: &str = "debezium-3.5.0.Final/libs";
 /// As Kafka's own script starts a stand-alone Connect.
 const JAVA: [&str; 4] = ["-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"];
 
@@ -21,6 +19,7 @@ const JAVA: [&str; 4] = ["-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-XX:MaxGCPauseMi
 #[derive(Debug)]
 pub struct Debezium {
     process: Option<ServerProcess>,
+    jars: PathBuf,
     folder: TempDir,
     worker: PathBuf,
     connector: PathBuf,
@@ -35,7 +34,46 @@ impl Debezium {
     /// Sets one up. It reads no rows; it begins where the log ends when it is started for the first time. `more` are
     /// settings of the connector over those that it has by itself.
     pub fn new(source: &Server, bootstrap: &str, database: &str, more: &[(&str, &str)]) -> Result<Self> {
-        jars()?;
+        let own = |state: &Path, number: u16| {
+            format!(
+                "connector.class=io.debezium.connector.mariadb.MariaDbConnector\n\
+                 database.hostname={}\ndatabase.port={}\ndatabase.user={}\ndatabase.password={}\ndatabase.server.id={}\n\
+                 database.ssl.mode=disable\ndatabase.include.list={database}\n\
+                 schema.history.internal=io.debezium.storage.file.history.FileSchemaHistory\n\
+                 schema.history.internal.file.filename={}\n",
+                source.host(),
+                source.port(),
+                source.user(),
+                source.password(),
+                700_000 + u32::from(number),
+                state.join("history").display(),
+            )
+        };
+        Self::with(jars(NAME)?, bootstrap, own, more)
+    }
+
+    /// The same for PostgreSQL. It reads the slot `debezium` with the publication `dbz_publication`, which must exist.
+    pub fn of_postgres(source: &Postgres, bootstrap: &str, more: &[(&str, &str)]) -> Result<Self> {
+        let own = |_: &Path, _| {
+            format!(
+                "connector.class=io.debezium.connector.postgresql.PostgresConnector\nplugin.name=pgoutput\n\
+                 publication.autocreate.mode=disabled\ndatabase.hostname=127.0.0.1\ndatabase.port={}\ndatabase.user=oms\n\
+                 database.password={}\ndatabase.dbname={}\ndatabase.sslmode=disable\n",
+                source.port(),
+                source.password(),
+                Postgres::DATABASE,
+            )
+        };
+        Self::with(jars("debeziumpg")?, bootstrap, own, more)
+    }
+
+    /// `own` gives the connector's own settings, from the directory of its state and a number that no other one has.
+    fn with(
+        jars: PathBuf,
+        bootstrap: &str,
+        own: impl FnOnce(&Path, u16) -> String,
+        more: &[(&str, &str)],
+    ) -> Result<Self> {
         let root = std::env::var_os("OMSNODE_TESTBED_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
         let folder = tempfile::Builder::new()
             .prefix("omsnode-testbed-")
@@ -53,18 +91,9 @@ impl Debezium {
             state.join("offsets").display(),
         );
         let mut connector = format!(
-            "name=debezium\nconnector.class=io.debezium.connector.mariadb.MariaDbConnector\ntasks.max=1\n\
-             database.hostname={}\ndatabase.port={}\ndatabase.user={}\ndatabase.password={}\ndatabase.server.id={}\n\
-             database.ssl.mode=disable\ntopic.prefix={}\ndatabase.include.list={database}\n\
-             snapshot.mode=no_data\nschema.history.internal=io.debezium.storage.file.history.FileSchemaHistory\n\
-             schema.history.internal.file.filename={}\n",
-            source.host(),
-            source.port(),
-            source.user(),
-            source.password(),
-            700_000 + u32::from(port.port()),
+            "name=debezium\ntasks.max=1\ntopic.prefix={}\nsnapshot.mode=no_data\n{}",
             Self::PREFIX,
-            state.join("history").display(),
+            own(&state, port.port())
         );
         for (name, value) in more {
             connector.push_str(&format!("{name}={value}\n"));
@@ -76,6 +105,7 @@ impl Debezium {
         };
         Ok(Self {
             process: None,
+            jars,
             worker: write("worker.properties", worker)?,
             connector: write("connector.properties", connector)?,
             folder,
@@ -85,10 +115,9 @@ impl Debezium {
 
     /// Starts it. It works some seconds later.
     pub fn start(&mut self) -> Result<()> {
-        let jars = jars()?;
         let folder = self.folder.path();
         let mut command = Command::new("java");
-        command.args(JAVA).arg("-cp").arg(jars.join("*"));
+        command.args(JAVA).arg("-cp").arg(self.jars.join("*"));
         command.arg("org.apache.kafka.connect.cli.ConnectStandalone");
         command.arg(&self.worker).arg(&self.connector);
         self.process = Some(ServerProcess::spawn(NAME, &command, folder, &self.log())?);
@@ -128,14 +157,15 @@ impl Debezium {
     }
 }
 
-fn jars() -> Result<PathBuf> {
-    let folder: &Path = &servers_folder().join(JARS);
+/// Where `deploy/servers` puts the jars when it is given this argument.
+fn jars(argument: &'static str) -> Result<PathBuf> {
+    let folder: &Path = &servers_folder().join(format!("{argument}-3.5.0.Final/libs"));
     if folder.is_dir() {
         return Ok(folder.to_owned());
     }
     Err(TestbedError::NotInstalled {
         kind: NAME,
         path: folder.display().to_string(),
-        argument: NAME,
+        argument,
     })
 }

@@ -191,6 +191,11 @@ impl Postgres {
         self.release
     }
 
+    /// Its release's `psql`.
+    pub fn psql(&self) -> PathBuf {
+        self.programs.join("psql")
+    }
+
     /// Its port at `127.0.0.1`.
     pub fn port(&self) -> u16 {
         self.port.port()

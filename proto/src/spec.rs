@@ -8,6 +8,12 @@ use crate::v1::{DdlSynchronization, KafkaOptions, ProjectSpec};
 pub const SHAREPLEX_ZONE: &str = "+08:00";
 
 impl ProjectSpec {
+    /// Whether columns are added and dropped at the destination as they are at a source that logs no DDL.
+    pub fn follows_columns(&self) -> bool {
+        self.incremental
+            .is_some_and(|i| i.ddl() == DdlSynchronization::Columns)
+    }
+
     /// Whether DDL of the source is replicated.
     pub fn replicates_ddl(&self) -> bool {
         self.incremental

@@ -4,6 +4,7 @@
 //! [`SourceDatabase`], [`DestinationDatabase`], [`Queue`]. What needs both ends at once is a [`Route`]. Everything else in
 //! omsnode holds a [`DataSource`], and asks it for a role or for its capabilities.
 
+mod column_changes;
 mod connector;
 mod data_source;
 mod ddl_ports;
@@ -15,6 +16,7 @@ mod route;
 mod schema_check;
 mod source;
 
+pub use column_changes::{ColumnChange, ColumnChanges, ColumnPlan};
 pub use connector::{Connector, Database, Descriptor, WriteFreeze};
 pub use data_source::DataSource;
 pub use ddl_ports::{DdlPorts, SourceDefinitions, SourceFacts, ZoneFacts};

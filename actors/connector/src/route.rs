@@ -10,7 +10,7 @@ use oms_proto::{
     v1::{ProjectSpec, SchemaObject, SwitchoverAccount, SwitchoverItem},
 };
 
-use crate::SchemaCheck;
+use crate::{ColumnChanges, SchemaCheck};
 
 /// What needs both databases of a migration at once. Its own methods change neither.
 #[async_trait]
@@ -32,6 +32,11 @@ pub trait Route: Send + Sync {
 
     /// Compares the tables and definitions of a project, for verification.
     fn schema_check(&self, project: &ProjectRecord) -> Arc<dyn SchemaCheck>;
+
+    /// Compares the columns of a project; `None` unless the source has the capability `column_changes`.
+    fn column_changes(&self, _project: &ProjectRecord) -> Option<Arc<dyn ColumnChanges>> {
+        None
+    }
 
     /// What a switchover moves besides rows.
     fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects>;

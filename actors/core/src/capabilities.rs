@@ -20,6 +20,8 @@ pub struct Capabilities {
     pub as_of_reads: bool,
     /// Its DDL can be replicated (`incremental.ddl: follow`).
     pub ddl_replication: bool,
+    /// Its added and dropped columns can be followed without DDL (`incremental.ddl: columns`).
+    pub column_changes: bool,
     /// TRUNCATE is the only statement in its log, and is applied like a change of rows.
     pub logs_truncate: bool,
     /// It keeps changes only for a reader that exists already, so no project can begin at an earlier position.
@@ -44,6 +46,7 @@ impl Capabilities {
         shared_log: false,
         as_of_reads: false,
         ddl_replication: false,
+        column_changes: false,
         logs_truncate: false,
         needs_slot: false,
         loop_prevention: LoopPrevention::None,

@@ -125,7 +125,7 @@ fn check_selection(spec: &ProjectSpec, source: &Capabilities, problems: &mut Vec
 
 /// Checks what does not go together with tables that become one.
 fn check_merging(spec: &ProjectSpec, problems: &mut Vec<String>) {
-    if spec.replicates_ddl() {
+    if spec.replicates_ddl() || spec.follows_columns() {
         problems.push(
             "merge_tables: DDL on one of the tables cannot be replicated: set `incremental.ddl: stop`"
                 .to_owned(),

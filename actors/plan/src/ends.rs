@@ -62,8 +62,17 @@ fn capture(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
             "incremental.start_at: {product} has no log that could be searched by time; changes are captured from the start of the project"
         ))
     } else if spec.replicates_ddl() && !source.ddl_replication {
+        let or = if source.column_changes {
+            ", or `columns` to follow added and dropped columns"
+        } else {
+            ""
+        };
         Some(format!(
-            "incremental.ddl: DDL of {product} cannot be replicated; set `stop`"
+            "incremental.ddl: DDL of {product} cannot be replicated; set `stop`{or}"
+        ))
+    } else if spec.follows_columns() && !source.column_changes {
+        Some(format!(
+            "incremental.ddl: `columns` is not for {product}; set `follow` or `stop`"
         ))
     } else if spec.merge_tables && source.net_changes {
         // Changes come table by table: a row that moves to an earlier table would be deleted where it has just been written.
@@ -100,7 +109,7 @@ fn bidirectional(spec: &ProjectSpec, source: &Capabilities, destination: &Capabi
             "neither {} nor {} keeps a journal of omsnode's writes; leave it out",
             source.product, destination.product
         )
-    } else if spec.replicates_ddl() {
+    } else if spec.replicates_ddl() || spec.follows_columns() {
         "DDL is replicated in one direction only: set `incremental.ddl: stop`"
     } else if reconciles(spec) {
         "with `incremental.lost_changes: reconcile` what only the other end has would be lost"

@@ -31,13 +31,13 @@ fn same(a: &str, b: &str) -> bool {
 
 impl ColumnChoice {
     /// Whether a column moves.
-    pub(crate) fn takes(&self, column: &str) -> bool {
+    pub fn takes(&self, column: &str) -> bool {
         (self.only.is_empty() || self.only.iter().any(|c| same(c, column)))
             && !self.omitted.iter().any(|c| same(c, column))
     }
 
     /// Its name at the destination.
-    pub(crate) fn name<'n>(&'n self, column: &'n str) -> &'n str {
+    pub fn name<'n>(&'n self, column: &'n str) -> &'n str {
         let renamed = self.renamed.iter().find(|(from, _)| same(from, column));
         renamed.map_or(column, |(_, to)| to)
     }
@@ -81,7 +81,7 @@ impl ColumnChoice {
 
 impl ConvertOptions {
     /// What is chosen of a table.
-    pub(crate) fn choice(&self, table: &TableName) -> Option<&ColumnChoice> {
+    pub fn choice(&self, table: &TableName) -> Option<&ColumnChoice> {
         self.columns
             .iter()
             .find(|(name, _)| name == table)

@@ -12,6 +12,7 @@
 //!   the definitions of the source, and [`convert_ddl`] says what becomes of one at the destination.
 //! * [`compatible`] tells whether an existing destination table can hold every row of a source table.
 
+mod add_column;
 mod choose;
 mod compare;
 mod convert;
@@ -24,6 +25,7 @@ mod syntax;
 mod track;
 mod traits;
 
+pub use add_column::{UNFINISHED_COLUMN, add_column};
 pub use choose::ColumnChoice;
 pub use compare::{Difference, compatible, differences};
 pub use convert::{

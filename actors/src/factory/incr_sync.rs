@@ -35,6 +35,10 @@ impl Assignment<'_> {
             true => Some(self.destination.as_destination()?.dialect()),
             false => None,
         };
+        let columns = match spec.follows_columns() {
+            true => source.route_to(&self.destination)?.column_changes(project),
+            false => None,
+        };
         let sync = IncrSync::new(
             log.clone(),
             self.sink(&log)?,
@@ -42,6 +46,7 @@ impl Assignment<'_> {
             self.sync_settings()?,
         )
         .leaving_out(left_out)
+        .following_columns(columns)
         .after(interventions(project)?)
         .diagnosing(dialect)
         .truncating(

@@ -25,7 +25,7 @@ enum Step {
     Incremental,
     /// Verification
     Verification,
-    /// Replication of DDL (`incremental.ddl: follow`)
+    /// Replication of DDL (`incremental.ddl: follow` or `columns`)
     Ddl,
 }
 

@@ -73,7 +73,7 @@ async fn a_large_transaction_takes_bounded_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn added_and_dropped_columns_are_followed() {
+async fn an_added_column_stops_the_project_until_the_destination_has_it() {
     let bed =
         Bed::usual("CREATE TABLE t (id int PRIMARY KEY, old text); INSERT INTO t VALUES (1, 'a')").await;
     bed.migrate("").await;
@@ -91,6 +91,90 @@ async fn added_and_dropped_columns_are_followed() {
     bed.run("UPDATE t SET old = 'z'; ALTER TABLE t DROP old; INSERT INTO t VALUES (6, 6, 6); UPDATE t SET first = 0 WHERE id = 1").await;
     bed.caught_up().await;
     bed.assert_same("id, first, second", "t").await;
+
+    bed.run("ALTER TABLE t ADD third int DEFAULT 3").await;
+    bed.assert_stops("OMS-DST-0010", &["third"]).await;
+    bed.node
+        .client(&["project", "set", "test", "incremental.ddl=columns"])
+        .unwrap();
+    bed.resume().await;
+    bed.verify().await;
+    bed.assert_same("*", "t").await;
+}
+
+/// Waits until a table of the destination has these columns.
+async fn until_columns(bed: &Bed, table: &str, wanted: &str) {
+    let query = format!(
+        "SELECT column_name FROM information_schema.columns WHERE table_schema = 'shop' AND table_name = '{table}' ORDER BY ordinal_position"
+    );
+    for _ in 0..600 {
+        if bed.at_destination(&query).await.concat().join(" ") == wanted {
+            return;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    }
+    panic!(
+        "{:?}\n{:?}",
+        bed.at_destination(&query).await,
+        bed.project.get(&bed.node).await
+    );
+}
+
+async fn columns_are_followed(destination: ServerKind) {
+    let mut bed = Bed::start(Postgres::USUAL, destination, "
+    CREATE TABLE t (id int PRIMARY KEY, kind int, old int, UNIQUE (kind, old), CHECK (old > kind)); INSERT INTO t VALUES (1, 0, 1), (2, 0, 2);
+    CREATE TABLE keyless (n int, old text); ALTER TABLE keyless REPLICA IDENTITY FULL; INSERT INTO keyless VALUES (1, 'a'), (1, 'b');
+    CREATE TABLE sales (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE sales_0 PARTITION OF sales FOR VALUES FROM (0) TO (10);
+    INSERT INTO sales VALUES (1)").await;
+    bed.migrate("incremental: {ddl: columns}").await;
+
+    // No row changes, so only the catalogue tells.
+    bed.run("ALTER TABLE sales ADD price numeric(6,2) NOT NULL DEFAULT 1.5")
+        .await;
+    until_columns(&bed, "sales", "id price").await;
+
+    // A backlog with rows of three definitions.
+    bed.node.kill().unwrap();
+    bed.run("INSERT INTO t VALUES (3, 0, 3); DELETE FROM keyless WHERE old = 'a'")
+        .await;
+    bed.run("ALTER TABLE t ADD n int NOT NULL DEFAULT 7, ADD note text NOT NULL DEFAULT 'it''s \\ é', ADD at timestamptz DEFAULT now(), ADD plain bool; \
+             ALTER TABLE t ALTER n SET DEFAULT 8; INSERT INTO t (id, kind, old) VALUES (4, 0, 4)").await;
+    bed.run(
+        "ALTER TABLE t DROP old; INSERT INTO t (id, kind, plain) VALUES (5, 0, true); \
+             ALTER TABLE keyless DROP old, ADD m int DEFAULT 2; UPDATE keyless SET n = 3",
+    )
+    .await;
+    // As an interrupted run leaves it.
+    bed.at_destination("ALTER TABLE shop.t ADD n int NOT NULL DEFAULT 7 COMMENT 'omsnode: being added'")
+        .await;
+    bed.node.restart().await.unwrap();
+    bed.verify().await;
+    until_columns(&bed, "t", "id kind n note at plain").await;
+    for (columns, table) in [("id, kind, n, note", "t"), ("*", "keyless"), ("*", "sales")] {
+        bed.assert_same(columns, table).await;
+    }
+
+    bed.at_destination("ALTER TABLE shop.t ADD old int").await;
+    bed.run("ALTER TABLE t ADD last int").await;
+    until_columns(&bed, "t", "id kind n note at plain old last").await;
+
+    bed.run("ALTER TABLE t RENAME last TO renamed").await;
+    bed.assert_stops("OMS-APPLY-0003", &["renamed to"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn columns_are_followed_at_mariadb() {
+    Box::pin(columns_are_followed(ServerKind::MariaDb)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn columns_are_followed_at_mysql() {
+    Box::pin(columns_are_followed(ServerKind::Mysql84)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn columns_are_followed_at_oceanbase() {
+    Box::pin(columns_are_followed(ServerKind::SeekDb)).await;
 }
 
 /// Each change stops the project with its table, and the others go on when that is taken out.

@@ -17,6 +17,7 @@ const DESCRIPTOR: Descriptor = Descriptor {
     feature_level: 7,
     capabilities: Capabilities {
         product: "PostgreSQL",
+        column_changes: true,
         logs_truncate: true,
         needs_slot: true,
         write_freeze: true,

@@ -4,6 +4,7 @@
 
 mod capture;
 mod catalog;
+mod column_changes;
 mod connection;
 mod connector;
 mod database;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_connector::{Route, SchemaCheck, SchemaPlan, ServerObjects};
+use oms_connector::{ColumnChanges, Route, SchemaCheck, SchemaPlan, ServerObjects};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan};
 use oms_mysql_control::FamilyDestination;
 use oms_plan::SwitchoverScope;
@@ -13,6 +13,7 @@ use oms_proto::{
 };
 
 use crate::{
+    column_changes::ProjectColumns,
     database::PostgresDatabase,
     precheck::{self, Target},
     schema,
@@ -54,6 +55,14 @@ impl Route for ToMysqlFamily {
     fn schema_check(&self, project: &ProjectRecord) -> Arc<dyn SchemaCheck> {
         self.destination
             .schema_check(Arc::new(self.source.clone()), project)
+    }
+
+    fn column_changes(&self, project: &ProjectRecord) -> Option<Arc<dyn ColumnChanges>> {
+        Some(Arc::new(ProjectColumns {
+            source: self.source.clone(),
+            destination: self.destination.clone(),
+            project: project.clone(),
+        }))
     }
 
     fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects> {

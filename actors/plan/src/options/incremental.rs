@@ -91,7 +91,13 @@ pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {
             .and_then(|options| check_incremental(options).err()),
     );
     let follows = spec.replicates_ddl();
-    if follows && !has_step(spec, StepKind::IncrTransfer) {
+    if spec.follows_columns() && spec.publishes() {
+        problems.push(
+            "incremental.ddl: messages have a table's present columns without `columns`; leave it out"
+                .to_owned(),
+        );
+    }
+    if (follows || spec.follows_columns()) && !has_step(spec, StepKind::IncrTransfer) {
         problems.push("incremental.ddl: has no effect without the step `incremental`".to_owned());
     }
     let tables = || spec.databases.iter().flat_map(|d| &d.tables);

@@ -220,7 +220,9 @@ fn check_reversible(
     if !has_step(spec, StepKind::IncrTransfer) {
         problems.push("the project has no step `incremental`".to_owned());
     }
-    let follows = |o: Option<IncrementalOptions>| o.is_some_and(|o| o.ddl() == DdlSynchronization::Follow);
+    let follows = |o: Option<IncrementalOptions>| {
+        o.is_some_and(|o| matches!(o.ddl(), DdlSynchronization::Follow | DdlSynchronization::Columns))
+    };
     if follows(wanted.incremental) {
         problems.push(
             "incremental.ddl: DDL is replicated in one direction only; `stop` in the reverse one".to_owned(),

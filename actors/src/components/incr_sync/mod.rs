@@ -1,5 +1,6 @@
 //! Incremental synchronization: from the change log to the destination.
 
+mod columns;
 mod rounds;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -9,7 +10,7 @@ use oms_apply::{
     ApplyProgress, CascadeScope, FailureMemory, SyncConfig, SyncEnd, SyncPlan, Synchronizer,
     resume_or_initialize,
 };
-use oms_connector::DdlPorts;
+use oms_connector::{ColumnChanges, DdlPorts};
 use oms_core::{
     ApplyCheckpoint, Claim, ClaimToken, ConflictRule, Counters, Failure, Mapping, Position, Sink,
     SinkOptions, Source, SqlDialect, TableMap, TableName, TablePair, codes,
@@ -105,6 +106,7 @@ pub struct IncrSync {
     log_registry: Arc<LogRegistry>,
     settings: IncrSyncSettings,
     follow: Option<FollowSettings>,
+    columns: Option<Arc<dyn ColumnChanges>>,
     left_out: Option<Arc<LeftOut>>,
     loops: Option<LoopCount>,
     reconciling: Option<Reconciling>,
@@ -132,6 +134,7 @@ impl IncrSync {
             log_registry,
             settings,
             follow: None,
+            columns: None,
             left_out: None,
             loops: None,
             reconciling: None,
@@ -155,6 +158,12 @@ impl IncrSync {
     pub fn following(mut self, follow: FollowSettings) -> Self {
         self.follow = Some(follow);
         self
+    }
+
+    /// The same, which adds and drops columns at the destination. Without that an added one stops it.
+    #[must_use]
+    pub fn following_columns(self, columns: Option<Arc<dyn ColumnChanges>>) -> Self {
+        Self { columns, ..self }
     }
 
     /// The same, which reproduces the actions of foreign keys that the source does not log, and stops at keys of which it cannot.

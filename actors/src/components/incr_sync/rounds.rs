@@ -65,13 +65,19 @@ impl IncrSync {
     /// The tables of a run from `at` without DDL replication, and the position at which they change next.
     async fn fixed_tables(
         &self,
+        context: &Context,
         at: Option<&Position>,
     ) -> Result<(Arc<Vec<TablePair>>, Option<Position>), Failure> {
         let at = at.unwrap_or(&self.settings.start);
         let later = || self.interventions.recopied.iter().filter(|(_, joins)| at < joins);
         let is_present = |m: &&Mapping| !later().any(|(table, _)| *table == m.source);
         let tables: Vec<Mapping> = self.settings.tables.iter().filter(is_present).cloned().collect();
-        let pairs = load_pairs(&*self.source, &*self.sink, &tables).await?;
+        // Columns are compared after the definitions are read: of a later change, the log tells.
+        let mut pairs = load_pairs(&*self.source, &*self.sink, &tables).await;
+        while Box::pin(self.follow_columns(context)).await? {
+            pairs = load_pairs(&*self.source, &*self.sink, &tables).await;
+        }
+        let pairs = pairs?;
         let follows_from = match self.follow {
             Some(_) => Some(self.source.current_position().await?),
             None => None,
@@ -204,7 +210,7 @@ impl IncrSync {
                     let joins = replication.follower.stand_at(at).await?;
                     (replication.follower.pairs().await?, joins)
                 }
-                _ => self.fixed_tables(at.as_ref()).await?,
+                _ => self.fixed_tables(context, at.as_ref()).await?,
             };
             let pairs = with_reproduced_keys(pairs, &*self.source, self.cascades.as_ref()).await?;
             let round = self.claim(context, pairs.clone()).await?;

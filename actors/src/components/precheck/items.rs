@@ -114,7 +114,7 @@ fn plan(spec: &ProjectSpec, selection: &[SelectedObject], now_us: i64) -> Preche
             schema: has_step(spec, StepKind::StructTransfer),
             full: has_step(spec, StepKind::FullTransfer),
             incr,
-            follows_ddl: incr && spec.replicates_ddl(),
+            follows_ddl: incr && (spec.replicates_ddl() || spec.follows_columns()),
         },
         meta_database: META_DATABASE.to_owned(),
         now_us,

@@ -5,6 +5,7 @@
 //! from all others.
 
 mod catalog;
+mod column_changes;
 mod database;
 mod ddl;
 mod family_destination;
@@ -22,6 +23,7 @@ mod switchover;
 mod traits;
 mod write_freeze;
 
+pub use column_changes::ColumnHistory;
 pub use database::open;
 pub use family_destination::{FamilyDestination, ForeignSource};
 pub use grants::grants;

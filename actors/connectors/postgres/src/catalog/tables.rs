@@ -203,6 +203,12 @@ pub(crate) async fn load_relations(
     Ok(tables)
 }
 
+/// The value of the column `a` in rows that are older than it. Of a partitioned table, only its partitions have it.
+const MISSING: &str = "CASE WHEN a.atthasmissing THEN array_to_string(a.attmissingval, '') ELSE (\
+    SELECT array_to_string(m.attmissingval, '') FROM pg_inherits i JOIN pg_class p ON p.oid = i.inhparent AND p.relkind = 'p' \
+    JOIN pg_attribute m ON m.attrelid = i.inhrelid AND m.attname = a.attname AND m.atthasmissing \
+    WHERE i.inhparent = a.attrelid ORDER BY m.attrelid LIMIT 1) END";
+
 async fn attributes(session: &Session, tables: &[u32]) -> Result<BTreeMap<u32, Vec<Attribute>>, Failure> {
     let query = format!(
 "SELECT a.attrelid, a.attnum, a.attname, a.atttypid, a.atttypmod, format_type(a.atttypid, a.atttypmod), a.attnotnull, \
@@ -211,7 +217,7 @@ async fn attributes(session: &Session, tables: &[u32]) -> Result<BTreeMap<u32, V
  WHERE a.attrelid = ANY ($1::oid[]) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY 1, 2",
 identity = session.since(100_000, "a.attidentity <> ''", "false"),
 generated = session.since(120_000, "a.attgenerated::text", "''::text"),
-missing = session.since(110_000, "CASE WHEN a.atthasmissing THEN array_to_string(a.attmissingval, '') END", "NULL::text"),
+missing = session.since(110_000, MISSING, "NULL::text"),
 folds = session.since(120_000, "EXISTS (SELECT 1 FROM pg_collation c WHERE c.oid = a.attcollation AND NOT c.collisdeterministic)", "false"),
 );
     let rows = session.rows(&query, &[&tables]).await?;

@@ -18,7 +18,7 @@ use self::relation::{Relation, Role};
 pub(crate) use self::table::DecodedTable;
 use crate::{
     capture::frame::{self, Fields, Truncation},
-    slot::Redefinition,
+    slot::{Redefined, Redefinition},
     sql,
 };
 
@@ -93,11 +93,21 @@ impl Decoder {
             }
             (frame::REDEFINITION, _) => {
                 let Redefinition { table, how } = serde_json::from_slice(body).map_err(|_| corrupt())?;
-                if self.numbers.contains_key(&table) {
-                    return Err(Failure::new(
-                        codes::apply::DDL_NOT_FOLLOWED,
-                        format!("{table} {how}"),
-                    ));
+                let known = self
+                    .numbers
+                    .get(&table)
+                    .and_then(|number| self.tables.get(*number as usize));
+                match (known, how) {
+                    (Some(_), Redefined::Incompatibly(how)) => {
+                        return Err(Failure::new(
+                            codes::apply::DDL_NOT_FOLLOWED,
+                            format!("{table} {how}"),
+                        ));
+                    }
+                    (Some(known), Redefined::Columns(at)) if known.read_at < at => {
+                        return Err(Failure::new(codes::src::COLUMNS_CHANGED, table.to_string()));
+                    }
+                    _ => {}
                 }
             }
             (frame::TRUNCATE, None) => return self.truncate(body, record, out),

@@ -138,6 +138,16 @@ fn note_type(column: &Attribute, ty: &DataType, notes: &mut Notes) {
     }
 }
 
+/// What rows got that were there when the column was added. `None`: that is not known, or has no literal.
+pub(crate) fn in_older_rows(column: &Attribute) -> Option<DefaultValue> {
+    match column.generated {
+        Some(_) => Some(DefaultValue::Null),
+        None => column.in_older_rows()?.map_or(Some(DefaultValue::Null), |text| {
+            literal(&column.ty.kind, text.to_owned())
+        }),
+    }
+}
+
 /// `None`: it is neither a constant, the time nor a new UUID.
 fn default(kind: &Kind, text: &str) -> Option<DefaultValue> {
     const NOW: [&str; 7] = [
@@ -174,6 +184,11 @@ fn default(kind: &Kind, text: &str) -> Option<DefaultValue> {
         (Kind::Boolean, "false") => "f".to_owned(),
         _ => tokens::constant(text)?,
     };
+    literal(kind, constant)
+}
+
+/// A value's text as a literal of MySQL.
+fn literal(kind: &Kind, constant: String) -> Option<DefaultValue> {
     // A number is no text of `money`.
     if matches!(kind, Kind::Money { .. }) && !constant.contains('$') {
         return Some(DefaultValue::Number(constant));

@@ -21,7 +21,10 @@ use oms_proto::meta::SelectedObject;
 use oms_schema::{ConversionNote, ConvertOptions, DestinationTraits, Flavor, ObjectError, SourceObject};
 
 use self::column_types::ColumnTypes;
-pub(crate) use self::listed::{api_object, triggers};
+pub(crate) use self::{
+    column::in_older_rows,
+    listed::{api_object, triggers},
+};
 use crate::{
     catalog::{self, Constraint, Relation, Table},
     database::PostgresDatabase,

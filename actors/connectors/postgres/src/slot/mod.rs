@@ -1,5 +1,6 @@
 //! The replication slot and the publication of a project, which have one name.
 
+mod columns;
 mod published;
 mod requirements;
 mod watch;
@@ -11,7 +12,7 @@ use oms_core::{Failure, LsnPosition, ProjectId, TableName, codes};
 use self::published::Published;
 pub(crate) use self::{
     requirements::{identity_statement, server_problem, unidentified, unpublishable},
-    watch::{Redefinition, Watch},
+    watch::{Redefined, Redefinition, Watch},
 };
 use crate::{catalog, connection::Session, sql, wal};
 

@@ -1,6 +1,6 @@
 //! The tables of a publication as they were defined, kept in its comment so that every node finds them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{Failure, TableName, codes, listed};
 use serde::{Deserialize, Serialize};
@@ -33,6 +33,15 @@ pub(super) struct PublishedTable {
     pub(super) takes_partitions: bool,
     /// By `attnum`; also those that have been dropped since.
     pub(super) columns: BTreeMap<i16, PublishedColumn>,
+    /// Of `columns`, those that were added after the start.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) added_columns: BTreeSet<i16>,
+    /// Of `columns`, those that were dropped.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) dropped_columns: BTreeSet<i16>,
+    /// Definitions that were read before this LSN may lack the last change of these two.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) columns_changed_at: Option<u64>,
     pub(super) key: Vec<i16>,
     /// How it was changed beyond what can be followed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -109,6 +118,9 @@ impl Published {
                 added: BTreeMap::new(),
                 takes_partitions,
                 columns: table.columns.iter().map(|c| (c.number, column(c))).collect(),
+                added_columns: BTreeSet::new(),
+                dropped_columns: BTreeSet::new(),
+                columns_changed_at: None,
                 key: key(table),
                 redefined: None,
             });

@@ -6,20 +6,29 @@ use oms_core::{Failure, TableName};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Slot,
-    published::{self, Published, PublishedTable},
+    Slot, columns,
+    published::{Published, PublishedTable},
 };
 use crate::{
     catalog::{self, Relation, Table},
     connection::Session,
-    sql,
+    sql, wal,
 };
 
-/// A table was changed so that its rows at the destination cannot follow.
+/// A table was changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Redefinition {
     pub(crate) table: TableName,
-    pub(crate) how: String,
+    pub(crate) how: Redefined,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Redefined {
+    /// So that its rows at the destination cannot follow; words that continue its name.
+    Incompatibly(String),
+    /// Columns were added or dropped, which a definition that was read before this LSN may not show.
+    Columns(u64),
 }
 
 /// Compares the catalogue with the publication's record, and keeps that up to date with what can be followed.
@@ -30,7 +39,8 @@ pub(crate) struct Watch {
     tables: BTreeMap<u32, usize>,
     /// Changes whenever a row of the catalogue does that concerns the tables.
     fingerprint: String,
-    told: BTreeSet<u32>,
+    /// The last that was given of each table.
+    told: BTreeMap<u32, Redefined>,
 }
 
 impl Watch {
@@ -44,7 +54,7 @@ impl Watch {
             published,
             tables: BTreeMap::new(),
             fingerprint: String::new(),
-            told: BTreeSet::new(),
+            told: BTreeMap::new(),
         }
     }
 
@@ -104,18 +114,21 @@ impl Watch {
             self.compare(session).await?;
             self.fingerprint = fingerprint;
         }
-        let redefined = self
-            .published
-            .tables
-            .iter()
-            .filter_map(|table| Some((table, table.redefined.clone()?)));
-        let new = redefined.filter(|(table, _)| self.told.insert(table.oid));
-        Ok(new
-            .map(|(table, how)| Redefinition {
-                table: table.name.clone(),
-                how,
-            })
-            .collect())
+        let mut new = Vec::new();
+        for table in &self.published.tables {
+            let how = table.redefined.clone().map(Redefined::Incompatibly);
+            if let Some(how) = how.or(table.columns_changed_at.map(Redefined::Columns))
+                && self.told.insert(table.oid, how.clone()).as_ref() != Some(&how)
+            {
+                new.push(Redefinition {
+                    table: table.name.clone(),
+                    how,
+                });
+            }
+        }
+        // What stops goes before what only makes decoders begin again.
+        new.sort_by(|a, b| a.how.cmp(&b.how));
+        Ok(new)
     }
 
     async fn compare(&mut self, session: &Session) -> Result<(), Failure> {
@@ -142,9 +155,14 @@ impl Watch {
                 record.redefined.get_or_insert_with(|| "was dropped".to_owned());
                 continue;
             };
+            let known = (record.added_columns.len(), record.dropped_columns.len());
             let how = partitions(session, record, table, &members)
                 .await?
-                .or_else(|| definition(record, table));
+                .or_else(|| columns::compare(record, table));
+            if known != (record.added_columns.len(), record.dropped_columns.len()) {
+                // Saving the record writes WAL, so every definition that is read afterwards is beyond this.
+                record.columns_changed_at = Some(wal::inserted(session).await?.position.lsn + 1);
+            }
             record.redefined = record.redefined.take().or(how);
             if table.leaves.iter().any(|leaf| !table.is_identified(leaf)) {
                 record
@@ -241,36 +259,4 @@ async fn began_empty(session: &Session, leaf: &Relation) -> Result<bool, Failure
         "SELECT 1 FROM pg_inherits i JOIN pg_class c ON c.oid = i.inhrelid JOIN pg_type t ON t.oid = c.reltype WHERE c.oid = $1 AND i.xmin = t.xmin {rows}"
     );
     Ok(!session.rows(&query, &[&leaf.oid]).await?.is_empty())
-}
-
-/// Records added columns, and says what else has changed. Dropped columns need nothing.
-fn definition(record: &mut PublishedTable, table: &Table) -> Option<String> {
-    if *table.name() != record.name {
-        return Some(format!("was renamed to {}", table.name()));
-    }
-    if published::key(table) != record.key && !record.key.is_empty() {
-        return Some("has another key".to_owned());
-    }
-    for column in &table.columns {
-        let (now, name) = (published::column(column), &column.name);
-        match record.columns.get(&column.number) {
-            Some(before) if *before == now => {}
-            Some((before, ..)) if before != name => {
-                return Some(format!("has its column `{before}` renamed to `{name}`"));
-            }
-            Some(_) => return Some(format!("has its column `{name}` changed to {}", column.declared)),
-            None if record.columns.values().any(|(before, ..)| before == name) => {
-                return Some(format!("has its column `{name}` dropped and added again"));
-            }
-            None if column.generated.is_none() && column.in_older_rows().is_none() => {
-                return Some(format!(
-                    "has the new column `{name}` with a default whose values were not logged"
-                ));
-            }
-            None => {
-                record.columns.insert(column.number, now);
-            }
-        }
-    }
-    None
 }

@@ -30,7 +30,7 @@ area! {
         "Have it created and filled with `omsnode project recopy PROJECT --table DB.TABLE`, or take it out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume.";
     COLUMN_MISSING = "OMS-DST-0010", StopAndAsk, "a column is missing at the destination",
         "The destination table lacks a column that the source has.",
-        "Add the column at the destination, then `omsnode project resume PROJECT`; with `--ddl-applied` if a DDL statement stopped the project.";
+        "Add the column at the destination, then `omsnode project resume PROJECT`; with `--ddl-applied` if a DDL statement stopped the project. From PostgreSQL, `omsnode project set PROJECT incremental.ddl=columns` lets omsnode add it.";
     DISK_FULL = "OMS-DST-0011", Retry, "the destination has no space left",
         "The server reports that a table or disk is full.",
         "Free space at the destination; the component continues by itself.";

@@ -78,7 +78,7 @@ area! {
         "Run the ALTER TABLE statements of the message at the source, then resume.";
     COLUMNS_CHANGED = "OMS-SRC-0026", Retry, "columns were added or dropped at the source",
         "The log shows other columns than the table had when its definition was read.",
-        "Nothing: the component reads the definition again. If the destination lacks an added column, it stops and names it.";
+        "Nothing: the component reads the definition again. If the destination lacks an added column, it adds it (`incremental.ddl: columns`), or stops and names it.";
     NOT_POSTGRES = "OMS-SRC-0027", StopAndAsk, "this port does not speak the PostgreSQL protocol",
         "The answer of the server is not one of PostgreSQL.",
         "Check the port and the kind of the data source.";

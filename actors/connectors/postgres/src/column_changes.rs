@@ -1,0 +1,63 @@
+//! Added and dropped columns, for `incremental.ddl: columns`.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use oms_connector::{ColumnChanges, ColumnPlan};
+use oms_core::{Failure, ProjectId, codes};
+use oms_mysql_control::{ColumnHistory, FamilyDestination};
+use oms_plan::{all_mappings, spec_of};
+use oms_proto::meta::ProjectRecord;
+
+use crate::{database::PostgresDatabase, schema, slot::Slot};
+
+pub(crate) struct ProjectColumns {
+    pub(crate) source: PostgresDatabase,
+    pub(crate) destination: FamilyDestination,
+    pub(crate) project: ProjectRecord,
+}
+
+#[async_trait]
+impl ColumnChanges for ProjectColumns {
+    async fn plan(&self) -> Result<ColumnPlan, Failure> {
+        let id = self
+            .project
+            .public
+            .as_ref()
+            .and_then(|project| project.id.parse::<ProjectId>().ok());
+        let id = id.ok_or_else(|| Failure::new(codes::api::INTERNAL, "the project's record has no id"))?;
+        let moved = all_mappings(&self.project);
+        let mut tables = BTreeMap::new();
+        for altered in Slot::of(&id)
+            .altered_tables(&self.source.session().await?)
+            .await?
+        {
+            if moved.iter().any(|mapping| mapping.source == altered.name) {
+                let added = altered
+                    .added
+                    .iter()
+                    .map(|column| (column.name.clone(), schema::in_older_rows(column)));
+                tables.insert(
+                    altered.name,
+                    ColumnHistory {
+                        added: added.collect(),
+                        dropped: altered.dropped,
+                    },
+                );
+            }
+        }
+        if tables.is_empty() {
+            return Ok(ColumnPlan::default());
+        }
+        let selection: Vec<_> = self
+            .project
+            .selection
+            .iter()
+            .filter(|object| !object.view && !object.gone)
+            .cloned()
+            .collect();
+        self.destination
+            .column_plan(&self.source, (&spec_of(&self.project), &selection), &tables)
+            .await
+    }
+}

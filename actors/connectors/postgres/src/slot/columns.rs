@@ -1,0 +1,92 @@
+//! How the columns of a table differ from the publication's record.
+
+use oms_core::{Failure, TableName};
+
+use super::{
+    Slot,
+    published::{self, Published, PublishedTable},
+};
+use crate::{
+    catalog::{self, Attribute, Table},
+    connection::Session,
+};
+
+/// A table that has gained or lost columns, and has not changed otherwise.
+pub(crate) struct AlteredTable {
+    pub(crate) name: TableName,
+    pub(crate) added: Vec<Attribute>,
+    /// Each with the table's OID and its `attnum` in one number.
+    pub(crate) dropped: Vec<(String, u64)>,
+}
+
+impl Slot {
+    /// The published tables whose columns are not those of the start, whether a watch has recorded that yet or not.
+    pub(crate) async fn altered_tables(&self, session: &Session) -> Result<Vec<AlteredTable>, Failure> {
+        let published = Published::read(session, self)
+            .await?
+            .ok_or_else(|| self.publication_lost())?;
+        let oids: Vec<u32> = published.tables.iter().map(|table| table.oid).collect();
+        let present =
+            catalog::load_relations(session, catalog::relations_by_oid(session, &oids).await?).await?;
+        let altered = published.tables.into_iter().filter_map(|mut record| {
+            let table = present.iter().find(|table| table.relation.oid == record.oid)?;
+            let is_followed = record.redefined.is_none() && compare(&mut record, table).is_none();
+            let added = table
+                .columns
+                .iter()
+                .filter(|column| record.added_columns.contains(&column.number));
+            let dropped = record
+                .columns
+                .iter()
+                .filter(|(number, _)| record.dropped_columns.contains(number));
+            let id = |number: i16| u64::from(record.oid) << 16 | u64::from(number.unsigned_abs());
+            let altered = AlteredTable {
+                name: record.name.clone(),
+                added: added.cloned().collect(),
+                dropped: dropped
+                    .map(|(number, (name, ..))| (name.clone(), id(*number)))
+                    .collect(),
+            };
+            (is_followed && !(altered.added.is_empty() && altered.dropped.is_empty())).then_some(altered)
+        });
+        Ok(altered.collect())
+    }
+}
+
+/// Records added and dropped columns, and says what else has changed.
+pub(super) fn compare(record: &mut PublishedTable, table: &Table) -> Option<String> {
+    if *table.name() != record.name {
+        return Some(format!("was renamed to {}", table.name()));
+    }
+    if published::key(table) != record.key && !record.key.is_empty() {
+        return Some("has another key".to_owned());
+    }
+    for column in &table.columns {
+        let (now, name) = (published::column(column), &column.name);
+        match record.columns.get(&column.number) {
+            Some(before) if *before == now => {}
+            Some((before, ..)) if before != name => {
+                return Some(format!("has its column `{before}` renamed to `{name}`"));
+            }
+            Some(_) => return Some(format!("has its column `{name}` changed to {}", column.declared)),
+            None if record.columns.values().any(|(before, ..)| before == name) => {
+                return Some(format!("has its column `{name}` dropped and added again"));
+            }
+            None if column.generated.is_none() && column.in_older_rows().is_none() => {
+                return Some(format!(
+                    "has the new column `{name}` with a default whose values were not logged"
+                ));
+            }
+            None => {
+                record.columns.insert(column.number, now);
+                record.added_columns.insert(column.number);
+            }
+        }
+    }
+    let dropped = record
+        .columns
+        .keys()
+        .filter(|number| table.place(**number).is_none());
+    record.dropped_columns = dropped.copied().collect();
+    None
+}

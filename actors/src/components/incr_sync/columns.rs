@@ -1,0 +1,95 @@
+//! Adds and drops columns at the destination, for a source that logs no DDL.
+
+use std::sync::Arc;
+
+use oms_connector::{ColumnChange, ColumnChanges, ColumnPlan};
+use oms_core::{Claim, Definer, Failure, Record};
+
+use super::IncrSync;
+use crate::Context;
+
+/// The list of records with one for each dropped column: a column that the user creates under its name afterwards must stay.
+const DROPPED: &str = "dropped-columns";
+
+impl IncrSync {
+    /// Gives the destination's tables the columns that the source's have now. Whether there was anything to do.
+    pub(super) async fn follow_columns(&self, context: &Context) -> Result<bool, Failure> {
+        let Some(columns) = self.columns.as_deref() else {
+            return Ok(false);
+        };
+        let plan = self.due(context, columns).await?;
+        if plan.changes.is_empty() {
+            return Ok(false);
+        }
+        let claim = self.claim(context, Arc::default()).await?.claim;
+        let mut definer = claim.definer(&plan.settings).await?;
+        let databases: Vec<&str> = plan
+            .changes
+            .iter()
+            .map(|change| change.table.database.as_str())
+            .collect();
+        let changing = async {
+            // A former owner's statement may have been under way when the plan was made.
+            definer.settle(&databases).await?;
+            for change in self.due(context, columns).await?.changes {
+                make(context, &change, &*claim, &mut *definer).await?;
+            }
+            Ok(true)
+        };
+        let changed = context.cancel.run_until_cancelled(changing).await;
+        definer.close().await;
+        changed.unwrap_or(Ok(false))
+    }
+
+    async fn due(&self, context: &Context, columns: &dyn ColumnChanges) -> Result<ColumnPlan, Failure> {
+        let mut plan = columns.plan().await?;
+        let records = self.sink.records(&context.id);
+        for change in std::mem::take(&mut plan.changes) {
+            let is_due = match change.dropped.zip(records.as_ref()) {
+                Some((number, records)) => records
+                    .read(DROPPED, number, 1)
+                    .await?
+                    .iter()
+                    .all(|record| record.number != number),
+                None => !change.statements.is_empty(),
+            };
+            plan.changes.extend(is_due.then_some(change));
+        }
+        Ok(plan)
+    }
+}
+
+async fn make(
+    context: &Context,
+    change: &ColumnChange,
+    claim: &dyn Claim,
+    definer: &mut dyn Definer,
+) -> Result<(), Failure> {
+    let verb = if change.dropped.is_some() {
+        "dropped"
+    } else {
+        "added"
+    };
+    let column = format!("column `{}` of {}", change.column, change.table);
+    for statement in &change.statements {
+        definer
+            .execute(statement)
+            .await
+            .map_err(|failure| failure.context(format_args!("{column} was not {verb}")))?;
+    }
+    if let Some(number) = change.dropped {
+        let record = Record {
+            list: DROPPED.to_owned(),
+            number,
+            content: column.clone().into(),
+        };
+        claim.record_writer()?.put(&[record]).await?;
+    }
+    context.log.info(format!("{column} was {verb}"));
+    for loss in &change.losses {
+        context
+            .log
+            .warn(format!("{column} differs from the source's: {loss}"));
+    }
+    Ok(())
+}

@@ -122,7 +122,8 @@ async fn until_columns(bed: &Bed, table: &str, wanted: &str) {
 
 async fn columns_are_followed(destination: ServerKind) {
     let mut bed = Bed::start(Postgres::USUAL, destination, "
-    CREATE TABLE t (id int PRIMARY KEY, kind int, old int, UNIQUE (kind, old), CHECK (old > kind)); INSERT INTO t VALUES (1, 0, 1), (2, 0, 2);
+    CREATE TABLE t (id int PRIMARY KEY, kind int, old int, UNIQUE (kind, old), CHECK (old > kind)); ALTER TABLE t REPLICA IDENTITY FULL;
+    INSERT INTO t VALUES (1, 0, 1), (2, 0, 2);
     CREATE TABLE keyless (n int, old text); ALTER TABLE keyless REPLICA IDENTITY FULL; INSERT INTO keyless VALUES (1, 'a'), (1, 'b');
     CREATE TABLE sales (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE sales_0 PARTITION OF sales FOR VALUES FROM (0) TO (10);
     INSERT INTO sales VALUES (1)").await;

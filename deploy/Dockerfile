@@ -17,6 +17,9 @@ COPY --from=build /omsnode /usr/local/bin/omsnode
 USER 10001:10001
 ENV OMSNODE_DATA_DIR=/var/lib/omsnode
 ENV OMSNODE_LISTEN=0.0.0.0:7070
+ENV OMSNODE_REQUIRE_LOGIN=true
+# For commands in the container.
+ENV OMSNODE_API_TOKEN_FILE=/var/lib/omsnode/local.token
 VOLUME /var/lib/omsnode
 EXPOSE 7070
 ENTRYPOINT ["omsnode"]

@@ -14,6 +14,7 @@ mod context;
 mod factory;
 mod live;
 mod log;
+mod log_file;
 mod metadata;
 mod observation;
 mod reporter;

@@ -1,12 +1,13 @@
 //! The recent log lines of a component.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, path::Path, sync::Arc};
 
 use oms_core::ComponentId;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast;
 
-use crate::Clock;
+use crate::{Clock, log_file::LogFile};
 
 /// Lines kept for readers that come late.
 const KEPT: usize = 2_000;
@@ -14,7 +15,7 @@ const KEPT: usize = 2_000;
 const FOLLOW: usize = 512;
 
 /// How serious a line is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LogLevel {
     /// Normal.
     Info,
@@ -36,7 +37,7 @@ impl LogLevel {
 }
 
 /// A line.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LogLine {
     /// When, in milliseconds since the epoch.
     pub at_ms: i64,
@@ -46,11 +47,12 @@ pub struct LogLine {
     pub message: String,
 }
 
-/// The log of one component: the latest lines in memory, and every line in the daemon's log.
+/// The log of one component: the latest lines in memory and in a file, and every line in the daemon's log.
 pub struct ComponentLog {
     id: ComponentId,
     clock: Arc<dyn Clock>,
     lines: Mutex<VecDeque<LogLine>>,
+    file: Option<LogFile>,
     follow: broadcast::Sender<LogLine>,
 }
 
@@ -61,7 +63,20 @@ impl ComponentLog {
             id,
             clock,
             lines: Mutex::new(VecDeque::new()),
+            file: None,
             follow: broadcast::channel(FOLLOW).0,
+        }
+    }
+
+    /// The log that is kept in a file of this directory, with the lines that are there.
+    pub fn kept_in(dir: &Path, id: ComponentId, clock: Arc<dyn Clock>) -> Self {
+        let file = LogFile::new(dir, &id);
+        let mut lines = file.read();
+        lines.drain(..lines.len().saturating_sub(KEPT));
+        Self {
+            lines: Mutex::new(lines),
+            file: Some(file),
+            ..Self::new(id, clock)
         }
     }
 
@@ -97,6 +112,9 @@ impl ComponentLog {
             lines.pop_front();
         }
         lines.push_back(line.clone());
+        if let Some(Err(error)) = self.file.as_ref().map(|file| file.append(&line)) {
+            tracing::debug!(%component, "the line is not kept in its file: {error}");
+        }
         // Sent under the lock, so that a follower sees every line once. No follower is no error.
         let _ = self.follow.send(line);
     }

@@ -1,8 +1,9 @@
 //! What can be seen of a component without asking its worker.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use oms_core::{ErrorCode, Failure, Position};
+use oms_proto::v1::TableCounts;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -25,6 +26,18 @@ pub struct Progress {
     pub kept_ms: Option<u64>,
     /// A Store: bytes of log that the source keeps for it, where that tells.
     pub retained_bytes: Option<u64>,
+    /// A Store: the source gives that log up when it has more bytes.
+    pub retained_limit_bytes: Option<u64>,
+    /// A Store: the size of its change log.
+    pub change_log_bytes: Option<u64>,
+    /// For how long connections have waited for the source, summed over them. Sampled.
+    pub reading_ms: u64,
+    /// The same for the destination.
+    pub writing_ms: u64,
+    /// Transactions that were committed at the destination.
+    pub commits: u64,
+    /// The tables with rows that moved.
+    pub tables: Arc<Vec<TableCounts>>,
     /// Source position reached, for people.
     pub position: String,
     /// Incremental synchronization: everything up to here is at the destination.
@@ -153,6 +166,8 @@ pub struct Observation {
     pub retries: u64,
     /// The last of them.
     pub last_retry: Option<String>,
+    /// How often each error has ended a run, by its code.
+    pub errors: BTreeMap<&'static str, u64>,
     /// It runs and gets nowhere.
     pub trouble: Option<Trouble>,
 }

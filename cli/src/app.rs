@@ -6,10 +6,14 @@ use clap::{Args, CommandFactory as _, Parser, Subcommand, error::ErrorKind};
 
 use crate::{
     client::Context,
-    commands::{admin, cluster, component, config, datasource, explain, node, project, token},
+    commands::{
+        admin, alert, api_key, audit, cluster, component, config, datasource, explain, node, parameter,
+        project, ticket, token, user,
+    },
     credentials::Credentials,
     error::CliError,
     exit::Exit,
+    login::ApiToken,
     output::{Format, Output},
 };
 
@@ -43,6 +47,15 @@ struct Global {
         help_heading = "Global options"
     )]
     credentials: Option<PathBuf>,
+    /// File with an API token; else OMSNODE_API_TOKEN, else that of `omsnode login`
+    #[arg(
+        long,
+        global = true,
+        env = "OMSNODE_API_TOKEN_FILE",
+        value_name = "FILE",
+        help_heading = "Global options"
+    )]
+    api_token_file: Option<PathBuf>,
     /// Form of the output
     #[arg(
         short,
@@ -114,6 +127,42 @@ enum Command {
         #[command(subcommand)]
         command: token::TokenCommand,
     },
+    /// Log in as a user, for the following commands to this server
+    Login(api_key::LoginArgs),
+    /// End the login
+    Logout,
+    /// Users and their roles
+    User {
+        #[command(subcommand)]
+        command: user::UserCommand,
+    },
+    /// Departments, which users and their projects belong to
+    Department {
+        #[command(subcommand)]
+        command: user::DepartmentCommand,
+    },
+    /// API tokens and client certificates of users
+    ApiKey {
+        #[command(subcommand)]
+        command: api_key::ApiKeyCommand,
+    },
+    /// Alerts, and the channels that they are sent to
+    Alert {
+        #[command(subcommand)]
+        command: alert::AlertCommand,
+    },
+    /// Long actions: moves, drains, failovers, releases
+    Ticket {
+        #[command(subcommand)]
+        command: ticket::TicketCommand,
+    },
+    /// Parameters of the cluster: failover, alerts, retention, quotas, logins
+    Parameter {
+        #[command(subcommand)]
+        command: parameter::ParameterCommand,
+    },
+    /// List who has changed what, the newest first
+    Audit(audit::AuditArgs),
     /// Backup, restore and recovery of the cluster's own data
     Admin {
         #[command(subcommand)]
@@ -133,6 +182,23 @@ enum Command {
     },
     /// Show the version
     Version,
+}
+
+impl Command {
+    /// Whether it may talk to a node that runs.
+    fn is_client(&self) -> bool {
+        match self {
+            #[cfg(feature = "daemon")]
+            Self::Migrate(_) | Self::Grants(_) | Self::Start(_) | Self::Join(_) => false,
+            Self::Admin { command } => matches!(command, admin::AdminCommand::Backup { .. }),
+            Self::Config { .. }
+            | Self::Explain(_)
+            | Self::Completion { .. }
+            | Self::Man { .. }
+            | Self::Version => false,
+            _ => true,
+        }
+    }
 }
 
 /// Reads `HOST:PORT`, also with `http://` before it.
@@ -171,7 +237,13 @@ where
     let out = Output::new(cli.global.output, cli.global.no_color);
     let credentials = cli.global.credentials.as_deref().map(Credentials::read);
     let exit = credentials.transpose().and_then(|credentials| {
+        // A node's environment may name the file for the commands beside it, before the node has made it.
+        let token = match cli.command.is_client() {
+            true => ApiToken::find(cli.global.api_token_file.as_deref(), &cli.global.server)?,
+            false => ApiToken::default(),
+        };
         let context = Context {
+            token,
             server: cli.global.server,
             credentials,
             out: out.clone(),
@@ -216,6 +288,15 @@ fn execute(command: Command, context: &Context) -> Result<Exit, CliError> {
         Command::Cluster { command } => client(Box::pin(cluster::run(command, context))),
         Command::Node { command } => client(Box::pin(node::run(command, context))),
         Command::Token { command } => client(Box::pin(token::run(command, context))),
+        Command::Login(arguments) => client(Box::pin(api_key::login(arguments, context))),
+        Command::Logout => client(Box::pin(api_key::logout(context))),
+        Command::User { command } => client(Box::pin(user::run(command, context))),
+        Command::Department { command } => client(Box::pin(user::department(command, context))),
+        Command::ApiKey { command } => client(Box::pin(api_key::run(command, context))),
+        Command::Alert { command } => client(Box::pin(alert::run(command, context))),
+        Command::Ticket { command } => client(Box::pin(ticket::run(command, context))),
+        Command::Parameter { command } => client(Box::pin(parameter::run(command, context))),
+        Command::Audit(arguments) => client(Box::pin(audit::run(arguments, context))),
         Command::Admin { command } => client(Box::pin(admin::run(command, context))),
         Command::Explain(arguments) => explain::run(&arguments, &context.out),
         Command::Completion { shell } => {

@@ -3,18 +3,22 @@
 use std::time::Duration;
 
 use oms_proto::v1::{
-    admin_service_client::AdminServiceClient, component_service_client::ComponentServiceClient,
-    data_source_service_client::DataSourceServiceClient, node_service_client::NodeServiceClient,
-    project_service_client::ProjectServiceClient, token_service_client::TokenServiceClient,
+    access_service_client::AccessServiceClient, admin_service_client::AdminServiceClient,
+    component_service_client::ComponentServiceClient, data_source_service_client::DataSourceServiceClient,
+    monitoring_service_client::MonitoringServiceClient, node_service_client::NodeServiceClient,
+    operations_service_client::OperationsServiceClient, project_service_client::ProjectServiceClient,
+    token_service_client::TokenServiceClient,
 };
 use tonic::{
     Status,
+    service::interceptor::InterceptedService,
     transport::{Channel, Endpoint},
 };
 
 use crate::{
     credentials::Credentials,
     error::{CliError, innermost},
+    login::ApiToken,
     output::Output,
 };
 
@@ -31,6 +35,7 @@ pub(crate) struct Context {
     pub(crate) server: String,
     /// Without them connections are in plain text, which nodes on other machines refuse unless they are set otherwise.
     pub(crate) credentials: Option<Credentials>,
+    pub(crate) token: ApiToken,
     pub(crate) out: Output,
     pub(crate) yes: bool,
 }
@@ -38,8 +43,8 @@ pub(crate) struct Context {
 macro_rules! clients {
     ($($(#[$doc:meta])* $name:ident: $client:ident;)+) => {
         $($(#[$doc])*
-        pub(crate) async fn $name(&self) -> Result<$client<Channel>, CliError> {
-            let client = $client::new(self.connect().await?);
+        pub(crate) async fn $name(&self) -> Result<$client<InterceptedService<Channel, ApiToken>>, CliError> {
+            let client = $client::with_interceptor(self.connect().await?, self.token.clone());
             Ok(client.max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_MESSAGE))
         })+
     };
@@ -59,6 +64,12 @@ impl Context {
         admin: AdminServiceClient;
         /// A connection to the token service.
         tokens: TokenServiceClient;
+        /// A connection to the access service.
+        access: AccessServiceClient;
+        /// A connection to the monitoring service.
+        monitoring: MonitoringServiceClient;
+        /// A connection to the operations service.
+        operations: OperationsServiceClient;
     }
 
     /// The same, talking to another node.
@@ -66,6 +77,7 @@ impl Context {
         Self {
             server: server.to_owned(),
             credentials: self.credentials.clone(),
+            token: self.token.clone(),
             out: self.out.clone(),
             yes: self.yes,
         }

@@ -16,6 +16,8 @@ mod connection_url;
 mod credentials;
 mod error;
 mod exit;
+mod login;
+mod named;
 mod object_list;
 mod output;
 mod password;

@@ -120,7 +120,7 @@ async fn prompt(context: &Context) -> Result<String, CliError> {
     ask("Password: ", context).await
 }
 
-async fn ask(question: &str, context: &Context) -> Result<String, CliError> {
+pub(crate) async fn ask(question: &str, context: &Context) -> Result<String, CliError> {
     // Dropped with this future when Ctrl-C ends it, so that the terminal is never left silent.
     let silence = Silence::begin().map_err(CliError::io("the terminal"))?;
     context.out.prompt(question)?;

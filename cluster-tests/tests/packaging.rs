@@ -166,12 +166,25 @@ async fn the_tarball_and_the_deb_each_run_a_migration() {
         ];
         let data = dir.join(name);
         let node = Box::pin(OmsNode::start_with(&data, &environment)).await.unwrap();
-        node.register("src", &source).await.unwrap();
-        node.register("dst", &destination).await.unwrap();
+        let refusal = node.register("src", &source).await.unwrap_err();
+        assert!(refusal.to_string().contains("needs a login"), "{refusal}");
+        let client = || {
+            let mut command = Command::new(&binary);
+            command
+                .args(["--server", &node.address(), "--api-token-file"])
+                .arg(data.join("local.token"));
+            command
+        };
+        for (name, server) in [("src", &source), ("dst", &destination)] {
+            let url = format!("mariadb://{}@127.0.0.1:{}", server.oms_user(), server.port());
+            run(client()
+                .args(["datasource", "create", name, &url])
+                .env("OMSNODE_PASSWORD", server.password()));
+        }
         let spec = format!("name: {name}\nsource: src\ndestination: dst\ndatabases:\n  - name: {name}\n");
         fs::write(dir.join("project.yaml"), spec).unwrap();
-        let mut create = Command::new(&binary);
-        create.args(["--server", &node.address(), "project", "create"]);
+        let mut create = client();
+        create.args(["project", "create"]);
         create.args(["-f", "project.yaml", "--start", "--until", "verified"]);
         run(create.current_dir(dir));
 

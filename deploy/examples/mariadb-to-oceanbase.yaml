@@ -9,6 +9,9 @@ name: orders-to-oceanbase
 # Up to 5 labels of 1 to 20 characters; `omsnode project list --label move-2026` finds projects by them.
 labels: [move-2026, orders]
 
+# How soon lag or a failure raises an alert: high (30 s), medium (5 minutes), low (15 minutes), or ignore.
+alert_level: low
+
 # Data sources by name or id (`omsnode datasource list`).
 source: orders-mariadb
 destination: orders-ob

@@ -18,9 +18,12 @@ use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    access::Authentication,
     agent::Agent,
+    alerts,
     api::Backend,
     controller,
+    data_dir::{self, LOGS_DIR},
     ending::Ending,
     guard::Guard,
     heartbeat::{Heart, Leave},
@@ -32,6 +35,7 @@ use crate::{
     liveness::LivenessTable,
     membership,
     metadata::{Machine, Metadata},
+    monitoring::{HISTORY_DIR, InfluxDb, Monitor, Sampler},
     observer::Observer,
     peer::{Elsewhere, PeerChannels},
     removal::Removals,
@@ -117,13 +121,16 @@ impl Place {
     async fn take(config: &NodeConfig) -> Result<Self, DaemonError> {
         let dir = &config.data_dir;
         let io = |e: std::io::Error| io_error(dir, &e);
-        std::fs::create_dir_all(dir).map_err(io)?;
+        data_dir::create_private(dir).map_err(io)?;
         check_room(dir)?;
         let lock = std::fs::File::create(dir.join("lock")).map_err(io)?;
         lock.try_lock().map_err(|_| {
             let words = format!("{} is used by another omsnode process", dir.display());
             DaemonError::new(codes::cluster::DATA_DIR_IN_USE, words)
         })?;
+        if let Err(error) = data_dir::make_private(dir) {
+            tracing::warn!("other accounts may be able to read {}: {error}", dir.display());
+        }
         let listener = TcpListener::bind(&config.listen).await.map_err(|e| {
             DaemonError::new(
                 codes::config::ADDRESS_IN_USE,
@@ -212,6 +219,10 @@ impl Daemon {
 
     async fn run(config: &NodeConfig, place: Place, identity: Identity) -> Result<Self, DaemonError> {
         let dir = &config.data_dir;
+        let influxdb = InfluxDb::of(&config.telemetry)?;
+        for below in [LOGS_DIR, HISTORY_DIR] {
+            data_dir::create_private(&dir.join(below)).map_err(|e| io_error(dir, &e))?;
+        }
         let vault = Arc::new(Vault::open(dir, !identity.joined)?);
         let node = NodeInfo {
             address: place.advertised(config),
@@ -250,7 +261,7 @@ impl Daemon {
         let host = ComponentHost::start(Arc::new(SystemClock), RestartPolicy::default())
             .await
             .map_err(|e| DaemonError::new(codes::api::INTERNAL, e.to_string()))?;
-        let host = Arc::new(host);
+        let host = Arc::new(host.keeping_logs(dir.join(LOGS_DIR)));
         if all_can(&*metadata.state()?) {
             connect.secure();
         }
@@ -277,15 +288,17 @@ impl Daemon {
             liveness: liveness.clone(),
             peers: peers.clone(),
             log_registry: log_registry.clone(),
+            authentication: Arc::new(Authentication::new(metadata.clone(), dir, config.require_login)?),
+            monitor: Arc::new(Monitor::new(dir)?),
         };
         let cancel = CancellationToken::new();
         let incoming = Incoming {
             tls: tls.server,
             nodes: connect.clone(),
         };
-        let gate = Gate::new(config.clients == "known");
+        let gate = Gate::new(config.clients == "known").opening_metrics(config.metrics_clients == "anyone");
         let connections = incoming.accept(place.listener);
-        let server = server::serve(connections, gate, backend, &raft, cancel.clone()).await;
+        let server = server::serve(connections, gate, backend.clone(), &raft, cancel.clone());
         let lease = Arc::new(Lease::default());
         let (guard, permission) = Guard::new(lease.clone(), host.clone(), lease_length);
         let agent = Agent {
@@ -339,6 +352,10 @@ impl Daemon {
                 cancel.clone(),
             )),
             tokio::spawn(leftovers.run(cancel.clone())),
+            tokio::spawn(Sampler::new(backend.clone(), dir.clone(), influxdb).run(cancel.clone())),
+            tokio::spawn(alerts::evaluate(backend.clone(), cancel.clone())),
+            tokio::spawn(alerts::dispatch(backend.clone(), cancel.clone())),
+            tokio::spawn(backend.authentication.clone().warn_if_open(cancel.clone())),
             tokio::spawn({
                 let (cancel, metadata) = (cancel.clone(), metadata.clone());
                 let (dir, identity) = (dir.clone(), identity.clone());

@@ -1,4 +1,4 @@
-//! Change logs that a Store left on this node when it went to another.
+//! Change logs that a Store left on this node when it went to another, and the logs and history of what is gone.
 
 use std::{
     collections::BTreeMap,
@@ -10,12 +10,12 @@ use std::{
 use oms_actors::{ComponentHost, Store};
 use oms_core::{ComponentId, ComponentKind};
 use oms_meta::MetaState;
-use oms_proto::v1::ComponentState;
+use oms_proto::v1::{ComponentState, NodeState};
 use oms_types::ProjectId;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::metadata::Metadata;
+use crate::{data_dir::LOGS_DIR, metadata::Metadata, monitoring::HISTORY_DIR};
 
 /// How often the directories are looked at.
 const EVERY: Duration = Duration::from_secs(60);
@@ -50,10 +50,23 @@ impl Leftovers {
 
     /// One look; `useless` holds since when each directory is of no use.
     async fn sweep(&self, useless: &mut BTreeMap<PathBuf, Instant>, now: Instant) {
+        // Listed first: the state then has whatever they were written for.
+        let files: Vec<PathBuf> = [LOGS_DIR, HISTORY_DIR]
+            .into_iter()
+            .flat_map(|dir| std::fs::read_dir(self.data_dir.join(dir)))
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path())
+            .collect();
         // A copy of the state that is behind could lack a project that has just come here.
         let Ok(state) = self.metadata.latest().await else {
             return;
         };
+        for file in files.iter().filter(|file| is_of_what_is_gone(&state, file)) {
+            if let Err(error) = std::fs::remove_file(file) {
+                tracing::debug!("{} is not removed yet: {error}", file.display());
+            }
+        }
         let me = self.metadata.node_id();
         let found: Vec<PathBuf> = folders(&logs_dir(&self.data_dir))
             .into_iter()
@@ -86,6 +99,18 @@ fn folders(logs: &Path) -> Vec<(ProjectId, PathBuf)> {
         Some((project, entry.path()))
     });
     projects.collect()
+}
+
+/// Whether a file is named by a project that was deleted, or by a node that was removed.
+fn is_of_what_is_gone(state: &MetaState, file: &Path) -> bool {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let of = name.split('.').next().unwrap_or_default();
+    match of.strip_prefix("node-").and_then(|id| id.parse().ok()) {
+        Some(id) => state
+            .node(id)
+            .is_none_or(|node| node.state() == NodeState::Removed),
+        None => of.parse::<ProjectId>().is_ok() && state.project(of).is_none(),
+    }
 }
 
 fn is_running(host: &ComponentHost, project: &ProjectId) -> bool {
@@ -161,6 +186,19 @@ mod tests {
         );
         assert!(is_useless(store(2, ComponentState::Running, false), "p_1"));
         assert!(is_useless(store(2, ComponentState::Stopped, true), "p_1"));
+    }
+
+    #[test]
+    fn files_go_with_their_project_or_node() {
+        let gone = [
+            "p_1.store.log",
+            "p_2.store.log.1",
+            "p_2.tables",
+            "node-7.series",
+            "README",
+        ]
+        .map(|name| is_of_what_is_gone(&state(None), Path::new(name)));
+        assert_eq!(gone, [false, true, true, true, false]);
     }
 
     #[test]

@@ -5,15 +5,20 @@
 //! leader proposes what should happen next, and the *agent*, which starts and stops the components
 //! that the state assigns to this node. The replicated log is the only channel between them.
 
+mod access;
 mod agent;
+mod alerts;
 mod api;
 mod backup;
 mod controller;
 mod daemon;
+mod data_dir;
 mod durable_file;
 mod ending;
 mod guard;
+mod health;
 mod heartbeat;
+mod http;
 mod identity;
 mod join;
 mod leadership;
@@ -23,6 +28,7 @@ mod liveness;
 mod load;
 mod membership;
 mod metadata;
+mod monitoring;
 mod observer;
 mod peer;
 mod recovery;
@@ -34,6 +40,7 @@ mod server;
 mod trust;
 mod wiring;
 
+pub use access::LOCAL_TOKEN_FILE;
 pub use daemon::{Daemon, DaemonError, StopReason};
 pub use join::JoinOptions;
 pub use recovery::{Recovered, force_recover, restore_backup};

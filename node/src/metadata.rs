@@ -4,13 +4,15 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use oms_actors::{Clock, SystemClock};
 use oms_core::{ErrorCode, Failure, codes};
-use oms_meta::{Followers, Members, MetaCommand, MetaState, command, level_of};
+use oms_meta::{Followers, Members, MetaCommand, MetaState, command_of, level_of};
 use oms_proto::{meta::Reply, v1::NodeState};
 use oms_raft::{
     NodeInfo, RaftError, RaftHandle, RaftMetrics, RaftStatus, RestoreError, Silence, StateMachine,
 };
 use prost::Message as _;
 use tokio::sync::watch;
+
+use crate::access::Principal;
 
 /// The state machine behind consensus. Readers share an immutable copy.
 #[derive(Default)]
@@ -71,7 +73,7 @@ impl Metadata {
         self.check_level(level_of(&body)).await?;
         let applied = self
             .raft
-            .propose(command(self.now_ms(), body))
+            .propose(command_of(Principal::current_name(), self.now_ms(), body))
             .await
             .map_err(|e| failure_of(&e))?;
         let reply = Reply::decode(applied.reply.as_slice())

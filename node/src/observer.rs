@@ -136,6 +136,10 @@ fn guarantee(kind: ComponentKind) -> &'static str {
 pub(crate) fn step_progress(o: &Observation) -> StepProgress {
     let p = &o.progress;
     let left = p.total_rows.saturating_sub(p.rows);
+    // A component that fails again and again publishes nothing new.
+    let stale_ms = o.trouble.map_or(0, |trouble| {
+        u64::try_from(trouble.lasting.as_millis()).unwrap_or(u64::MAX)
+    });
     StepProgress {
         rows: p.rows,
         total_rows: p.total_rows,
@@ -149,8 +153,13 @@ pub(crate) fn step_progress(o: &Observation) -> StepProgress {
         } else {
             0
         },
-        lag_ms: p.lag_ms,
-        kept_ms: p.kept_ms,
+        lag_ms: p.lag_ms.map(|lag| lag.saturating_add(stale_ms)),
+        kept_ms: p.kept_ms.map(|kept| kept.saturating_sub(stale_ms)),
+        retained_limit_bytes: p.retained_limit_bytes,
+        change_log_bytes: p.change_log_bytes,
+        reading_ms: p.reading_ms,
+        writing_ms: p.writing_ms,
+        commits: p.commits,
         retained_bytes: p.retained_bytes,
         position: p.position.clone(),
         detail: p.detail.clone(),

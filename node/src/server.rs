@@ -7,10 +7,11 @@ use oms_proto::DESCRIPTORS;
 use oms_raft::RaftHandle;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Server;
+use tonic::{service::Routes, transport::Server};
 
 use crate::{
     api::{self, Backend},
+    health, http,
     metadata::Machine,
     peer,
     trust::{Connection, Gate},
@@ -20,34 +21,37 @@ use crate::{
 const KEEPALIVE: Duration = Duration::from_secs(20);
 
 /// Serves until cancelled.
-pub(crate) async fn serve(
+pub(crate) fn serve(
     connections: impl Stream<Item = Result<Connection, Infallible>> + Send + 'static,
     gate: Gate,
     backend: Backend,
     raft: &RaftHandle<Machine>,
     cancel: CancellationToken,
 ) -> JoinHandle<Result<(), tonic::transport::Error>> {
-    let (health, health_service) = tonic_health::server::health_reporter();
-    health
-        .set_service_status("", tonic_health::ServingStatus::Serving)
-        .await;
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1();
+    let api = api::services(&backend);
+    let mut routes = Routes::from(
+        api.clone()
+            .merge(http::routes(&backend, api))
+            .fallback(http::unknown),
+    )
+    .add_service(health::service(backend.metadata.clone()))
+    .add_service(raft.service())
+    .add_service(peer::service(backend));
+    match reflection {
+        Ok(service) => routes = routes.add_service(service),
+        Err(error) => tracing::error!("reflection is not served: {error}"),
+    }
     let router = Server::builder()
+        .accept_http1(true)
         // Notices readers of change logs that are gone without a word: they hold back retention.
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
         .layer(gate)
-        .add_service(health_service)
-        .add_service(raft.service())
-        .add_service(peer::service(backend.clone()));
-    let mut router = api::add_services(router, backend);
-    match reflection {
-        Ok(service) => router = router.add_service(service),
-        Err(error) => tracing::error!("reflection is not served: {error}"),
-    }
+        .add_routes(routes);
     tokio::spawn(async move {
         router
             .serve_with_incoming_shutdown(connections, cancel.cancelled_owned())

@@ -22,6 +22,10 @@ pub fn status_of(code: ErrorCode, message: impl Into<String>) -> Status {
         Code::AlreadyExists
     } else if code == codes::api::INVALID_ARGUMENT || code == codes::api::MALFORMED_SPEC {
         Code::InvalidArgument
+    } else if code == codes::api::UNAUTHENTICATED {
+        Code::Unauthenticated
+    } else if code == codes::api::PERMISSION_DENIED {
+        Code::PermissionDenied
     } else if code == codes::api::CONFLICT {
         Code::Aborted
     } else {

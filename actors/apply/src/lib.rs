@@ -22,9 +22,10 @@ pub use conflict::{ConflictGraph, ForeignKeyEdge, KeyExtractor, KeyLock, Placeme
 pub use error::ApplyError;
 pub use import::{
     ChunkPlan, ConflictedChunk, ExistingPolicy, ImportConfig, ImportEnd, ImportProgress, ImportReport,
-    ImportTuning, Importer, RetryPolicy, TableProgress, TableReport, TableState, TokenBucket, Workers,
+    ImportTuning, Importer, RetryPolicy, TableProgress, TableReport, TableState, TokenBucket, Waiting,
+    Workers,
 };
 pub use sync::{
-    AfterDdl, ApplyProgress, CommitOrder, DdlHandler, EventFeed, EventSource, FailureMemory, RowByRow,
-    SyncConfig, SyncEnd, SyncPlan, Synchronizer, Tracker, resume_or_initialize,
+    AfterDdl, ApplyProgress, ApplyStatistics, ChangeCounts, CommitOrder, DdlHandler, EventFeed, EventSource,
+    FailureMemory, RowByRow, SyncConfig, SyncEnd, SyncPlan, Synchronizer, Tracker, resume_or_initialize,
 };

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use oms_core::{Capabilities, Failure, Secret};
 use oms_proto::v1::{Connection, DataSourceKind, ServerFacts, SourceWrites};
 
-use crate::{DataSource, DestinationDatabase, GrantRequest, Queue, Route, SourceDatabase};
+use crate::{DataSource, DestinationDatabase, GrantRequest, LinkProbe, Queue, Route, SourceDatabase};
 
 /// What is known of a kind of data source without connecting.
 #[derive(Clone, Copy, Debug)]
@@ -46,6 +46,11 @@ pub trait Database: Any + Send + Sync {
     /// # Errors
     /// Those of connecting; `OMS-API-0001` when the server is of another kind.
     async fn probe(&self) -> Result<ServerFacts, Failure>;
+
+    /// A connection for measuring the network; `None`: this kind has no statement for it.
+    async fn link_probe(&self) -> Result<Option<Box<dyn LinkProbe>>, Failure> {
+        Ok(None)
+    }
 
     /// Reading rows and changes.
     fn as_source(&self) -> Option<&dyn SourceDatabase> {

@@ -6,8 +6,8 @@ use oms_core::{Capabilities, Failure, Secret, Sink, Source, codes};
 use oms_proto::v1::{self, ServerFacts};
 
 use crate::{
-    Database, Descriptor, DestinationDatabase, Queue, Route, SinkSettings, SourceDatabase, SourceOptions,
-    WriteFreeze,
+    Database, Descriptor, DestinationDatabase, LinkSpeed, Queue, Route, SinkSettings, SourceDatabase,
+    SourceOptions, WriteFreeze,
 };
 
 /// A data source that can be connected to. Cheap to clone. Asking for a role that it lacks gives `OMS-API-0001`.
@@ -40,6 +40,14 @@ impl DataSource {
     /// Connects, and says what is there.
     pub async fn probe(&self) -> Result<ServerFacts, Failure> {
         self.database.probe().await
+    }
+
+    /// Measures the link to it if `upload`, else that from it; `None` for a kind of which that cannot be done.
+    pub async fn link_speed(&self, upload: bool) -> Result<Option<LinkSpeed>, Failure> {
+        match self.database.link_probe().await? {
+            Some(mut probe) => LinkSpeed::measure(&mut *probe, upload).await.map(Some),
+            None => Ok(None),
+        }
     }
 
     /// Reading rows and changes.

@@ -89,8 +89,8 @@ pub use sink::{
     ExistingRows, LaneId, META_DATABASE, Origin, RowOp, Sink, SinkOptions, WriteOutcome,
 };
 pub use source::{
-    Capture, CapturedRecord, ChunkRange, DecodeProgress, KeyOrder, LogDecoder, RowBatch, SnapshotReader,
-    Source, TableRead,
+    Capture, CapturedRecord, ChunkRange, DecodeProgress, KeyOrder, LogDecoder, LogRetention, RowBatch,
+    SnapshotReader, Source, TableRead,
 };
 pub use table::{Column, ColumnType, Generated, Key, KeyPart, TableSchema};
 pub use table_pair::{ColumnPair, TablePair};
@@ -98,5 +98,5 @@ pub use temporal::{CivilDate, CivilDateTime, Duration, format_fraction};
 pub use value::{Value, ValueKind};
 
 pub use oms_types::{
-    ClaimNumber, ComponentId, ComponentKind, Disposition, Epoch, ErrorCode, ProjectId, codes,
+    ClaimNumber, ComponentId, ComponentKind, Disposition, Epoch, ErrorCode, ProjectId, TRACES, codes,
 };

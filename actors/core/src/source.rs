@@ -98,6 +98,11 @@ pub trait Source: Send + Sync + std::fmt::Debug {
         Ok(None)
     }
 
+    /// When the source removes log by its settings, read or not.
+    async fn log_retention(&self) -> Result<LogRetention, Failure> {
+        Ok(LogRetention::default())
+    }
+
     /// Follows the log from a position. The position must lie between transactions.
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure>;
 
@@ -172,6 +177,15 @@ pub trait LogDecoder: Send {
         self.decode(record, out)?;
         Ok(DecodeProgress::Done)
     }
+}
+
+/// The limits of a source's log; `None` where it has none or does not tell.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogRetention {
+    /// Older log may be removed.
+    pub age: Option<Duration>,
+    /// The bound of [`Source::retained_bytes`].
+    pub bytes: Option<u64>,
 }
 
 /// Whether a record is decoded completely.

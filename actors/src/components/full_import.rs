@@ -7,6 +7,7 @@ use oms_apply::{
     CascadeScope, ImportConfig, ImportEnd, ImportReport, ImportTuning, Importer, TableState, Workers,
 };
 use oms_core::{ClaimToken, Failure, Mapping, Sink, Source};
+use oms_proto::v1::TableCounts;
 use oms_transform::LeftOut;
 
 use super::{
@@ -101,6 +102,11 @@ async fn follow(
             (true, None) => context.log.info("no longer held back"),
             _ => {}
         }
+        let (waits, tick_ms) = (importer.progress(), TICK.as_millis() as u64);
+        context.progress.update(|p| {
+            p.reading_ms += waits.reading.now() * tick_ms;
+            p.writing_ms += waits.writing.now() * tick_ms;
+        });
         publish(context, importer, left_out);
     }
 }
@@ -134,7 +140,15 @@ fn publish(context: &Context, importer: &Importer, left_out: Option<&LeftOut>) {
         .map(|t| t.table.to_string())
         .collect();
     let held_back = importer.held_back();
+    let counts = tables.iter().filter(|t| t.rows > 0).map(|t| TableCounts {
+        database: t.table.database.clone(),
+        table: t.table.table.clone(),
+        imported: t.rows,
+        ..TableCounts::default()
+    });
+    let counts = Arc::new(counts.collect());
     context.progress.update(|p| {
+        (p.tables, p.commits) = (counts, importer.counters().read().transactions);
         p.rows = tables.iter().map(|t| t.rows).sum();
         p.bytes = tables.iter().map(|t| t.bytes).sum();
         // An estimate may be too low: what is done counts at least.

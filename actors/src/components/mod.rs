@@ -17,6 +17,7 @@ mod preview;
 mod reconciled_log;
 mod recopy;
 mod recorder;
+mod retention;
 mod schema_migration;
 mod shared_store;
 mod store;

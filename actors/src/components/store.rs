@@ -14,13 +14,13 @@ use oms_changelog::{ChangeLog, ChangeLogError, NewRecord, RetentionPolicy};
 use oms_core::{Failure, Position, RecordFlags, Source, codes};
 use tokio::{
     sync::{Semaphore, mpsc},
-    time::{Instant, interval, sleep, timeout},
+    time::{Instant, interval, sleep},
 };
 
 use super::{
     log_registry::{LogRegistry, OpenLog},
     recorder::{Captured, Recorder},
-    store_log,
+    retention, store_log,
 };
 use crate::{Behavior, Completion, Context, Facts, Live};
 
@@ -32,8 +32,6 @@ const IN_FLIGHT: usize = 32 << 20;
 const BATCH: usize = 4_096;
 /// How often it is looked who reads the log.
 const LOOK: Duration = Duration::from_secs(1);
-/// How long the source may take to tell how long it keeps what follows.
-const TELL: Duration = Duration::from_secs(5);
 /// How long a record that is previewed waits for others to share its commit.
 const PREVIEW: Duration = Duration::from_millis(20);
 
@@ -237,6 +235,7 @@ impl Store {
             biased;
             written = self.write(context, open_log, &mut recorder, &mut receiver) => written,
             read = reading => read,
+            never = retention::publish(context, &*self.source, &**log) => match never {},
         };
         ended.and(recorder.finish().await)
     }
@@ -262,10 +261,8 @@ impl Store {
                     self.serve(context, open_log, &mut served).await?;
                 }
                 _ = sweep.tick() => {
-                    // The source may take seconds to answer.
                     recorder.commit().await?;
                     self.sweep(context, open_log).await?;
-                    self.tell_kept(context, open_log).await?;
                 }
                 () = &mut due, if waiting => recorder.commit().await?,
                 got = receiver.recv_many(&mut batch, BATCH) => {
@@ -324,26 +321,6 @@ impl Store {
             }
             served.insert(name.clone());
         }
-        Ok(())
-    }
-
-    /// Shows for how long the source could go unread, and how much log it keeps. It stops nothing that this cannot be told.
-    async fn tell_kept(&self, context: &Context, open_log: &OpenLog) -> Result<(), Failure> {
-        let resume = open_log.log.resume_position().map_err(failure_of)?;
-        let kept = match timeout(TELL, self.source.kept_for(&resume)).await {
-            Ok(Ok(kept)) => kept,
-            Ok(Err(failure)) => {
-                tracing::debug!(component = %context.id, "how long changes are kept: {failure}");
-                None
-            }
-            Err(_) => None,
-        };
-        let kept = kept.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
-        let retained = timeout(TELL, self.source.retained_bytes()).await;
-        let retained = retained.ok().and_then(Result::ok).flatten();
-        context
-            .progress
-            .update(|p| (p.kept_ms, p.retained_bytes) = (kept, retained));
         Ok(())
     }
 

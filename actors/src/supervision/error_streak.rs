@@ -1,6 +1,6 @@
 //! The errors after which a component was restarted, for observers.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use oms_core::{ErrorCode, Failure, codes};
 use tokio::time::Instant;
@@ -12,6 +12,8 @@ use crate::{Progress, Retrying, Trouble};
 pub(super) struct ErrorStreak {
     healthy_after: Duration,
     pub(super) count: u64,
+    /// With the one that ended the component.
+    pub(super) by_code: BTreeMap<&'static str, u64>,
     /// The last of them, in full.
     pub(super) last: Option<String>,
     retrying: Option<Retrying>,
@@ -26,6 +28,7 @@ impl ErrorStreak {
         Self {
             healthy_after,
             count: 0,
+            by_code: BTreeMap::new(),
             last: None,
             retrying: None,
             lasting: None,
@@ -37,6 +40,10 @@ impl ErrorStreak {
         self.run = Some((Instant::now(), progress));
     }
 
+    pub(super) fn count_code(&mut self, code: ErrorCode) {
+        *self.by_code.entry(code.as_str()).or_default() += 1;
+    }
+
     /// The run has ended with an error.
     pub(super) fn note(&mut self, error: &Failure, progress: &Progress) {
         if self.has_recovered(progress) {
@@ -44,6 +51,7 @@ impl ErrorStreak {
         }
         let now = Instant::now();
         self.count += 1;
+        self.count_code(error.code());
         self.last = Some(error.to_string());
         self.retrying = Some(error.into());
         self.run = None;

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    path::PathBuf,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -70,6 +71,7 @@ pub struct ComponentHost {
     root: ActorRef<()>,
     clock: Arc<dyn Clock>,
     policy: RestartPolicy,
+    log_dir: Option<PathBuf>,
     entries: Mutex<BTreeMap<ComponentId, Entry>>,
 }
 
@@ -83,8 +85,25 @@ impl ComponentHost {
             root,
             clock,
             policy,
+            log_dir: None,
             entries: Mutex::new(BTreeMap::new()),
         })
+    }
+
+    /// The same, which keeps the logs of components in this directory.
+    #[must_use]
+    pub fn keeping_logs(self, dir: PathBuf) -> Self {
+        Self {
+            log_dir: Some(dir),
+            ..self
+        }
+    }
+
+    fn open_log(&self, id: &ComponentId) -> ComponentLog {
+        match &self.log_dir {
+            Some(dir) => ComponentLog::kept_in(dir, id.clone(), self.clock.clone()),
+            None => ComponentLog::new(id.clone(), self.clock.clone()),
+        }
     }
 
     /// Starts a component. Does nothing if it runs here under this epoch.
@@ -102,7 +121,7 @@ impl ComponentHost {
             }
             // The log goes on over restarts: what happened before is what users look for.
             Some(entry) => entry.context.log.clone(),
-            None => Arc::new(ComponentLog::new(id.clone(), self.clock.clone())),
+            None => Arc::new(self.open_log(&id)),
         };
         let context = Context {
             id: id.clone(),
@@ -205,9 +224,10 @@ impl ComponentHost {
         ractor::call!(actor, Control::Observe).ok()
     }
 
-    /// The log of a component that is or was here.
+    /// The log of a component that is or was here, also before a restart.
     pub fn log(&self, id: &ComponentId) -> Option<Arc<ComponentLog>> {
-        self.entries.lock().get(id).map(|e| e.context.log.clone())
+        let open = self.entries.lock().get(id).map(|e| e.context.log.clone());
+        open.or_else(|| Some(Arc::new(self.open_log(id))).filter(|log| !log.tail(1).0.is_empty()))
     }
 
     /// The components here with their epochs, those that have ended included, but not those that were

@@ -288,7 +288,10 @@ impl Supervisor {
                 log.warn(format!("ended as fenced: {code} {message}"));
                 reports = false;
             }
-            RunState::Failed(code, message) => log.error(format!("{code} {message}")),
+            RunState::Failed(code, message) => {
+                state.errors.count_code(*code);
+                log.error(format!("{code} {message}"));
+            }
             RunState::Completed => log.info(format!("completed: {summary}")),
             RunState::Stopped | RunState::Running => {
                 log.info("stopped");
@@ -348,6 +351,7 @@ impl Supervisor {
             bytes_per_second,
             retries: state.errors.count,
             last_retry: state.errors.last.clone(),
+            errors: state.errors.by_code.clone(),
             trouble,
         }
     }

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use oms_core::Failure;
+use oms_core::{Failure, TRACES};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use tracing::{Instrument as _, field::Empty};
 
 use crate::{Behavior, Completion, Context, RestartPolicy, RunState};
 
@@ -55,7 +56,13 @@ impl Worker {
     async fn carry_out(&self, task: Task) -> Result<Outcome, Failure> {
         let context = &self.0;
         Ok(match task {
-            Task::Run(behavior) => Outcome::Ran(behavior.run(context).await?),
+            Task::Run(behavior) => {
+                let span = tracing::trace_span!(target: TRACES, parent: None, "step", component = %context.id, epoch = context.epoch.0, error = Empty);
+                let ended = behavior.run(context).instrument(span.clone()).await;
+                Outcome::Ran(ended.inspect_err(|failure| {
+                    span.record("error", failure.code().as_str());
+                })?)
+            }
             Task::Confirm => {
                 let accepted = context
                     .cancel

@@ -2,6 +2,7 @@
 
 use std::{
     io::Write as _,
+    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -42,7 +43,7 @@ pub(crate) enum AdminCommand {
     /// Print credentials for a client on another machine, made from the data directory of this machine's node
     #[cfg(feature = "daemon")]
     #[command(
-        after_help = "Whoever has them can do everything that the command line can. They cannot be taken back before they expire.\nUse them with --credentials or OMSNODE_CREDENTIALS.\n\n  omsnode admin credentials alice --data-dir /var/lib/omsnode >alice.pem"
+        after_help = "In a cluster without users, whoever has them can do everything, and they cannot be taken back before they expire.\nWith users they only open the connection; `omsnode api-key create --certificate` makes some that are a user's.\nUse them with --credentials or OMSNODE_CREDENTIALS.\n\n  omsnode admin credentials alice --data-dir /var/lib/omsnode >alice.pem"
     )]
     Credentials {
         /// Who they are for: a name that stands in the certificate
@@ -70,6 +71,7 @@ pub(crate) async fn run(command: AdminCommand, context: &Context) -> Result<Exit
         #[cfg(feature = "daemon")]
         AdminCommand::Restore { file, key, config } => {
             let config = config.load(&context.out)?;
+            super::start::write_private_files();
             let read = |path: &Path| std::fs::read(path).map_err(CliError::io(path.display().to_string()));
             let bytes = read(&file)?;
             let key = key.as_deref().map(read).transpose()?;
@@ -100,6 +102,7 @@ pub(crate) async fn run(command: AdminCommand, context: &Context) -> Result<Exit
                 "recover",
             )
             .await?;
+            super::start::write_private_files();
             let recovered = oms_node::force_recover(&config).map_err(|e| failed(&e))?;
             report(context, &recovered, "recovered")
         }
@@ -117,6 +120,7 @@ async fn backup(file: &Path, context: &Context) -> Result<Exit, CliError> {
     let mut out = std::fs::OpenOptions::new()
         .write(true)
         .create_new(true)
+        .mode(0o600)
         .open(file)
         .map_err(CliError::io(name.as_str()))?;
     let written = async {

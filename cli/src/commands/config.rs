@@ -43,6 +43,9 @@ pub(crate) struct ConfigArgs {
     /// Which clients on other machines are answered: `known`, those with credentials, or `anyone`
     #[arg(long, value_name = "WHO")]
     clients: Option<String>,
+    /// Who on other machines gets /metrics, /livez and /readyz: `known` or `anyone`
+    #[arg(long, value_name = "WHO")]
+    metrics_clients: Option<String>,
     /// How long the node may run components without hearing from the leader, in milliseconds; the same on all nodes
     #[arg(long, value_name = "MS")]
     lease_ms: Option<String>,
@@ -68,6 +71,7 @@ impl ConfigArgs {
             ("zone", &self.zone),
             ("disk_reserve_mb", &self.disk_reserve_mb),
             ("clients", &self.clients),
+            ("metrics_clients", &self.metrics_clients),
             ("lease_ms", &self.lease_ms),
             ("telemetry.log", &self.log),
             ("telemetry.format", &self.log_format),

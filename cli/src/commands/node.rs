@@ -30,6 +30,13 @@ pub(crate) enum NodeCommand {
         #[arg(long)]
         all: bool,
     },
+    /// Show a node's load of the last seven days
+    History {
+        /// The node's number, as `list` shows it
+        id: u64,
+        #[command(flatten)]
+        since: super::history::Since,
+    },
     /// Show one node
     Show {
         /// The node's number, as `list` shows it
@@ -103,6 +110,9 @@ pub(crate) struct LeaveArgs {
 pub(crate) async fn run(command: NodeCommand, context: &Context) -> Result<Exit, CliError> {
     match command {
         NodeCommand::List { all } => list(context, all).await,
+        NodeCommand::History { id, since } => {
+            super::history::history(context, (String::new(), id), since).await
+        }
         NodeCommand::Show { id } => show(context, id).await,
         NodeCommand::Cordon { id, reason } => {
             let mut client = context.nodes().await?;

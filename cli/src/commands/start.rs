@@ -30,8 +30,14 @@ pub(super) fn daemon(config: &NodeConfig, join: Option<JoinOptions>, out: &Outpu
     on_runtime(Box::pin(serve(config, join, out)))
 }
 
+/// No other account can read what this process creates from now on: change logs hold the source's whole log.
+pub(super) fn write_private_files() {
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
+}
+
 /// Runs work that has a node in it.
 pub(super) fn on_runtime(work: impl Future<Output = Result<Exit, CliError>>) -> Result<Exit, CliError> {
+    write_private_files();
     // An error means that a provider is installed already, which serves as well.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -51,6 +57,7 @@ pub(super) fn start_logging(config: &NodeConfig, file: Option<PathBuf>) -> Resul
         json: config.telemetry.format == "json",
         file,
         otlp_endpoint: config.telemetry.otlp_endpoint.clone(),
+        trace_percent: config.telemetry.trace_percent,
         node: config.advertised().to_owned(),
     })
     .map_err(|e| CliError::Daemon {

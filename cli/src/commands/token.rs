@@ -38,7 +38,7 @@ pub(crate) enum TokenCommand {
 }
 
 /// A time that is at least a second: 0 would mean the usual one.
-fn validity(text: &str) -> Result<Duration, String> {
+pub(super) fn validity(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         short if short.as_secs() == 0 => Err("at least 1s".to_owned()),
         long => Ok(long),

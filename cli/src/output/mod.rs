@@ -103,6 +103,26 @@ impl Output {
         }
     }
 
+    /// Writes a document for programs or a table for people; in place of a table without rows, a note.
+    pub(crate) fn list<T: Serialize, const N: usize>(
+        &self,
+        value: &T,
+        names: [&str; N],
+        rows: impl IntoIterator<Item = [String; N]>,
+        none: &str,
+    ) -> Result<(), CliError> {
+        let mut rows = rows.into_iter().peekable();
+        if self.is_json() {
+            return self.json(value);
+        }
+        if rows.peek().is_none() {
+            return self.note(none);
+        }
+        let mut table = Table::new(&names);
+        rows.for_each(|row| table.row(row));
+        self.table(&table)
+    }
+
     /// Tells people something that is no data.
     pub(crate) fn note(&self, text: &str) -> Result<(), CliError> {
         writeln!(io::stderr(), "{}", printable(text)).map_err(CliError::Output)

@@ -16,7 +16,7 @@ storage:
   # Empty: the cluster's default class.
   className: ""
 
-# The text of omsnode.toml; see deploy/examples/omsnode.toml. The chart sets data_dir, listen and advertise.
+# The text of omsnode.toml; see deploy/examples/omsnode.toml. The chart sets data_dir, listen, advertise and require_login.
 config: ""
 
 resources: {}

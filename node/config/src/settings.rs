@@ -23,6 +23,10 @@ pub struct NodeConfig {
     /// Which clients on other machines are answered: `known`, those with credentials
     /// (`omsnode admin credentials`), or `anyone`. Clients on this machine are answered always.
     pub clients: String,
+    /// Who on other machines gets `/metrics`, `/livez` and `/readyz`: `known`, those that `clients` lets in, or `anyone`.
+    pub metrics_clients: String,
+    /// Every call needs an identity, also while the cluster has no user.
+    pub require_login: bool,
     /// How long a node may run components without hearing from the leader, in milliseconds. The same on all
     /// nodes; every other time of the cluster is derived from it. Round trips of more than 200 ms need more.
     pub lease_ms: u64,
@@ -40,6 +44,8 @@ impl Default for NodeConfig {
             zone: "default".to_owned(),
             disk_reserve_mb: 512,
             clients: "known".to_owned(),
+            metrics_clients: "known".to_owned(),
+            require_login: false,
             lease_ms: 2_500,
             telemetry: TelemetryConfig::default(),
         }
@@ -54,8 +60,14 @@ pub struct TelemetryConfig {
     pub log: String,
     /// `text` or `json`.
     pub format: String,
-    /// Endpoint of an OTLP collector for traces (gRPC); empty: none.
+    /// Endpoint of an OTLP collector for traces (gRPC), with `http://` or `https://`; empty: none.
     pub otlp_endpoint: String,
+    /// Share of the calls, chunks and apply batches that are traced, in percent.
+    pub trace_percent: u32,
+    /// Where history is written as well, as `http://HOST:8086/write?db=NAME` of InfluxDB 1.x; empty: nowhere.
+    pub influxdb_url: String,
+    /// A file with `USER:PASSWORD` for it; empty: no login.
+    pub influxdb_login_file: PathBuf,
 }
 
 impl Default for TelemetryConfig {
@@ -64,6 +76,9 @@ impl Default for TelemetryConfig {
             log: "info,openraft=warn".to_owned(),
             format: "text".to_owned(),
             otlp_endpoint: String::new(),
+            trace_percent: 1,
+            influxdb_url: String::new(),
+            influxdb_login_file: PathBuf::new(),
         }
     }
 }
@@ -72,6 +87,7 @@ impl NodeConfig {
     /// Gives values their one spelling.
     pub(crate) fn normalize(&mut self, home: Option<&Path>) {
         self.clients.make_ascii_lowercase();
+        self.metrics_clients.make_ascii_lowercase();
         self.telemetry.format.make_ascii_lowercase();
         // The log's filter would take `warning` for the name of a module, and log nothing else.
         let directives = self.telemetry.log.split(',').map(|directive| {
@@ -108,11 +124,23 @@ impl NodeConfig {
                 problems.push(format!("{key} = {text:?} must be a word"));
             }
         }
-        if !matches!(self.clients.as_str(), "known" | "anyone") {
+        for (key, text) in [
+            ("clients", &self.clients),
+            ("metrics_clients", &self.metrics_clients),
+        ] {
+            if !matches!(text.as_str(), "known" | "anyone") {
+                problems.push(format!("{key} = {text:?} is neither \"known\" nor \"anyone\""));
+            }
+        }
+        if self.telemetry.trace_percent > 100 {
             problems.push(format!(
-                "clients = {:?} is neither \"known\" nor \"anyone\"",
-                self.clients
+                "telemetry.trace_percent = {} is more than 100",
+                self.telemetry.trace_percent
             ));
+        }
+        let influxdb = &self.telemetry.influxdb_url;
+        if !influxdb.is_empty() && (!influxdb.starts_with("http") || !influxdb.contains("/write?")) {
+            problems.push("telemetry.influxdb_url is not like http://HOST:8086/write?db=NAME".to_owned());
         }
         if !(500..=60_000).contains(&self.lease_ms) {
             problems.push(format!(

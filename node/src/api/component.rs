@@ -51,7 +51,7 @@ fn find<'s>(
 
 impl Components {
     async fn get(&self, id: &str) -> Result<Component, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let (_, project, component) = find(&state, id)?;
         let shown = self.0.observer.component(project, component).await;
         shown.ok_or_else(|| unknown(id))
@@ -59,7 +59,7 @@ impl Components {
 
     /// Gives a component to another node under a new epoch.
     async fn give(&self, r: &MoveComponentRequest) -> Result<(), Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let (key, _, component) = find(&state, &r.id)?;
         let target = node::find(&state, r.node)?;
         let refuse = |words: String| Err(Failure::new(codes::api::WRONG_STATE, words));
@@ -85,11 +85,16 @@ impl Components {
                 id = r.node
             ));
         }
-        let here = node::components(&state).get(&r.node).copied().unwrap_or_default();
-        if target.quota > 0 && here >= u64::from(target.quota) {
+        let (here, quota) = (
+            node::components(&*self.0.metadata.state()?)
+                .get(&r.node)
+                .copied()
+                .unwrap_or_default(),
+            state.quota(target.quota),
+        );
+        if quota > 0 && here >= u64::from(quota) {
             return refuse(format!(
-                "node {id} has {here} components and may run {}; `omsnode node quota {id} N` changes that",
-                target.quota,
+                "node {id} has {here} components and may run {quota}; `omsnode node quota {id} N` changes that",
                 id = r.node
             ));
         }
@@ -113,7 +118,7 @@ impl Components {
 
     /// An empty reason unfreezes.
     async fn freeze(&self, id: &str, reason: String) -> Result<Component, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let (key, _, _) = find(&state, id)?;
         let body = MetaCommand::FreezeComponent(FreezeComponent {
             project: key.project().to_string(),
@@ -126,11 +131,7 @@ impl Components {
 
     fn local_log(&self, key: &ComponentId, r: &ReadComponentLogRequest) -> Result<Lines, Failure> {
         let log = self.0.host.log(key).ok_or_else(|| {
-            let words = format!(
-                "{} has not run on node {} since that was started; the daemon's log may hold more",
-                r.id,
-                self.0.metadata.node_id()
-            );
+            let words = format!("{} has not run on node {} yet", r.id, self.0.metadata.node_id());
             Failure::new(codes::api::NOT_FOUND, words)
         })?;
         let count = if r.lines == 0 { 100 } else { r.lines as usize };
@@ -159,7 +160,7 @@ impl ComponentService for Components {
         request: Request<ListComponentsRequest>,
     ) -> Result<Response<ListComponentsResponse>, Status> {
         let wanted = request.into_inner().project;
-        let state = self.0.metadata.latest().await.map_err(status)?;
+        let state = self.0.visible().await.map_err(status)?;
         if !wanted.is_empty() && state.project(&wanted).is_none() {
             return Err(status(super::project::unknown(&wanted)));
         }
@@ -189,7 +190,7 @@ impl ComponentService for Components {
         &self,
         request: Request<ReadComponentLogRequest>,
     ) -> Result<Response<Self::ReadComponentLogStream>, Status> {
-        let state = self.0.metadata.latest().await.map_err(status)?;
+        let state = self.0.visible().await.map_err(status)?;
         let (key, _, component) = find(&state, &request.get_ref().id).map_err(status)?;
         if let Some(peer) = self.0.owner(&request, &state, component.node).map_err(status)? {
             let asked = peer
@@ -210,6 +211,8 @@ impl ComponentService for Components {
     ) -> Result<Response<Component>, Status> {
         // Only the leader knows which nodes are alive.
         if let Some(peer) = self.0.leader_needed(&request).await.map_err(status)? {
+            // The leader would take it as a node's call, which sees everything.
+            find(&*self.0.visible().await.map_err(status)?, &request.get_ref().id).map_err(status)?;
             let request = peer.request(request.into_inner());
             return peer
                 .components()

@@ -18,14 +18,14 @@ use oms_types::DataSourceId;
 use tonic::{Request, Response, Status};
 
 use super::{Backend, status};
-use crate::{CONNECTORS, wiring::stored_capabilities};
+use crate::{CONNECTORS, access::Principal, wiring::stored_capabilities};
 
 /// The data-source service.
 pub(crate) struct DataSources(pub(crate) Backend);
 
 impl DataSources {
     async fn stored(&self, name: &str) -> Result<DataSource, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         find(&state, name)
     }
 
@@ -61,7 +61,7 @@ impl DataSources {
         remarks: String,
         region: String,
     ) -> Result<DataSource, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         if state.data_source(&name).is_some() {
             return Err(Failure::new(
                 codes::api::ALREADY_EXISTS,
@@ -76,7 +76,10 @@ impl DataSources {
         }
         let facts = try_connection(&connection, password.clone()).await?;
         let id = new_id()?;
+        let (owner, department) = Principal::current()?.ownership();
         let public = DataSource {
+            owner,
+            department,
             id: id.to_string(),
             name: name.clone(),
             connection: Some(connection),
@@ -96,9 +99,10 @@ impl DataSources {
     }
 
     async fn update(&self, request: UpdateDataSourceRequest) -> Result<DataSource, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let old = self.0.data_source(&state, &request.name)?;
         let mut data_source = old.record;
+        let keeps_password = request.password.is_none();
         let password = request.password.map_or(old.password, Secret::new);
         let mut connection = data_source.connection.clone().unwrap_or_default();
         let replace = |slot: &mut String, new: Option<String>| {
@@ -118,6 +122,16 @@ impl DataSources {
         }
         if let Some(sasl) = request.sasl {
             connection.sasl = sasl;
+        }
+        // Whoever listens at a new address, or is trusted by a new certificate, is sent the stored password.
+        if keeps_password
+            && data_source.connection.as_ref() != Some(&connection)
+            && !Principal::current()?.is_administrator()
+        {
+            return Err(Failure::new(
+                codes::api::PERMISSION_DENIED,
+                "only root and admin change a connection without its password; give the password again",
+            ));
         }
         data_source.facts = Some(try_connection(&connection, password.clone()).await?);
         data_source.connection = Some(connection);
@@ -185,7 +199,7 @@ impl DataSourceService for DataSources {
             let (connection, password) = match r.connection {
                 Some(connection) => (connection, Secret::new(r.password)),
                 None => {
-                    let state = self.0.metadata.latest().await?;
+                    let state = self.0.visible().await?;
                     let stored = self.0.data_source(&state, &r.name)?;
                     (stored.record.connection.unwrap_or_default(), stored.password)
                 }
@@ -205,7 +219,7 @@ impl DataSourceService for DataSources {
         request: Request<ListDataSourcesRequest>,
     ) -> Result<Response<ListDataSourcesResponse>, Status> {
         let r = request.into_inner();
-        let state = self.0.metadata.latest().await.map_err(status)?;
+        let state = self.0.visible().await.map_err(status)?;
         let kind = r.kind();
         let data_sources = state
             .data_sources()
@@ -243,7 +257,7 @@ impl DataSourceService for DataSources {
         request: Request<CopyDataSourceRequest>,
     ) -> Result<Response<DataSource>, Status> {
         let r = request.into_inner();
-        let state = self.0.metadata.latest().await.map_err(status)?;
+        let state = self.0.visible().await.map_err(status)?;
         let stored = self.0.data_source(&state, &r.name).map_err(status)?;
         let data_source = stored.record;
         let connection = data_source.connection.unwrap_or_default();

@@ -9,12 +9,21 @@ use std::{sync::Arc, time::Duration};
 use oms_core::{ErrorCode, Failure, codes};
 use oms_meta::MetaState;
 use oms_proto::{
-    error_of, status_of,
-    v1::{component_service_client::ComponentServiceClient, node_service_client::NodeServiceClient},
+    error_of,
+    peer::peer_service_client::PeerServiceClient,
+    status_of,
+    v1::{
+        component_service_client::ComponentServiceClient, monitoring_service_client::MonitoringServiceClient,
+        node_service_client::NodeServiceClient,
+    },
 };
+use oms_telemetry::{TRACEPARENT, traceparent};
 use tonic::{Request, Status, metadata::MetadataValue, transport::Channel};
 
-use crate::peer::PeerChannels;
+use crate::{
+    access::{Principal, USER_KEY},
+    peer::PeerChannels,
+};
 
 /// Metadata key that says which node passed a call on.
 const KEY: &str = "omsnode-forwarded";
@@ -74,6 +83,16 @@ impl Peer {
     pub(crate) fn within<T>(&self, deadline: Duration, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.metadata_mut().insert(KEY, MetadataValue::from(self.me));
+        let carried = [
+            (USER_KEY, Some(Principal::current_name())),
+            (TRACEPARENT, traceparent()),
+        ];
+        for (key, value) in carried
+            .into_iter()
+            .filter_map(|(key, value)| Some((key, value?.parse().ok()?)))
+        {
+            request.metadata_mut().insert(key, value);
+        }
         request.set_timeout(deadline);
         request
     }
@@ -84,6 +103,14 @@ impl Peer {
 
     pub(crate) fn components(&self) -> ComponentServiceClient<Channel> {
         ComponentServiceClient::new(self.channel.clone())
+    }
+
+    pub(crate) fn monitoring(&self) -> MonitoringServiceClient<Channel> {
+        MonitoringServiceClient::new(self.channel.clone()).max_decoding_message_size(super::MAX_MESSAGE)
+    }
+
+    pub(crate) fn peer_service(&self) -> PeerServiceClient<Channel> {
+        PeerServiceClient::new(self.channel.clone())
     }
 
     /// The caller's error for the peer's: what the peer said is handed on as it is; that it said nothing

@@ -2,44 +2,59 @@
 //!
 //! Any node answers any call; [`forward`] fetches what only another one knows.
 
+mod access;
 mod admin;
 mod component;
 mod data_source;
 mod forward;
+mod monitoring;
 mod node;
+mod operations;
 mod project;
 mod token;
 
 use std::{sync::Arc, time::Duration};
 
+use access::Access;
 use admin::Admin;
 use component::Components;
 use data_source::DataSources;
 use forward::Peer;
+use monitoring::Monitoring;
 use node::Nodes;
 use oms_actors::{ComponentHost, LogRegistry, MetadataStore as _};
 use oms_connector::DataSource;
 use oms_core::Failure;
-use oms_meta::MetaState;
+use oms_meta::{MetaState, Scope};
 use oms_proto::{
     status_of,
     v1::{
-        admin_service_server::AdminServiceServer, component_service_server::ComponentServiceServer,
-        data_source_service_server::DataSourceServiceServer, node_service_server::NodeServiceServer,
-        project_service_server::ProjectServiceServer, token_service_server::TokenServiceServer,
+        access_service_server::AccessServiceServer, admin_service_server::AdminServiceServer,
+        component_service_server::ComponentServiceServer,
+        data_source_service_server::DataSourceServiceServer,
+        monitoring_service_server::MonitoringServiceServer, node_service_server::NodeServiceServer,
+        operations_service_server::OperationsServiceServer, project_service_server::ProjectServiceServer,
+        token_service_server::TokenServiceServer,
     },
 };
+use operations::Operations;
 use project::Projects;
 use token::Tokens;
-use tonic::{Request, Status, transport::server::Router};
+use tonic::{Request, Status, service::Routes};
 
 use crate::{
-    liveness::LivenessTable, metadata::Metadata, observer::Observer, peer::PeerChannels, secrets::Vault,
+    access::{Authentication, Principal, guard},
+    liveness::LivenessTable,
+    metadata::Metadata,
+    monitoring::Monitor,
+    observer::Observer,
+    peer::PeerChannels,
+    secrets::Vault,
     wiring::Wiring,
 };
 
 /// Largest message of the public API: spec files and statements of many objects.
-const MAX_MESSAGE: usize = 64 << 20;
+pub(crate) const MAX_MESSAGE: usize = 64 << 20;
 /// How long a change that only the leader can carry out waits for one.
 const ELECTION: Duration = Duration::from_secs(5);
 
@@ -58,9 +73,16 @@ pub(crate) struct Backend {
     pub(crate) peers: Arc<PeerChannels>,
     /// The change logs of Stores that run here.
     pub(crate) log_registry: Arc<LogRegistry>,
+    pub(crate) authentication: Arc<Authentication>,
+    pub(crate) monitor: Arc<Monitor>,
 }
 
 impl Backend {
+    /// The latest state, with the projects and data sources that the caller sees. Handlers look these up nowhere else.
+    async fn visible(&self) -> Result<Arc<MetaState>, Failure> {
+        Ok(seen_by(&Principal::current()?, self.metadata.latest().await?))
+    }
+
     /// The stored data source of this name or id.
     fn data_source(&self, state: &MetaState, id: &str) -> Result<DataSource, Failure> {
         self.wiring.data_source(state, id)
@@ -113,10 +135,17 @@ impl Backend {
     }
 }
 
-/// Adds the public services to a server.
-pub(crate) fn add_services<L>(router: Router<L>, backend: Backend) -> Router<L> {
-    router
-        .add_service(DataSourceServiceServer::new(DataSources(backend.clone())))
+/// The state without what is outside a caller's scope.
+pub(crate) fn seen_by(principal: &Principal, state: Arc<MetaState>) -> Arc<MetaState> {
+    match principal.scope() {
+        Scope::All => state,
+        scope => Arc::new(state.within(&scope)),
+    }
+}
+
+/// The public services, behind the checks of identity and role.
+pub(crate) fn services(backend: &Backend) -> axum::Router {
+    Routes::new(DataSourceServiceServer::new(DataSources(backend.clone())))
         .add_service(
             ProjectServiceServer::new(Projects(backend.clone()))
                 .max_decoding_message_size(MAX_MESSAGE)
@@ -125,7 +154,17 @@ pub(crate) fn add_services<L>(router: Router<L>, backend: Backend) -> Router<L> 
         .add_service(ComponentServiceServer::new(Components(backend.clone())))
         .add_service(NodeServiceServer::new(Nodes(backend.clone())))
         .add_service(AdminServiceServer::new(Admin(backend.clone())))
-        .add_service(TokenServiceServer::new(Tokens(backend)))
+        .add_service(TokenServiceServer::new(Tokens(backend.clone())))
+        .add_service(AccessServiceServer::new(Access(backend.clone())))
+        .add_service(MonitoringServiceServer::new(Monitoring(backend.clone())))
+        .add_service(OperationsServiceServer::new(Operations(backend.clone())))
+        .into_axum_router()
+        .route_layer(axum::middleware::from_fn_with_state(backend.clone(), guard))
+}
+
+/// What a handler answers with the outcome of its work.
+fn answer<T>(outcome: Result<T, Failure>) -> Result<tonic::Response<T>, Status> {
+    outcome.map(tonic::Response::new).map_err(status)
 }
 
 /// A failure as the caller sees it.

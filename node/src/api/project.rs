@@ -69,7 +69,7 @@ fn public(record: &ProjectRecord) -> Result<Project, Failure> {
 
 impl Projects {
     async fn get(&self, name: &str) -> Result<Project, Failure> {
-        public(find(&*self.0.metadata.latest().await?, name)?)
+        public(find(&*self.0.visible().await?, name)?)
     }
 
     async fn change(&self, name: &str, change: ChangeProject) -> Result<Response<Project>, Status> {
@@ -89,7 +89,7 @@ impl Projects {
 
     /// The present position of a project's source.
     async fn end_of_log(&self, name: &str) -> Result<String, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let source = self
             .0
             .data_source(&state, &find(&state, name)?.source_id)?
@@ -149,7 +149,7 @@ impl ProjectService for Projects {
         &self,
         request: Request<ProjectRequest>,
     ) -> Result<Response<ProjectSpec>, Status> {
-        let state = self.0.metadata.latest().await.map_err(status)?;
+        let state = self.0.visible().await.map_err(status)?;
         let record = find(&state, &request.into_inner().project).map_err(status)?;
         let source = create::capabilities(&state, &record.source_id);
         Ok(Response::new(effective_spec(&spec_of(record), &source)))
@@ -333,7 +333,7 @@ impl ProjectService for Projects {
         &self,
         _: Request<ListTemplatesRequest>,
     ) -> Result<Response<ListTemplatesResponse>, Status> {
-        let state = self.0.metadata.latest().await.map_err(status)?;
+        let state = self.0.visible().await.map_err(status)?;
         let templates = state.templates().cloned().collect();
         Ok(Response::new(ListTemplatesResponse { templates }))
     }
@@ -392,7 +392,7 @@ impl ProjectService for Projects {
         &self,
         request: Request<ProjectRequest>,
     ) -> Result<Response<ListPrecheckItemsResponse>, Status> {
-        let state = self.0.metadata.latest().await.map_err(status)?;
+        let state = self.0.visible().await.map_err(status)?;
         let record = find(&state, &request.into_inner().project).map_err(status)?;
         Ok(Response::new(ListPrecheckItemsResponse {
             items: record.precheck_items.clone(),
@@ -404,7 +404,7 @@ impl ProjectService for Projects {
         request: Request<ListObjectsRequest>,
     ) -> Result<Response<ListObjectsResponse>, Status> {
         let r = request.into_inner();
-        let state = self.0.metadata.latest().await.map_err(status)?;
+        let state = self.0.visible().await.map_err(status)?;
         let record = find(&state, &r.project).map_err(status)?;
         let objects = record
             .objects
@@ -429,7 +429,7 @@ impl ProjectService for Projects {
                 .metadata
                 .propose(MetaCommand::DecideObject(DecideObject { request: Some(r) }))
                 .await?;
-            let state = self.0.metadata.latest().await?;
+            let state = self.0.visible().await?;
             let open = [
                 ObjectState::Failed,
                 ObjectState::NotObtained,
@@ -477,7 +477,7 @@ impl ProjectService for Projects {
         &self,
         request: Request<ProjectRequest>,
     ) -> Result<Response<ListVerifiedTablesResponse>, Status> {
-        let state = self.0.metadata.latest().await.map_err(status)?;
+        let state = self.0.visible().await.map_err(status)?;
         let record = find(&state, &request.into_inner().project).map_err(status)?;
         let run = record
             .verify_run

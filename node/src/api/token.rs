@@ -12,10 +12,10 @@ use oms_proto::{
         RevokeTokenRequest, RevokeTokenResponse, Token, token_service_server::TokenService,
     },
 };
-use ring::rand::{SecureRandom as _, SystemRandom};
 use tonic::{Request, Response, Status};
 
 use super::{Backend, status};
+use crate::access::random;
 
 /// What every token begins with, so that it is recognised where it should not be.
 const PREFIX: &str = "omsnode-join";
@@ -83,14 +83,6 @@ impl Tokens {
             secret: format!("{PREFIX}.{id}.{}", secret.expose()),
         })
     }
-}
-
-fn random<const N: usize>() -> Result<[u8; N], Failure> {
-    let mut bytes = [0; N];
-    SystemRandom::new()
-        .fill(&mut bytes)
-        .map_err(|_| Failure::new(codes::api::INTERNAL, "the system gives no random numbers"))?;
-    Ok(bytes)
 }
 
 #[tonic::async_trait]

@@ -5,6 +5,7 @@ mod channels;
 mod elsewhere;
 mod heartbeat;
 mod join;
+mod link;
 mod observe;
 mod remote_log;
 mod seal;
@@ -16,8 +17,9 @@ use std::pin::Pin;
 
 use futures::Stream;
 use oms_proto::peer::{
-    HeartbeatRequest, HeartbeatResponse, JoinRequest, JoinResponse, ObserveRequest, ObserveResponse,
-    ReadChangeLogRequest, ReadChangeLogResponse, StandForElectionRequest, StandForElectionResponse,
+    HeartbeatRequest, HeartbeatResponse, JoinRequest, JoinResponse, MeasureLinkRequest, MeasureLinkResponse,
+    ObserveRequest, ObserveResponse, ReadChangeLogRequest, ReadChangeLogResponse, StandForElectionRequest,
+    StandForElectionResponse,
     peer_service_server::{PeerService, PeerServiceServer},
 };
 use tonic::{Request, Response, Status, Streaming, codec::CompressionEncoding};
@@ -26,6 +28,8 @@ use crate::api::{Backend, status};
 
 pub(crate) use channels::PeerChannels;
 pub(crate) use elsewhere::Elsewhere;
+pub(crate) use link::measure_link;
+pub(crate) use observe::observe;
 pub(crate) use seal::{JOIN_VERSION, TokenSecret, fresh_nonce};
 
 /// The service, which compresses what it sends to those who understand it.
@@ -62,7 +66,17 @@ impl PeerService for Peer {
     }
 
     async fn observe(&self, request: Request<ObserveRequest>) -> Result<Response<ObserveResponse>, Status> {
-        observe::observe(&self.0, request).await
+        Ok(Response::new(observe(&self.0, request.get_ref()).await))
+    }
+
+    async fn measure_link(
+        &self,
+        request: Request<MeasureLinkRequest>,
+    ) -> Result<Response<MeasureLinkResponse>, Status> {
+        measure_link(&self.0, request.into_inner())
+            .await
+            .map(Response::new)
+            .map_err(status)
     }
 
     type ReadChangeLogStream = Pin<Box<dyn Stream<Item = Result<ReadChangeLogResponse, Status>> + Send>>;

@@ -3,28 +3,31 @@
 use oms_actors::ComponentHost;
 use oms_core::{ComponentId, Epoch};
 use oms_proto::{
-    peer::{AppliedPosition, ObserveRequest, ObserveResponse},
+    peer::{AppliedPosition, ComponentTables, ObserveRequest, ObserveResponse},
     v1::Component,
 };
-use tonic::{Request, Response, Status};
 
 use crate::{api::Backend, observer::step_progress};
 
-pub(crate) async fn observe(
-    backend: &Backend,
-    request: Request<ObserveRequest>,
-) -> Result<Response<ObserveResponse>, Status> {
-    let wanted = request.into_inner().components;
-    let mut response = ObserveResponse::default();
+pub(crate) async fn observe(backend: &Backend, request: &ObserveRequest) -> ObserveResponse {
+    let mut response = ObserveResponse {
+        load: Some(backend.monitor.load()),
+        ..ObserveResponse::default()
+    };
     for (id, epoch) in backend.host.list() {
-        if wanted.is_empty() || wanted.contains(&id.to_string()) {
-            show(&backend.host, &id, epoch, &mut response).await;
+        if request.components.is_empty() || request.components.contains(&id.to_string()) {
+            show(&backend.host, (&id, epoch), request.with_tables, &mut response).await;
         }
     }
-    Ok(Response::new(response))
+    response
 }
 
-async fn show(host: &ComponentHost, id: &ComponentId, epoch: Epoch, into: &mut ObserveResponse) {
+async fn show(
+    host: &ComponentHost,
+    (id, epoch): (&ComponentId, Epoch),
+    with_tables: bool,
+    into: &mut ObserveResponse,
+) {
     let Some(observation) = host.observe(id).await else {
         return;
     };
@@ -32,6 +35,13 @@ async fn show(host: &ComponentHost, id: &ComponentId, epoch: Epoch, into: &mut O
         into.applied.push(AppliedPosition {
             component: id.to_string(),
             position: applied.encode(),
+        });
+    }
+    if with_tables && !observation.progress.tables.is_empty() {
+        into.tables.push(ComponentTables {
+            component: id.to_string(),
+            epoch: epoch.0,
+            tables: observation.progress.tables.to_vec(),
         });
     }
     into.components.push(Component {

@@ -68,6 +68,12 @@ impl PeerService for LogsOnly {
     ) -> Result<Response<StandForElectionResponse>, Status> {
         Err(Status::unimplemented("stand_for_election"))
     }
+    async fn measure_link(
+        &self,
+        _: Request<oms_proto::peer::MeasureLinkRequest>,
+    ) -> Result<Response<oms_proto::peer::MeasureLinkResponse>, Status> {
+        Err(Status::unimplemented("measure_link"))
+    }
     type ReadChangeLogStream = <Peer as PeerService>::ReadChangeLogStream;
     async fn read_change_log(
         &self,

@@ -106,7 +106,7 @@ impl Authority {
             .with_client_cert_verifier(callers)
             .with_single_cert(chain.clone(), key())
             .map_err(internal)?;
-        server.alpn_protocols = vec![HTTP2.to_vec()];
+        server.alpn_protocols = vec![HTTP2.to_vec(), b"http/1.1".to_vec()];
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .map_err(internal)?

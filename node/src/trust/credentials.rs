@@ -28,14 +28,23 @@ fn issue(config: &NodeConfig, client: &str, days: u32) -> Result<String, Failure
         let words = format!("{} is not the data directory of a node", dir.display());
         Failure::new(codes::cluster::RECOVERY_IMPOSSIBLE, words)
     })?;
-    let vault = Vault::open(dir, false)?;
-    let authority = Authority::new(&identity.cluster, vault.expose())?;
+    let authority = Authority::new(&identity.cluster, Vault::open(dir, false)?.expose())?;
+    Ok(client_credentials(&authority, client, DAY * days)?.0)
+}
+
+/// The text of credentials that are valid for so long from now, and their certificate as DER.
+pub(crate) fn client_credentials(
+    authority: &Authority,
+    client: &str,
+    valid: Duration,
+) -> Result<(String, Vec<u8>), Failure> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let issued = authority.client(client, now.saturating_sub(LENIENCE), now + DAY * days)?;
-    Ok([
+    let issued = authority.client(client, now.saturating_sub(LENIENCE), now + valid)?;
+    let text = [
         issued.certificate.pem(),
         issued.key.serialize_pem(),
         authority.certificate().pem(),
     ]
-    .concat())
+    .concat();
+    Ok((text, issued.certificate.der().to_vec()))
 }

@@ -24,6 +24,8 @@ const TOLD_EVERY: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug)]
 pub(crate) struct Gate {
     known_clients_only: bool,
+    /// Whether metrics and probes are for anyone all the same.
+    open_metrics: bool,
     /// When a caller was told of that wanted to be a node.
     told: Arc<Mutex<Option<Instant>>>,
 }
@@ -37,11 +39,14 @@ enum Purpose {
     Nodes,
     /// The public API.
     Clients,
+    /// Metrics and probes.
+    Metrics,
 }
 
 fn purpose(path: &str) -> Purpose {
     match path {
         "/oms.peer.v1.PeerService/Join" => Purpose::Anyone,
+        "/metrics" | "/livez" | "/readyz" => Purpose::Metrics,
         _ if path.starts_with("/grpc.health.v1.Health/") => Purpose::Anyone,
         _ if path.starts_with("/oms.peer.") || path.starts_with("/oms.raft.") => Purpose::Nodes,
         _ => Purpose::Clients,
@@ -53,8 +58,14 @@ impl Gate {
     pub(crate) fn new(known_clients_only: bool) -> Self {
         Self {
             known_clients_only,
+            open_metrics: false,
             told: Arc::default(),
         }
+    }
+
+    /// The same, which gives metrics and probes to anyone if `open_metrics`.
+    pub(crate) fn opening_metrics(self, open_metrics: bool) -> Self {
+        Self { open_metrics, ..self }
     }
 
     /// Says in the log who wanted to be a node: its own log may not know why it is left alone.
@@ -84,11 +95,14 @@ impl Gate {
                 codes::cluster::NOT_A_NODE,
                 "the caller did not prove that it is a node of this cluster",
             )),
-            (Purpose::Clients, Caller::Stranger) if self.known_clients_only => Err(Failure::new(
-                codes::api::UNKNOWN_CLIENT,
-                "this node answers clients on other machines only if they have credentials",
-            )),
-            (Purpose::Clients, _) => Ok(()),
+            (Purpose::Metrics, _) if self.open_metrics => Ok(()),
+            (Purpose::Clients | Purpose::Metrics, Caller::Stranger) if self.known_clients_only => {
+                Err(Failure::new(
+                    codes::api::UNKNOWN_CLIENT,
+                    "this node answers clients on other machines only if they have credentials",
+                ))
+            }
+            (Purpose::Clients | Purpose::Metrics, _) => Ok(()),
         }
     }
 }
@@ -131,7 +145,11 @@ where
             Ok(()) => Either::Right(self.services.call(request)),
             Err(failure) => {
                 self.gate.tell(path, opened);
-                Either::Left(ready(Ok(status(failure).into_http())))
+                let response = match crate::http::is_grpc(request.headers()) {
+                    true => status(failure).into_http(),
+                    false => crate::http::refusal(&failure).map(Body::new),
+                };
+                Either::Left(ready(Ok(response)))
             }
         }
     }
@@ -165,6 +183,19 @@ mod tests {
         }
         assert_eq!(allowed(true, Caller::Stranger), [JOIN, HEALTH]);
         assert_eq!(allowed(false, Caller::Stranger), [JOIN, LIST, HEALTH]);
+    }
+
+    #[test]
+    fn other_machines_get_metrics_only_if_told() {
+        let (closed, open) = (Gate::new(true), Gate::new(true).opening_metrics(true));
+        assert!(
+            closed.check("/metrics", Caller::Neighbour).is_ok()
+                && closed.check("/metrics", Caller::Stranger).is_err()
+        );
+        assert!(
+            open.check("/readyz", Caller::Stranger).is_ok()
+                && open.check("/api/v2", Caller::Stranger).is_err()
+        );
     }
 
     #[test]

@@ -36,13 +36,29 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct Connection {
     stream: Either<TcpStream, TlsStream<TcpStream>>,
     caller: Caller,
+    certificate: Option<[u8; 32]>,
 }
 
 /// Who opened a connection, and from where.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Opened {
     pub(super) by: Caller,
-    pub(super) from: Option<SocketAddr>,
+    pub(crate) from: Option<SocketAddr>,
+    /// SHA-256 of the certificate whose key it has proven to have.
+    pub(crate) certificate: Option<[u8; 32]>,
+    local: Option<SocketAddr>,
+}
+
+impl Opened {
+    /// Whether it is a node of this cluster.
+    pub(crate) fn is_node(&self) -> bool {
+        self.by == Caller::Node
+    }
+
+    /// Whether it is on this machine, whatever it has shown.
+    pub(crate) fn is_local(&self) -> bool {
+        Caller::uncertified(self.local, self.from, true) == Caller::Neighbour
+    }
 }
 
 /// Accepts connections under TLS and in plain text at one port.
@@ -106,12 +122,14 @@ impl Incoming {
             return Ok(Connection {
                 stream: Either::Left(stream),
                 caller: uncertified,
+                certificate: None,
             });
         }
         let stream = TlsAcceptor::from(self.tls.clone()).accept(stream).await?;
         let shown = stream.get_ref().1.peer_certificates().and_then(|c| c.first());
         Ok(Connection {
             caller: shown.and_then(Caller::certified).unwrap_or(uncertified),
+            certificate: shown.and_then(|shown| crate::access::digest(shown).try_into().ok()),
             stream: Either::Right(stream),
         })
     }
@@ -128,6 +146,8 @@ impl Connected for Connection {
         Opened {
             by: self.caller,
             from: stream.peer_addr().ok(),
+            certificate: self.certificate,
+            local: stream.local_addr().ok(),
         }
     }
 }

@@ -15,6 +15,7 @@ mod tests;
 pub(crate) use authority::{Authority, NodeTls};
 pub(crate) use caller::Caller;
 pub(crate) use connect::{Foreign, NodeConnect, TLS_LEVEL, all_can};
+pub(crate) use credentials::client_credentials;
 pub use credentials::issue_credentials;
 pub(crate) use gate::Gate;
-pub(crate) use incoming::{Connection, Incoming};
+pub(crate) use incoming::{Connection, Incoming, Opened};

@@ -1,19 +1,24 @@
 //! Logs and traces of the daemon.
 
 mod one_line;
+mod traces;
 
 use std::{fs::File, io::IsTerminal as _, path::PathBuf, sync::Arc};
 
+use oms_types::TRACES;
 use opentelemetry::trace::TracerProvider as _;
-use opentelemetry_otlp::WithExportConfig as _;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use thiserror::Error;
 use tracing_subscriber::{
-    EnvFilter, Layer, Registry, fmt::writer::BoxMakeWriter, layer::SubscriberExt as _,
+    EnvFilter, Layer, Registry,
+    filter::{LevelFilter, Targets},
+    fmt::writer::BoxMakeWriter,
+    layer::SubscriberExt as _,
     util::SubscriberInitExt as _,
 };
 
 use crate::one_line::OneLine;
+pub use crate::traces::{TRACEPARENT, continue_trace, traceparent};
 
 /// Why telemetry could not be set up.
 #[derive(Debug, Error)]
@@ -43,6 +48,8 @@ pub struct Options {
     pub file: Option<PathBuf>,
     /// OTLP collector for traces; empty: none.
     pub otlp_endpoint: String,
+    /// Share of the calls, chunks and apply batches that are traced.
+    pub trace_percent: u32,
     /// Attribute of exported traces.
     pub node: String,
 }
@@ -95,23 +102,16 @@ pub fn start(options: &Options) -> Result<Guard, TelemetryError> {
     let traces = if options.otlp_endpoint.is_empty() {
         None
     } else {
-        let bad = |e: String| TelemetryError::Exporter(options.otlp_endpoint.clone(), e);
-        let exporter = opentelemetry_otlp::SpanExporter::builder()
-            .with_tonic()
-            .with_endpoint(&options.otlp_endpoint)
-            .build()
-            .map_err(|e| bad(e.to_string()))?;
-        let resource = opentelemetry_sdk::Resource::builder()
-            .with_service_name("omsnode")
-            .with_attribute(opentelemetry::KeyValue::new("oms.node", options.node.clone()))
-            .build();
-        let provider = SdkTracerProvider::builder()
-            .with_batch_exporter(exporter)
-            .with_resource(resource)
-            .build();
+        let provider = traces::provider(options)?;
         let tracer = provider.tracer("omsnode");
         guard.provider = Some(provider);
-        Some(tracing_opentelemetry::layer().with_tracer(tracer))
+        // The spans of libraries would include those of the export itself.
+        let ours = Targets::new().with_target(TRACES, LevelFilter::TRACE);
+        Some(
+            tracing_opentelemetry::layer()
+                .with_tracer(tracer)
+                .with_filter(ours),
+        )
     };
     Registry::default()
         .with(lines)

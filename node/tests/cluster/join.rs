@@ -159,11 +159,15 @@ async fn an_interrupted_join_goes_on_as_the_same_node() {
     identity["cluster"] = "".into();
     identity["node"] = 0.into();
     std::fs::write(&path, identity.to_string()).unwrap();
-    std::fs::remove_file(dir.path().join("secret.key")).unwrap();
+    for file in ["secret.key", "local.token"] {
+        std::fs::remove_file(dir.path().join(file)).unwrap();
+    }
     let deadline = tokio::time::Instant::now() + PATIENCE;
-    while dir.path().join("meta").exists() {
-        let _ = std::fs::remove_dir_all(dir.path().join("meta"));
-        assert!(tokio::time::Instant::now() < deadline);
+    for made in ["meta", "history", "logs"].map(|name| dir.path().join(name)) {
+        while made.exists() {
+            let _ = std::fs::remove_dir_all(&made);
+            assert!(tokio::time::Instant::now() < deadline);
+        }
     }
 
     let Err(unfinished) = launch(config(dir.path()), None).await else {

@@ -12,3 +12,6 @@ pub use component::{ComponentKind, StepKind};
 pub use epoch::{ClaimNumber, Epoch};
 pub use error_code::{Disposition, ErrorCode, catalogue, codes};
 pub use id::{ComponentId, DataSourceId, IdError, NodeId, ProjectId};
+
+/// The target of the spans that are exported as traces. They have the level TRACE, so logs leave them out.
+pub const TRACES: &str = "oms_traces";

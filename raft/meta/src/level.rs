@@ -115,7 +115,9 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         {
             7
         }
-        Body::StartRecopy(_) | Body::ReportRecopy(_) | Body::ReportBlocker(_) => 7,
+        Body::StartRecopy(_) | Body::ReportRecopy(_) | Body::ReportBlocker(_) | Body::ChangeOperations(_) => {
+            7
+        }
         Body::StartSwitchover(c) if c.moves_programs || c.move_accounts => 7,
         Body::ReportSwitchover(c) if reports_programs(c) => 7,
         Body::StartSwitchover(c) if c.way_back.is_some() => 6,

@@ -17,6 +17,7 @@ mod leadership;
 mod level;
 mod node;
 mod object;
+mod operations;
 mod overlap;
 mod project;
 mod recopy;
@@ -37,9 +38,12 @@ mod view;
 mod voters;
 
 pub use capabilities::{RECORDS_CAPABILITIES, capabilities_of};
-pub use command::{MetaCommand, command};
+pub use command::{MetaCommand, command, command_of};
 pub use leadership::{Followers, Handover, LeadershipPolicy, Tenure, successor};
 pub use level::{FEATURE_LEVEL, chooses_rows_or_columns, level_of};
+pub use operations::{
+    AlertThresholds, DEFAULT_DEPARTMENT, OPERATIONS_LEVEL, Parameter, RESULT_UNKNOWN, Scope, operation,
+};
 pub use recopy::combined_recopy;
 pub use schedule::{SchedulePolicy, schedule};
 pub use setting::{FOLLOWS_LATE, SETTINGS, SettingEffect};

@@ -9,6 +9,7 @@ use oms_proto::{
 use oms_types::{ComponentKind, codes};
 
 use crate::{
+    Parameter,
     changes::is_under_way,
     state::{MetaState, Outcome, project_id, refuse},
     steps_of, stops,
@@ -47,9 +48,33 @@ impl MetaState {
         if let Some(refusal) = self.unfit_reverse(record).or_else(|| self.overlap(record)) {
             return Err(refusal);
         }
+        let (owner, most) = (
+            record.public.as_ref().map_or("", |p| &p.owner),
+            self.parameter(Parameter::ProjectsPerUser),
+        );
+        let owned = self
+            .projects()
+            .flat_map(|r| &r.public)
+            .filter(|p| p.owner == owner && p.reverse_of.is_empty())
+            .count();
+        let forward = record
+            .public
+            .as_ref()
+            .and_then(|p| self.projects.get(&p.reverse_of)?.public.as_ref());
+        let forward = forward.map(|p| (p.owner.clone(), p.department.clone()));
+        if most > 0 && !owner.is_empty() && forward.is_none() && owned as u64 >= most {
+            return refuse(
+                codes::api::QUOTA,
+                format!("user {owner:?} owns as many projects as quota.projects_per_user allows: {most}"),
+            );
+        }
         let mut record = record.clone();
         record.components.clear();
         if let Some(p) = record.public.as_mut() {
+            // It stays theirs when the forward project is deleted.
+            if let Some(forward) = forward {
+                (p.owner, p.department) = forward;
+            }
             p.steps = p.spec.as_ref().map(steps_of).unwrap_or_default();
             p.state = ProjectState::Init as i32;
             p.version = 1;

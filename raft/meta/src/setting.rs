@@ -33,6 +33,7 @@ pub enum SettingEffect {
 /// Every option that may change, by the path of its field in the spec.
 pub const SETTINGS: &[(&str, SettingEffect)] = &[
     ("name", SettingEffect::AtOnce),
+    ("alert_level", SettingEffect::AtOnce),
     ("full.max_rows_per_second", SettingEffect::AtOnce),
     ("full.max_bytes_per_second", SettingEffect::AtOnce),
     ("full.max_replica_lag_seconds", SettingEffect::AtOnce),

@@ -15,6 +15,7 @@ use crate::{
     VERSION,
     level::{FEATURE_LEVEL, level_of},
     node::is_removed,
+    operations::Operations,
 };
 
 /// Why bytes are not a snapshot.
@@ -52,6 +53,7 @@ pub struct MetaState {
     pub(crate) last_node_id: u64,
     pub(crate) preferred_regions: Arc<[String]>,
     pub(crate) templates: Arc<BTreeMap<String, Template>>,
+    pub(crate) operations: Operations,
 }
 
 impl MetaState {
@@ -126,7 +128,11 @@ impl MetaState {
             Some(Body::CreateToken(c)) => self.create_token(now, c),
             Some(Body::RevokeToken(c)) => self.revoke_token(now, &c.id),
             Some(Body::SetPreferredRegions(c)) => self.set_preferred_regions(&c.regions),
+            Some(Body::ChangeOperations(c)) => self.change_operations(now, c),
         };
+        if let (Ok(_), Some(body)) = (&outcome, &command.body) {
+            self.follow_tickets(now, &command.user, body);
+        }
         match outcome {
             Ok(object_version) => Reply {
                 version: VERSION,
@@ -148,6 +154,7 @@ impl MetaState {
             last_node_id: self.last_node_id,
             preferred_regions: self.preferred_regions.to_vec(),
             templates: self.templates().cloned().collect(),
+            operations: self.operations.snapshot(),
         }
         .encode_to_vec()
     }
@@ -182,6 +189,7 @@ impl MetaState {
             last_node_id: state.last_node_id.max(highest),
             preferred_regions: state.preferred_regions.into(),
             templates: Arc::new(state.templates.into_iter().map(|t| (t.name.clone(), t)).collect()),
+            operations: Operations::restore(state.operations.unwrap_or_default()),
         })
     }
 

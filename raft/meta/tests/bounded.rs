@@ -6,9 +6,12 @@ use made::{Cluster, admit, record, token};
 use oms_proto::{
     meta::{
         DeleteDataSource, DeleteProject, ProjectChange, RemoveNode, RevokeToken, SetPrecheckItems,
-        SetVerifiedTables, UpsertObjects, command::Body,
+        SetVerifiedTables, UpsertObjects, change_operations::Change, command::Body,
     },
-    v1::{ObjectKind, PrecheckItem, ProjectState, SchemaObject, VerifiedTable},
+    v1::{
+        ObjectKind, ParameterValue, PrecheckItem, ProjectState, SchemaObject, SetParametersRequest,
+        VerifiedTable,
+    },
 };
 
 /// A project's whole life, with everything that its components write down about it.
@@ -80,6 +83,15 @@ fn what_is_gone_takes_no_room() {
     let mut c = Cluster::of("r", "z");
     c.join("r", "z2");
     c.join("r", "z3");
+    // Tickets stay for their retention.
+    let values = vec![ParameterValue {
+        name: "retention.ticket_days".into(),
+        value: Some(7),
+    }];
+    c.propose(oms_meta::operation(Change::SetParameters(SetParametersRequest {
+        values,
+    })))
+    .unwrap();
     let (mut day, mut largest) = (0, Vec::new());
     for hour in 0..HOURS {
         c.now += 3_600_000;

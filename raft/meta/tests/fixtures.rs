@@ -43,6 +43,8 @@ fn data_source() -> DataSourceRecord {
     DataSourceRecord {
         capabilities: None,
         public: Some(v1::DataSource {
+            owner: String::new(),
+            department: String::new(),
             id: "e_1".into(),
             name: "shop".into(),
             connection: Some(v1::Connection {
@@ -235,6 +237,8 @@ fn project() -> ProjectRecord {
         stops: None,
         recopy: None,
         public: Some(v1::Project {
+            owner: String::new(),
+            department: String::new(),
             safe_mode_until: String::new(),
             interventions: Vec::new(),
             id: "p_1".into(),
@@ -720,6 +724,10 @@ fn commands() -> Vec<(&'static str, command::Body)> {
             }),
         ),
         (
+            "change_operations",
+            oms_meta::operation(change_operations::Change::ResolveAlert(4)),
+        ),
+        (
             "report_blocker",
             B::ReportBlocker(ReportBlocker {
                 project: "p_1".into(),
@@ -763,7 +771,7 @@ fn shape(name: &str) -> u32 {
         | "decide_ddl"
         | "set_followed_tables" => 4,
         "start_switchover" | "decide_switchover" | "advance_switchover" | "report_switchover" => 5,
-        "start_recopy" | "report_recopy" | "report_blocker" => 7,
+        "start_recopy" | "report_recopy" | "report_blocker" | "change_operations" => 7,
         _ => 2,
     }
 }
@@ -774,6 +782,7 @@ fn every_kind_of_command_reads_as_it_was_written() {
     for (name, body) in &samples {
         let command = Command {
             version: 1,
+            user: String::new(),
             now_ms: 1_234_567,
             body: Some(body.clone()),
         };
@@ -785,7 +794,11 @@ fn every_kind_of_command_reads_as_it_was_written() {
     }
     // None is missing: the contract itself says which there are.
     let files = prost_types::FileDescriptorSet::decode(oms_proto::DESCRIPTORS).unwrap();
-    let file = files.file.iter().find(|f| f.package() == "oms.meta.v1").unwrap();
+    let file = files
+        .file
+        .iter()
+        .find(|f| f.name() == "oms/meta/v1/meta.proto")
+        .unwrap();
     let message = file.message_type.iter().find(|m| m.name() == "Command").unwrap();
     let kinds: BTreeSet<&str> = message
         .field
@@ -844,6 +857,7 @@ fn a_project_that_chooses_rows_needs_level_4_and_reads_as_it_was_written() {
     assert_eq!(level_of(&body), 4);
     let command = Command {
         version: 1,
+        user: String::new(),
         now_ms: 1_234_567,
         body: Some(body),
     };
@@ -996,6 +1010,7 @@ fn a_project_that_merges_tables_needs_level_4_and_reads_as_it_was_written() {
     assert_eq!(level_of(&body), 4);
     let command = Command {
         version: 1,
+        user: String::new(),
         now_ms: 1_234_567,
         body: Some(body),
     };
@@ -1173,6 +1188,7 @@ fn later_shapes_read_as_they_were_written() {
         assert_eq!(level_of(&body), level, "{name}");
         let command = Command {
             version: 1,
+            user: String::new(),
             now_ms: 1_234_567,
             body: Some(body),
         };
@@ -1197,6 +1213,7 @@ fn a_reverse_project_needs_level_5_and_reads_as_it_was_written() {
     assert_eq!(level_of(&body), 5);
     let command = Command {
         version: 1,
+        user: String::new(),
         now_ms: 1_234_567,
         body: Some(body),
     };
@@ -1239,6 +1256,7 @@ fn comparing_where_changes_are_lost_and_verifying_again_need_level_6() {
     let body = set(&spec);
     let command = Command {
         version: 1,
+        user: String::new(),
         now_ms: 1_234_567,
         body: Some(body),
     };
@@ -1282,6 +1300,7 @@ fn a_start_time_and_a_shared_log_need_level_6_and_read_as_they_were_written() {
         assert_eq!(level_of(&body), 6, "{name}");
         let command = Command {
             version: 1,
+            user: String::new(),
             now_ms: 1_234_567,
             body: Some(body),
         };
@@ -1290,6 +1309,86 @@ fn a_start_time_and_a_shared_log_need_level_6_and_read_as_they_were_written() {
         assert_eq!(read, command, "{name}");
         assert_eq!(read.encode_to_vec(), bytes, "{name}");
     }
+}
+
+#[test]
+fn users_alerts_and_audit_need_level_7_and_read_as_they_were_written() {
+    let user = UserRecord {
+        public: Some(v1::User {
+            name: "ann".into(),
+            role: v1::Role::Root as i32,
+            department: "sales".into(),
+            ..Default::default()
+        }),
+        password_hash: "$argon2id$".into(),
+        failed_logins: 2,
+    };
+    let body = oms_meta::operation(change_operations::Change::CreateUser(user.clone()));
+    assert_eq!(level_of(&body), 7);
+    let command = Command {
+        version: 1,
+        now_ms: 1_234_567,
+        user: "bob".into(),
+        body: Some(body),
+    };
+    assert_eq!(
+        Command::decode(bytes("create_user", 7, &command.encode_to_vec()).as_slice()).unwrap(),
+        command
+    );
+
+    let operations = OperationsState {
+        users: vec![user],
+        departments: vec!["sales".into()],
+        api_keys: vec![ApiKeyRecord {
+            public: Some(v1::ApiKey {
+                id: "k".into(),
+                user: "ann".into(),
+                ..Default::default()
+            }),
+            digest: vec![1, 2],
+        }],
+        parameters: vec![v1::ParameterValue {
+            name: "login.attempts".into(),
+            value: Some(3),
+        }],
+        audit: vec![v1::AuditEntry {
+            id: "a".into(),
+            call: "StartProject".into(),
+            ..Default::default()
+        }],
+        alerts: vec![AlertRecord {
+            public: Some(v1::Alert {
+                id: 4,
+                ..Default::default()
+            }),
+            key: "oms_host_down/node 2".into(),
+        }],
+        tickets: vec![v1::Ticket {
+            id: 5,
+            ..Default::default()
+        }],
+        alert_channels: vec![AlertChannelRecord {
+            public: Some(v1::AlertChannel {
+                name: "c".into(),
+                ..Default::default()
+            }),
+            sealed_url: vec![3],
+            sealed_secret: vec![4],
+        }],
+        last_alert_id: 4,
+        last_ticket_id: 5,
+        labels: vec!["night".into()],
+    };
+    let state = State {
+        version: 1,
+        nodes: vec![node()],
+        last_node_id: 7,
+        operations: Some(operations),
+        ..Default::default()
+    };
+    let bytes = bytes("state_operations", 7, &state.encode_to_vec());
+    assert_eq!(State::decode(bytes.as_slice()).unwrap(), state);
+    assert_eq!(MetaState::restore(&bytes).unwrap().snapshot(), bytes);
 }
 
 #[test]
@@ -1303,6 +1402,7 @@ fn a_snapshot_reads_as_it_was_written() {
         last_node_id: 7,
         preferred_regions: vec!["east".into(), "west".into()],
         templates: Vec::new(),
+        operations: None,
     };
     // With templates, and with statements that were decided about.
     let mut newer = State {

@@ -8,6 +8,7 @@ mod life_cycle;
 mod made;
 mod membership;
 mod objects;
+mod operations;
 mod recovery;
 mod reverse;
 mod scheduling;

@@ -276,6 +276,7 @@ fn commands_of_the_future_are_refused_by_everybody() {
     let before = c.state.clone();
     let reply = c.state.apply(&Command {
         version: 1,
+        user: String::new(),
         now_ms: 1,
         body: None,
     });

@@ -3,11 +3,12 @@
 use std::sync::atomic::Ordering;
 
 use oms_core::{
-    ChunkEnds, ChunkRange, ChunkReceipt, ColumnType, ExistingRows, Failure, KeyOrder, TablePair,
+    ChunkEnds, ChunkRange, ChunkReceipt, ColumnType, ExistingRows, Failure, KeyOrder, TRACES, TablePair,
     WriteOutcome, codes,
 };
 
 use tokio::time::Instant;
+use tracing::Instrument as _;
 
 use super::{
     ChunkPlan, ExistingPolicy,
@@ -48,7 +49,12 @@ impl Pass {
         retries.reset();
         loop {
             self.back_pressure.released().await;
-            match self.copy_range(table, pair, number, &range, connections).await {
+            let span = self.span(pair, number);
+            match self
+                .copy_range(table, pair, number, &range, connections)
+                .instrument(span)
+                .await
+            {
                 Ok(copied) => return self.note(table, pair, &range, &copied).await,
                 Err(failure) => {
                     connections.drop_all();
@@ -56,6 +62,11 @@ impl Pass {
                 }
             }
         }
+    }
+
+    /// A trace of its own for a chunk.
+    pub(super) fn span(&self, pair: &TablePair, number: u64) -> tracing::Span {
+        tracing::trace_span!(target: TRACES, parent: None, "chunk", component = %self.component, table = %pair.source.name, number)
     }
 
     /// Waits before a repetition, unless the failure stands or ends the pass.
@@ -97,7 +108,11 @@ impl Pass {
             let (most, _) = self.tuning.borrow().bound_chunk(rows, u64::MAX);
             let rows = rows.min(most);
             let reader = connections.reader(self).await?;
-            let end = ends.next(reader.as_mut(), &pair.source, after, rows).await?;
+            let end = self
+                .progress
+                .reading
+                .during(ends.next(reader.as_mut(), &pair.source, after, rows))
+                .await?;
             taken = plan.advance(end);
         }
         if plan.is_empty() {
@@ -150,10 +165,11 @@ impl Pass {
             ExistingPolicy::Ignore => ExistingRows::Ignore,
         };
         let (reader, writer) = connections.both(self).await?;
-        reader
-            .read_chunk(pair.source.clone(), range, KeyOrder::Any)
+        let (reading, writing) = (&self.progress.reading, &self.progress.writing);
+        reading
+            .during(reader.read_chunk(pair.source.clone(), range, KeyOrder::Any))
             .await?;
-        let mut batch = reader.next_batch(self.config.batch_bytes).await?;
+        let mut batch = reading.during(reader.next_batch(self.config.batch_bytes)).await?;
         let mut copied = Copied {
             rows: 0,
             bytes: 0,
@@ -163,8 +179,8 @@ impl Pass {
         if let Some(rows) = &batch {
             self.throttle.pass(rows.rows.len() as u64, rows.bytes).await;
         }
-        writer
-            .begin(u32::try_from(table).unwrap_or(u32::MAX), existing)
+        writing
+            .during(writer.begin(u32::try_from(table).unwrap_or(u32::MAX), existing))
             .await?;
         let mut large = false;
         while let Some(rows) = batch.take() {
@@ -175,16 +191,19 @@ impl Pass {
             let write = async {
                 // A large row is gone before its room is given back.
                 let rows = rows;
-                let written = writer.write(&rows.rows).await;
+                let written = writing.during(writer.write(&rows.rows)).await;
                 self.load.wrote(count, bytes, begun.elapsed());
                 written
             };
             let (written, next) = if alone {
                 let written = write.await?;
-                (Ok(written), reader.next_batch(self.config.batch_bytes).await)
+                (
+                    Ok(written),
+                    reading.during(reader.next_batch(self.config.batch_bytes)).await,
+                )
             } else {
                 // The next rows are read while these are written.
-                tokio::join!(write, reader.next_batch(self.config.batch_bytes))
+                tokio::join!(write, reading.during(reader.next_batch(self.config.batch_bytes)))
             };
             let WriteOutcome { kept, .. } = written?;
             copied.rows += count;
@@ -203,7 +222,7 @@ impl Pass {
             bytes: copied.bytes,
             snapshot: None,
         };
-        writer.commit(&receipt).await?;
+        writing.during(writer.commit(&receipt)).await?;
         if large {
             // Connections keep buffers of the size of what went through them.
             connections.drop_all();

@@ -6,6 +6,7 @@ use oms_core::{
 };
 
 use tokio::time::Instant;
+use tracing::Instrument as _;
 
 use super::{
     TableState,
@@ -124,7 +125,12 @@ impl Pass {
         let mut number = 0;
         loop {
             let reader = connections.reader(self).await?;
-            let batch = match next_batch(&mut **reader, self.config.batch_bytes).await {
+            let batch = match self
+                .progress
+                .reading
+                .during(next_batch(&mut **reader, self.config.batch_bytes))
+                .await
+            {
                 Ok(batch) => batch,
                 Err(failure) => {
                     connections.drop_reader();
@@ -140,7 +146,11 @@ impl Pass {
                 self.back_pressure.released().await;
                 let (_, writer) = connections.both(self).await?;
                 let begun = Instant::now();
-                match write(&mut **writer, table, &batch, &receipt).await {
+                let writing = self
+                    .progress
+                    .writing
+                    .during(write(&mut **writer, table, &batch, &receipt));
+                match writing.instrument(self.span(pair, number)).await {
                     Ok(()) => {
                         self.load.wrote(receipt.rows, receipt.bytes, begun.elapsed());
                         break;

@@ -165,6 +165,7 @@ impl Importer {
             work.group(&group.tables);
         }
         let pass = Arc::new(Pass {
+            component: self.token.component.clone(),
             groups,
             source: self.source.clone(),
             sink: self.sink.clone(),

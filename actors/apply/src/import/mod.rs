@@ -20,7 +20,7 @@ mod worker_pool;
 pub use config::{ExistingPolicy, ImportConfig, RetryPolicy};
 pub use importer::{ImportEnd, Importer};
 pub use plan::ChunkPlan;
-pub use progress::{ImportProgress, TableProgress, TableState};
+pub use progress::{ImportProgress, TableProgress, TableState, Waiting};
 pub use report::{ConflictedChunk, ImportReport, TableReport};
 pub use throttle::TokenBucket;
 pub use tuning::{ImportTuning, Workers};

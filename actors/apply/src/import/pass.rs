@@ -2,7 +2,9 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use oms_core::{ChunkWriter, Claim, Counters, Failure, Sink, SnapshotReader, Source, TablePair, codes};
+use oms_core::{
+    ChunkWriter, Claim, ComponentId, Counters, Failure, Sink, SnapshotReader, Source, TablePair, codes,
+};
 use tokio::sync::{Semaphore, watch};
 
 use super::{
@@ -12,6 +14,7 @@ use super::{
 
 /// What the workers of a pass share.
 pub(super) struct Pass {
+    pub(super) component: ComponentId,
     pub(super) source: Arc<dyn Source>,
     pub(super) sink: Arc<dyn Sink>,
     pub(super) claim: Arc<dyn Claim>,

@@ -40,6 +40,34 @@ pub struct TableProgress {
 pub struct ImportProgress {
     tables: Vec<Gauges>,
     retrying: Mutex<Option<(ErrorCode, String)>>,
+    /// Calls that wait for the source.
+    pub reading: Waiting,
+    /// Calls that wait for the destination.
+    pub writing: Waiting,
+}
+
+/// How many calls to one database are under way.
+#[derive(Debug, Default)]
+pub struct Waiting(AtomicU64);
+
+impl Waiting {
+    /// How many now.
+    pub fn now(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Counts a call until it ends or is dropped.
+    pub(super) async fn during<T>(&self, call: impl Future<Output = T>) -> T {
+        struct Counted<'a>(&'a AtomicU64);
+        impl Drop for Counted<'_> {
+            fn drop(&mut self) {
+                self.0.fetch_sub(1, Ordering::Relaxed);
+            }
+        }
+        self.0.fetch_add(1, Ordering::Relaxed);
+        let _counted = Counted(&self.0);
+        call.await
+    }
 }
 
 #[derive(Debug)]
@@ -63,6 +91,8 @@ impl ImportProgress {
         Self {
             tables: tables.iter().map(gauges).collect(),
             retrying: Mutex::default(),
+            reading: Waiting::default(),
+            writing: Waiting::default(),
         }
     }
 

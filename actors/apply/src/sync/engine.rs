@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ApplyProgress, DdlHandler, EventSource, FailureMemory, SyncConfig, SyncPlan,
+    ApplyProgress, ApplyStatistics, DdlHandler, EventSource, FailureMemory, SyncConfig, SyncPlan,
     intake::Intake,
     running::{Environment, Halt, Running},
     window::Window,
@@ -55,6 +55,7 @@ pub struct Synchronizer {
     plan: SyncPlan,
     config: SyncConfig,
     counters: Arc<Counters>,
+    statistics: Arc<ApplyStatistics>,
     progress: Arc<watch::Sender<ApplyProgress>>,
     definitions: Option<Arc<dyn DdlHandler>>,
     failure_memory: FailureMemory,
@@ -76,6 +77,7 @@ impl Synchronizer {
             plan,
             config,
             counters: Arc::default(),
+            statistics: Arc::default(),
             progress: Arc::new(watch::Sender::new(ApplyProgress::default())),
             definitions: None,
             failure_memory: FailureMemory::default(),
@@ -98,6 +100,12 @@ impl Synchronizer {
         }
     }
 
+    /// The same, which counts its changes there.
+    #[must_use]
+    pub fn counting(self, statistics: Arc<ApplyStatistics>) -> Self {
+        Self { statistics, ..self }
+    }
+
     /// An engine for another plan that goes on with the same counters, progress and handler.
     #[must_use]
     pub fn succeeded_by(&self, plan: SyncPlan) -> Self {
@@ -105,6 +113,7 @@ impl Synchronizer {
             plan,
             config: self.config.clone(),
             counters: self.counters.clone(),
+            statistics: self.statistics.clone(),
             progress: self.progress.clone(),
             definitions: self.definitions.clone(),
             failure_memory: self.failure_memory.clone(),
@@ -146,6 +155,7 @@ impl Synchronizer {
             plan: &self.plan,
             config: &self.config,
             counters: &self.counters,
+            statistics: &self.statistics,
             progress: &self.progress,
             cancel,
             failure_memory: &self.failure_memory,

@@ -2,14 +2,18 @@
 
 use std::{sync::Arc, time::Duration};
 
-use oms_core::{AppliedSet, Applier, Failure, LaneState, Position, RowOp, Watermark};
+use oms_core::{AppliedSet, Applier, Failure, LaneState, Position, RowOp, TRACES, Watermark};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
+use tracing::{Instrument as _, Span, field::Empty};
 
-use super::{MemoryGauge, SyncConfig, batch_size::BatchSize, pace::Effort, permits::Permits, reason::Reason};
+use super::{
+    MemoryGauge, SyncConfig, batch_size::BatchSize, pace::Effort, permits::Permits, reason::Reason,
+    statistics::Tally,
+};
 
 /// Up to so many rows a batch is offered to the destination as a whole.
 const AT_ONCE_ROWS: usize = 64;
@@ -118,6 +122,7 @@ pub(super) struct Lane {
     pub(super) config: SyncConfig,
     pub(super) size: BatchSize,
     pub(super) permits: Arc<Permits>,
+    pub(super) tally: Tally,
     /// In strict order: the last transaction that any lane has committed.
     pub(super) turn: Option<Arc<watch::Sender<u64>>>,
 }
@@ -159,9 +164,15 @@ impl Lane {
                 return;
             }
             let done = match work {
-                LaneWork::Apply(first) => self.apply(first).await.map(|later| next = later),
+                LaneWork::Apply(first) => {
+                    let span = self.span();
+                    self.apply(first).instrument(span).await.map(|later| next = later)
+                }
                 LaneWork::Mark { timed } => self.mark(timed).await,
-                LaneWork::Stream { number, parts } => self.stream(number, parts).await,
+                LaneWork::Stream { number, parts } => {
+                    let span = self.span();
+                    self.stream(number, parts).instrument(span).await
+                }
             };
             match done {
                 Ok(()) => {}
@@ -176,6 +187,12 @@ impl Lane {
                 }
             }
         }
+    }
+
+    /// A trace of its own: that of the step would last for weeks.
+    fn span(&self) -> Span {
+        let component = self.tally.statistics.component.as_str();
+        tracing::trace_span!(target: TRACES, parent: None, "apply", component, lane = self.number, rows = Empty, bytes = Empty)
     }
 
     /// One destination transaction of one or more source transactions. Gives back the work it took
@@ -200,6 +217,7 @@ impl Lane {
             let (ops, bytes, what) = self.gather(&mut batch);
             if !ops.is_empty() {
                 batch.rows += ops.len();
+                self.tally.add(&ops);
                 if !open && self.may_go_at_once(&batch) {
                     let tried = self.try_at_once(&ops, &batch.numbers).await;
                     committed = tried.map_err(|leave| leave.explained(what.clone()))?;
@@ -441,6 +459,7 @@ impl Lane {
             match part {
                 Some(StreamPart::Rows(ops, bytes)) => {
                     rows += ops.len() as u64;
+                    self.tally.add(&ops);
                     total += bytes as u64;
                     let written = self.guarded(Step::Write(&ops)).await;
                     drop(ops);
@@ -453,6 +472,7 @@ impl Lane {
                     return Ok(());
                 }
                 Some(StreamPart::Abort) => {
+                    self.tally.roll_back();
                     self.applier.rollback().await?;
                     let _ = self.reports.send(LaneReport::Aborted).await;
                     return Ok(());
@@ -493,6 +513,8 @@ impl Lane {
         bytes: u64,
         effort: Option<Effort>,
     ) {
+        self.tally.commit();
+        Span::current().record("rows", rows).record("bytes", bytes);
         let report = LaneReport::Committed {
             lane: self.number,
             numbers,

@@ -17,6 +17,8 @@ pub struct ApplyProgress {
     pub transactions_in_flight: usize,
     /// How many lanes are given work.
     pub lanes: usize,
+    /// How many have rows that are not committed.
+    pub busy_lanes: usize,
     /// Bytes of rows in memory.
     pub bytes_in_memory: usize,
     /// The most bytes of rows that were in memory at any time of the run.

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, future::Future, sync::Arc, time::Duration};
 
-use oms_core::{AppliedSet, Applier, Claim, Counters, Failure, LaneId, RowOp, Watermark};
+use oms_core::{AppliedSet, Applier, Claim, Counters, Failure, LaneId, RowOp, TablePair, Watermark};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
@@ -17,6 +17,7 @@ use super::{
     pace::Pace,
     permits::Permits,
     reason::Reason,
+    statistics::{ApplyStatistics, Tally},
 };
 use crate::{ApplyError, ConflictGraph, KeyExtractor, Placement, TransactionKeys};
 
@@ -61,6 +62,8 @@ pub(super) struct Running<'a> {
     pub(super) gauge: Arc<MemoryGauge>,
     config: &'a SyncConfig,
     counters: &'a Counters,
+    statistics: &'a Arc<ApplyStatistics>,
+    tables: &'a Arc<Vec<TablePair>>,
     progress: &'a watch::Sender<ApplyProgress>,
     cancel: &'a CancellationToken,
     claim: &'a dyn Claim,
@@ -99,6 +102,7 @@ pub(super) struct Environment<'a> {
     pub(super) plan: &'a SyncPlan,
     pub(super) config: &'a SyncConfig,
     pub(super) counters: &'a Counters,
+    pub(super) statistics: &'a Arc<ApplyStatistics>,
     pub(super) progress: &'a watch::Sender<ApplyProgress>,
     pub(super) cancel: &'a CancellationToken,
     pub(super) failure_memory: &'a FailureMemory,
@@ -116,6 +120,7 @@ impl<'a> Running<'a> {
             plan,
             config,
             counters,
+            statistics,
             progress,
             cancel,
             failure_memory,
@@ -135,6 +140,8 @@ impl<'a> Running<'a> {
             gauge,
             config,
             counters,
+            statistics,
+            tables: &plan.tables,
             progress,
             cancel,
             keys: KeyExtractor::new(&plan.tables, &plan.foreign_keys),
@@ -207,6 +214,7 @@ impl<'a> Running<'a> {
             config: self.config.clone(),
             size: BatchSize::new(self.config),
             permits: self.permits.clone(),
+            tally: Tally::new(self.statistics.clone(), self.tables.clone()),
             turn: self.turn.clone(),
         };
         self.tasks.spawn(lane.run());
@@ -372,6 +380,7 @@ impl<'a> Running<'a> {
             source_time_us: self.tracker.time_us(),
             transactions_in_flight: self.tracker.span(),
             lanes: self.pace.lanes(),
+            busy_lanes: self.lanes.iter().filter(|lane| lane.rows > 0).count(),
             bytes_in_memory: self.gauge.now(),
             peak_bytes: self.gauge.peak(),
             streaming: self.streaming,

@@ -11,7 +11,8 @@ use std::{
 use async_trait::async_trait;
 use mysql_async::Conn;
 use oms_core::{
-    Capture, Failure, LogDecoder, Position, SnapshotReader, Source, TableMap, TableName, TableSchema,
+    Capture, Failure, LogDecoder, LogRetention, Position, SnapshotReader, Source, TableMap, TableName,
+    TableSchema,
 };
 
 use crate::{
@@ -167,6 +168,13 @@ impl Source for MysqlSource {
             .await?;
         close(conn).await;
         Ok(())
+    }
+
+    async fn log_retention(&self) -> Result<LogRetention, Failure> {
+        let (mut conn, _) = self.open().await?;
+        let age = self.asked(binlog::expiry(&mut conn)).await?;
+        close(conn).await;
+        Ok(LogRetention { age, bytes: None })
     }
 
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {

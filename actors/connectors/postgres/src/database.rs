@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use oms_codec::DbType;
 use oms_connector::{
-    Catalog, DataSource, Database, DestinationDatabase, PreparedTransactions, Route, Routine, SourceDatabase,
-    SourceOptions, WriteFreeze,
+    Catalog, DataSource, Database, DestinationDatabase, LinkProbe, PreparedTransactions, Route, Routine,
+    SourceDatabase, SourceOptions, WriteFreeze,
 };
 use oms_core::{
     CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
@@ -58,6 +58,10 @@ impl Database for PostgresDatabase {
             time_zone: session.time_zone.clone(),
             charset,
         })
+    }
+
+    async fn link_probe(&self) -> Result<Option<Box<dyn LinkProbe>>, Failure> {
+        Ok(Some(Box::new(self.session().await?)))
     }
 
     fn as_source(&self) -> Option<&dyn SourceDatabase> {

@@ -12,8 +12,8 @@ use std::{
 use async_trait::async_trait;
 use oms_connector::SourceOptions;
 use oms_core::{
-    Capture, CapturedTables, Failure, LogDecoder, Position, SnapshotReader, Source, TableMap, TableName,
-    TableSchema, codes,
+    Capture, CapturedTables, Failure, LogDecoder, LogRetention, Position, SnapshotReader, Source, TableMap,
+    TableName, TableSchema, codes,
 };
 use parking_lot::Mutex;
 
@@ -128,6 +128,16 @@ impl Source for PostgresSource {
     async fn retained_bytes(&self) -> Result<Option<u64>, Failure> {
         let state = self.slot()?.state(&self.session().await?).await?;
         Ok(state.map(|state| state.retained_bytes))
+    }
+
+    async fn log_retention(&self) -> Result<LogRetention, Failure> {
+        let query =
+            "SELECT coalesce((SELECT setting FROM pg_settings WHERE name = 'max_slot_wal_keep_size'), '')";
+        let [megabytes] = self.session().await?.texts(query).await?;
+        Ok(LogRetention {
+            age: None,
+            bytes: megabytes.parse::<u64>().ok().map(|megabytes| megabytes << 20),
+        })
     }
 
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {

@@ -171,6 +171,7 @@ pub fn reverse_record(
                 incremental,
                 reverse_of: spec.name,
                 conflicts: spec.conflicts.map(mirrored_rule),
+                alert_level: spec.alert_level,
                 ..Default::default()
             }),
             reverse_of: project.id,

@@ -3,11 +3,15 @@
 mod columns;
 mod rounds;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use oms_apply::{
-    ApplyProgress, CascadeScope, FailureMemory, SyncConfig, SyncEnd, SyncPlan, Synchronizer,
+    ApplyProgress, ApplyStatistics, CascadeScope, FailureMemory, SyncConfig, SyncEnd, SyncPlan, Synchronizer,
     resume_or_initialize,
 };
 use oms_connector::{ColumnChanges, DdlPorts};
@@ -15,6 +19,7 @@ use oms_core::{
     ApplyCheckpoint, Claim, ClaimToken, ConflictRule, Counters, Failure, Mapping, Position, Sink,
     SinkOptions, Source, SqlDialect, TableMap, TableName, TablePair, codes,
 };
+use oms_proto::v1::TableCounts;
 use oms_transform::LeftOut;
 use oms_types::ProjectId;
 use tokio::sync::watch;
@@ -113,6 +118,8 @@ pub struct IncrSync {
     cascades: Option<CascadeScope>,
     truncation: Option<Arc<Truncation>>,
     failure_memory: FailureMemory,
+    /// Goes on over all runs.
+    statistics: OnceLock<Arc<ApplyStatistics>>,
     interventions: Interventions,
     dialect: Option<Arc<dyn SqlDialect>>,
 }
@@ -141,6 +148,7 @@ impl IncrSync {
             cascades: None,
             truncation: None,
             failure_memory: FailureMemory::default(),
+            statistics: OnceLock::new(),
             interventions: Interventions::default(),
             dialect: None,
         }
@@ -217,6 +225,32 @@ impl IncrSync {
         }
     }
 
+    fn statistics(&self, context: &Context) -> &Arc<ApplyStatistics> {
+        self.statistics
+            .get_or_init(|| Arc::new(ApplyStatistics::of(context.id.to_string())))
+    }
+
+    /// Publishes the counts per table, if they have changed.
+    fn publish_counts(&self, context: &Context, published: &mut u64) {
+        let statistics = self.statistics(context);
+        let commits = statistics.commits();
+        if std::mem::replace(published, commits) == commits {
+            return;
+        }
+        let tables = statistics.tables().into_iter().map(|(name, counts)| TableCounts {
+            database: name.database,
+            table: name.table,
+            imported: 0,
+            inserts: counts.inserts,
+            updates: counts.updates,
+            deletes: counts.deletes,
+        });
+        let tables = Arc::new(tables.collect());
+        context
+            .progress
+            .update(|p| (p.tables, p.commits) = (tables, commits));
+    }
+
     /// Publishes progress until dropped.
     async fn follow(
         &self,
@@ -227,9 +261,10 @@ impl IncrSync {
         list: Option<&TableList>,
         caught_up: &mut bool,
     ) -> Result<(), Failure> {
-        let mut tick = tokio::time::interval(TICK);
+        let (mut tick, mut published) = (tokio::time::interval(TICK), 0);
         loop {
             tick.tick().await;
+            self.publish_counts(context, &mut published);
             let now = progress.borrow().clone();
             let done = counters.read();
             let Some(watermark) = now.watermark else { continue };
@@ -252,6 +287,7 @@ impl IncrSync {
                 p.bytes = done.bytes;
                 p.objects = done.transactions;
                 p.lag_ms = lag_ms;
+                p.writing_ms += now.busy_lanes.max(now.streaming.into()) as u64 * TICK.as_millis() as u64;
                 p.position = watermark.position.to_string();
                 p.detail = format!(
                     "{} in flight, lanes: {}, {}{}{}",

@@ -236,7 +236,9 @@ impl IncrSync {
             let plan = self.plan(pairs, joins.clone().or(stop_at));
             let next = match synchronizer.take() {
                 Some(before) => before.succeeded_by(plan.clone()),
-                None => Synchronizer::new(plan.clone(), config.clone()),
+                None => {
+                    Synchronizer::new(plan.clone(), config.clone()).counting(self.statistics(context).clone())
+                }
             };
             let next = next.following(ddl).remembering(self.failure_memory.clone());
             let list = replication.as_ref().map(|replication| &*replication.list);

@@ -11,7 +11,7 @@ use oms_node::{Daemon, StopReason};
 
 use self::plan::Migration;
 use super::start::{Signals, message_of, on_runtime, start_logging};
-use crate::{client::Context, error::CliError, exit::Exit, timeout::Timeout};
+use crate::{client::Context, error::CliError, exit::Exit, login::ApiToken, timeout::Timeout};
 
 #[derive(Args, Debug)]
 #[command(
@@ -56,6 +56,8 @@ async fn migrate(arguments: &MigrateArgs, context: &Context) -> Result<Exit, Cli
     let config = NodeConfig {
         data_dir: arguments.data_dir.clone(),
         listen: "127.0.0.1:0".to_owned(),
+        // Nobody else has business with this node.
+        require_login: true,
         ..NodeConfig::default()
     };
     let migration = tokio::select! {
@@ -73,6 +75,7 @@ async fn migrate(arguments: &MigrateArgs, context: &Context) -> Result<Exit, Cli
         })?;
     let node = Context {
         credentials: None,
+        token: ApiToken::find(Some(&config.data_dir.join(oms_node::LOCAL_TOKEN_FILE)), "")?,
         ..context.at(&daemon.address().to_string())
     };
     let has_slot = migration.has_slot && !arguments.release;

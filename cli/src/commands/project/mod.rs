@@ -206,6 +206,18 @@ pub(crate) enum ProjectCommand {
         #[command(subcommand)]
         command: switchover::SwitchoverCommand,
     },
+    /// Show rates, lag and the counts per table of the last seven days
+    History {
+        /// Name or id
+        name: String,
+        #[command(flatten)]
+        since: super::history::Since,
+    },
+    /// Watch a project for five seconds, and say whether the source, the network or the destination bounds its speed
+    Diagnose {
+        /// Name or id
+        name: String,
+    },
     /// Change limits and concurrency, also while the project runs: it goes on with the new ones at once
     Tune(tune::TuneArgs),
     /// Change the name and options of a project that exists
@@ -345,6 +357,8 @@ pub(crate) async fn run(command: ProjectCommand, context: &Context) -> Result<Ex
         C::Copy { name, new_name } => several::copy(context, name, new_name).await,
         C::Batch(arguments) => several::batch(context, arguments).await,
         C::Template { command } => several::template(context, command).await,
+        C::History { name, since } => super::history::history(context, (name, 0), since).await,
+        C::Diagnose { name } => super::history::diagnose(context, name).await,
         C::Labels => several::labels(context).await,
         C::Ddl { command } => ddl::run(context, command).await,
         C::Switchover { command } => switchover::run(context, command).await,

@@ -344,6 +344,11 @@ fn filled(spec: ProjectSpec, template: ProjectSpec) -> ProjectSpec {
         rocketmq: spec.rocketmq.or(template.rocketmq),
         share_log: spec.share_log,
         reverse_of: spec.reverse_of,
+        alert_level: if spec.alert_level == 0 {
+            template.alert_level
+        } else {
+            spec.alert_level
+        },
     }
 }
 

@@ -201,8 +201,10 @@ impl OmsNode {
         let ask = async {
             let request = oms_proto::v1::ListComponentsRequest::default();
             let mut client = self.components().await?;
-            client.list_components(request).await?;
-            anyhow::Ok(())
+            match client.list_components(request).await {
+                Err(status) if status.code() != tonic::Code::Unauthenticated => Err(status.into()),
+                _ => anyhow::Ok(()),
+            }
         };
         matches!(
             tokio::time::timeout(Duration::from_secs(5), ask).await,

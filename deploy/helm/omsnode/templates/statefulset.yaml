@@ -55,6 +55,11 @@ spec:
               value: /var/lib/omsnode/data
             - name: OMSNODE_LISTEN
               value: 0.0.0.0:7070
+            - name: OMSNODE_REQUIRE_LOGIN
+              value: "true"
+            # For the probe, and for commands in the pod.
+            - name: OMSNODE_API_TOKEN_FILE
+              value: /var/lib/omsnode/data/local.token
           ports:
             - name: grpc
               containerPort: 7070

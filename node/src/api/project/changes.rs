@@ -25,7 +25,7 @@ const NAME: usize = 128;
 
 impl Projects {
     pub(super) async fn add_objects(&self, request: AddObjectsRequest) -> Result<Project, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let record = find(&state, &request.project)?;
         let project = public(record)?;
         let mut spec = project.spec.clone().unwrap_or_default();

@@ -20,7 +20,7 @@ const ANSWER_BYTES: usize = 2 << 20;
 
 impl Projects {
     pub(super) async fn conflicts(&self, r: ListConflictsRequest) -> Result<ListConflictsResponse, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let record = find(&state, &r.project)?;
         let project = public(record)?;
         if project.spec.as_ref().is_none_or(|s| s.conflicts.is_none()) {

@@ -19,7 +19,7 @@ use oms_transform::Shape;
 use oms_types::ProjectId;
 
 use super::{Projects, find};
-use crate::CONNECTORS;
+use crate::{CONNECTORS, access::Principal};
 
 impl Projects {
     pub(super) async fn validate(
@@ -27,7 +27,7 @@ impl Projects {
         spec: &ProjectSpec,
         offline: bool,
     ) -> Result<ValidateProjectResponse, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let spec = &self.completed(&state, spec.clone(), offline).await?.spec;
         check_spec(spec, &capabilities(&state, &spec.source))?;
         check_expression_level(&spec.databases, state.feature_level())?;
@@ -56,7 +56,7 @@ impl Projects {
     }
 
     pub(super) async fn create(&self, spec: ProjectSpec) -> Result<Project, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let Completed { mut spec, reverse } = self.completed(&state, spec, false).await?;
         check_spec(&spec, &capabilities(&state, &spec.source))?;
         check_expression_level(&spec.databases, state.feature_level())?;
@@ -84,9 +84,12 @@ impl Projects {
         } else {
             String::new()
         };
+        let (owner, department) = Principal::current()?.ownership();
         let record = ProjectRecord {
             log_project,
             public: Some(Project {
+                owner,
+                department,
                 id: id.clone(),
                 spec: Some(spec),
                 reverse_of,
@@ -217,6 +220,9 @@ impl Projects {
             Ok(mut record) if problems.is_empty() => {
                 // By their ids: data sources may have got other names since.
                 if let Some(spec) = record.public.as_mut().and_then(|p| p.spec.as_mut()) {
+                    if asked.alert_level != 0 {
+                        spec.alert_level = asked.alert_level;
+                    }
                     spec.source.clone_from(&record.source_id);
                     spec.destination.clone_from(&record.destination_id);
                 }

@@ -27,7 +27,7 @@ const ANSWER_BYTES: usize = 2 << 20;
 impl Projects {
     /// The history of a project that follows statements; the destination keeps it, so any node can be asked.
     async fn history(&self, name: &str) -> Result<(ProjectRecord, History), Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let record = find(&state, name)?;
         let project = public(record)?;
         let incremental = project.spec.as_ref().and_then(|s| s.incremental);
@@ -122,7 +122,7 @@ impl Projects {
             statements,
         };
         self.0.metadata.propose(MetaCommand::DecideDdl(command)).await?;
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         Ok(shown(find(&state, &project)?, entry))
     }
 }

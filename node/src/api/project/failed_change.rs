@@ -8,7 +8,7 @@ use super::{Projects, find, public};
 
 impl Projects {
     pub(super) async fn failed_change(&self, name: &str) -> Result<FailedChange, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let record = find(&state, name)?;
         let project = public(record)?;
         let blocker = record.stops.as_ref().and_then(|stops| stops.blocker.clone());

@@ -18,7 +18,7 @@ impl Projects {
     /// Plans a spec. Everything is known before the first item is sent, so that an error comes instead of items and
     /// not after them.
     pub(super) async fn preview(&self, spec: ProjectSpec) -> Result<Streaming<PreviewItem>, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let spec = self.completed(&state, spec, false).await?.spec;
         check_spec(&spec, &capabilities(&state, &spec.source))?;
         if spec.publishes() {

@@ -16,7 +16,7 @@ type Tables = BTreeSet<TableName>;
 
 impl Projects {
     pub(super) async fn recopy(&self, request: RecopyTablesRequest) -> Result<RecopyTablesResponse, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let record = find(&state, &request.project)?;
         if let Some(obstacle) = state.recopy_obstacle(record) {
             return Err(Failure::new(codes::api::WRONG_STATE, obstacle));

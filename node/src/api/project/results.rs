@@ -38,7 +38,7 @@ impl Projects {
         &self,
         request: ListDifferencesRequest,
     ) -> Result<Streaming<Difference>, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let record = find(&state, &request.project)?;
         let project = public(record)?;
         let source = self.0.data_source(&state, &record.source_id)?.reader()?;

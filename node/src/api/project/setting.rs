@@ -14,7 +14,7 @@ use super::{Projects, create::capabilities, find, public};
 
 impl Projects {
     pub(super) async fn set(&self, request: SetProjectRequest) -> Result<SetProjectResponse, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let project = public(find(&state, &request.project)?)?;
         if request.expected_version != 0 && request.expected_version != project.version {
             return Err(Failure::new(
@@ -239,6 +239,7 @@ mod tests {
         for (key, _) in SETTINGS {
             let value = match *key {
                 "name" => "q",
+                "alert_level" => "high",
                 "full.concurrency" | "incremental.concurrency" | "verify.concurrency" => "stable",
                 "full.on_existing_rows" => "ignore",
                 "incremental.commit_order" => "strict",

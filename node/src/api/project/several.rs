@@ -69,7 +69,7 @@ fn unfit(project: &Project, operation: BatchOperation) -> Option<String> {
 
 impl Projects {
     pub(super) async fn listed(&self, r: &ListProjectsRequest) -> Result<ListProjectsResponse, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         // Beside its project a reverse project is a part of it; after a switchover it is all that still moves.
         let stands_alone = |p: &Project| {
             let forward = state.project(&p.reverse_of).and_then(|r| r.public.as_ref());
@@ -130,7 +130,7 @@ impl Projects {
         };
         let mut projects = self.listed(&selecting).await?.projects;
         if !r.projects.is_empty() {
-            let state = self.0.metadata.latest().await?;
+            let state = self.0.visible().await?;
             let mut wanted = Vec::new();
             let mut missing = Vec::new();
             for name in &r.projects {
@@ -203,7 +203,7 @@ impl Projects {
 
     /// A new project that selects what the other one moves now, from what its source has now.
     pub(super) async fn copy(&self, r: CopyProjectRequest) -> Result<Project, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let record = find(&state, &r.project)?;
         let project = public(record)?;
         if !project.parent.is_empty() {
@@ -223,8 +223,9 @@ impl Projects {
     }
 
     pub(super) async fn labels(&self) -> Result<ListLabelsResponse, Failure> {
-        let mut counts: BTreeMap<String, u32> = BTreeMap::new();
-        for record in self.0.metadata.latest().await?.projects() {
+        let state = self.0.visible().await?;
+        let mut counts: BTreeMap<String, u32> = state.labels().map(|label| (label.clone(), 0)).collect();
+        for record in state.projects() {
             for label in record.public.iter().flat_map(|p| spec_of(p).labels) {
                 *counts.entry(label).or_default() += 1;
             }
@@ -237,7 +238,7 @@ impl Projects {
     }
 
     pub(super) async fn put_template(&self, r: PutTemplateRequest) -> Result<Template, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let spec = match (r.project.is_empty(), r.spec) {
             (false, None) => spec_of(&public(find(&state, &r.project)?)?),
             (true, Some(spec)) => spec,
@@ -269,7 +270,7 @@ impl Projects {
             template: Some(template),
         });
         self.0.metadata.propose(body).await?;
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         state
             .templates()
             .find(|t| t.name == r.name)

@@ -24,7 +24,7 @@ impl Projects {
         &self,
         request: StartSwitchoverRequest,
     ) -> Result<SwitchoverPlan, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let record = find(&state, &request.project)?;
         let project = public(record)?;
         let id = project.id.clone();
@@ -65,7 +65,7 @@ impl Projects {
             .metadata
             .propose(MetaCommand::StartSwitchover(wanted))
             .await?;
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let record = find(&state, &id)?;
         Ok(SwitchoverPlan {
             switchover: public(record)?.switchovers.last().cloned(),

@@ -50,7 +50,7 @@ impl Projects {
     }
 
     pub(super) async fn caught_up(&self, name: &str) -> Result<Streaming<CaughtUpProgress>, Failure> {
-        let state = self.0.metadata.latest().await?;
+        let state = self.0.visible().await?;
         let record = find(&state, name)?;
         let project = public(record)?;
         let runs = matches!(

@@ -20,9 +20,9 @@ pub use policy::SchedulePolicy;
 
 use placement::Plan;
 
-/// The commands that are due now: [`SchedulePolicy::plan`] with the default policy.
+/// The commands that are due now: [`SchedulePolicy::plan`] with the policy of the parameters.
 pub fn schedule(state: &MetaState, view: &ClusterView, now_ms: i64) -> Vec<MetaCommand> {
-    SchedulePolicy::default().plan(state, view, now_ms)
+    state.schedule_policy().plan(state, view, now_ms)
 }
 
 impl SchedulePolicy {

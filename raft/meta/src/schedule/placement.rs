@@ -135,7 +135,7 @@ impl<'a> Plan<'a> {
                 return Some(format!(
                     "has {} of {} components",
                     self.load_of(node.id),
-                    node.quota
+                    self.state.quota(node.quota)
                 ));
             }
             (_, Liveness::Alive) => return None,
@@ -144,7 +144,8 @@ impl<'a> Plan<'a> {
     }
 
     fn full(&self, node: &NodeRecord) -> bool {
-        node.quota != 0 && self.load_of(node.id) >= usize::try_from(node.quota).unwrap_or(usize::MAX)
+        let quota = self.state.quota(node.quota);
+        quota != 0 && self.load_of(node.id) >= usize::try_from(quota).unwrap_or(usize::MAX)
     }
 
     /// Whether the leader is about to learn that this node would do.

@@ -85,7 +85,9 @@ impl Plan<'_> {
     /// Components on the node that were not asked yet and make room for one more if they stop: as few as that takes, which
     /// are several where a quota was lowered below what runs there.
     fn who_makes_room(&self, node: &NodeRecord) -> Option<Vec<((String, String), u64)>> {
-        let quota = usize::try_from(node.quota).ok().filter(|quota| *quota > 0)?;
+        let quota = usize::try_from(self.state.quota(node.quota))
+            .ok()
+            .filter(|quota| *quota > 0)?;
         let needed = (self.load_of(node.id) + 1).saturating_sub(quota).max(1);
         let able = self.state.projects().flat_map(|p| {
             let there = p.components.iter().filter(|c| c.node == node.id && makes_room(c));

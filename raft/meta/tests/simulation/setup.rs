@@ -15,6 +15,7 @@ use crate::simulation::{breach::Breach, node::Node, random::Random, world::World
 fn apply(state: &mut MetaState, body: Body) {
     let reply = state.apply(&Command {
         version: oms_meta::VERSION,
+        user: String::new(),
         now_ms: 1_000,
         body: Some(body),
     });

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use mysql_async::prelude::Queryable as _;
 use oms_connector::{
-    Catalog, DataSource, Database, DdlPorts, DdlWait, DestinationDatabase, PreparedTransactions, Route,
-    SchemaSession, SinkSettings, SourceDatabase, SourceOptions, WriteFreeze,
+    Catalog, DataSource, Database, DdlPorts, DdlWait, DestinationDatabase, LinkProbe, PreparedTransactions,
+    Route, SchemaSession, SinkSettings, SourceDatabase, SourceOptions, WriteFreeze,
 };
 use oms_core::{
     Capabilities, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Secret, Sink, Source,
@@ -86,6 +86,10 @@ impl Database for FamilyDatabase {
             time_zone,
             charset,
         })
+    }
+
+    async fn link_probe(&self) -> Result<Option<Box<dyn LinkProbe>>, Failure> {
+        Ok(Some(Box::new(Server::open(&self.endpoint, Side::Source).await?)))
     }
 
     fn as_source(&self) -> Option<&dyn SourceDatabase> {

@@ -1,6 +1,8 @@
 //! A connection to a server, for statements that it may refuse.
 
+use async_trait::async_trait;
 use mysql_async::{Conn, Error, Row, Value, prelude::Queryable as _};
+use oms_connector::LinkProbe;
 use oms_core::{Failure, TableName};
 use oms_mysql::{
     catalog::Catalog,
@@ -126,5 +128,19 @@ impl Server {
             .rows("SELECT user, host FROM mysql.user ORDER BY user, host")
             .await?;
         Ok(rows.map(|rows| rows.into_iter().map(pair).collect()))
+    }
+}
+
+#[async_trait]
+impl LinkProbe for Server {
+    async fn exchange(&mut self, up: usize, down: usize) -> Result<(), Failure> {
+        let query = format!(
+            "SELECT LENGTH('{}') AS a, REPEAT('x', {down}) AS b",
+            "x".repeat(up)
+        );
+        self.conn
+            .query_drop(query)
+            .await
+            .map_err(|e| failure(e, self.side))
     }
 }

@@ -171,3 +171,14 @@ impl Session {
         }))
     }
 }
+
+#[async_trait::async_trait]
+impl oms_connector::LinkProbe for Session {
+    async fn exchange(&mut self, up: usize, down: usize) -> Result<(), Failure> {
+        self.execute(&format!(
+            "SELECT octet_length('{}'), repeat('x', {down})",
+            "x".repeat(up)
+        ))
+        .await
+    }
+}

@@ -34,4 +34,16 @@ area! {
     UNKNOWN_CLIENT = "OMS-API-0011", StopAndAsk, "the node does not know this client",
         "Clients on other machines than the node's need credentials, unless the node's setting `clients` is `anyone`.",
         "Run the command on the node's machine, or make credentials there (`omsnode admin credentials NAME >FILE`) and name the file with `--credentials` or OMSNODE_CREDENTIALS.";
+    UNAUTHENTICATED = "OMS-API-0012", StopAndAsk, "the caller's identity is missing or wrong",
+        "The cluster has users, and the call came without a valid password, API token or client certificate.",
+        "Run `omsnode login USER`, or name a token with `--api-token-file`. On a node's machine, its own account can name the file `local.token` of the data directory.";
+    PERMISSION_DENIED = "OMS-API-0013", StopAndAsk, "not allowed for this role",
+        "The caller's role may not do this.",
+        "`omsnode user whoami` shows the role. Ask a user with one of the roles that the message names.";
+    CHANNEL_FAILED = "OMS-API-0014", StopAndAsk, "the alert channel does not take messages",
+        "Its server cannot be reached from the node, or has refused the message.",
+        "Correct the channel with `omsnode alert channel put`, then `omsnode alert channel test NAME`.";
+    QUOTA = "OMS-API-0015", StopAndAsk, "a quota is used up",
+        "There are as many objects of this kind as there may be.",
+        "Delete one, or raise the parameter that the message names with `omsnode parameter set`.";
 }

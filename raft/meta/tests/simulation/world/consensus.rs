@@ -84,6 +84,7 @@ impl World {
         };
         let reply = state.apply(&Command {
             version: oms_meta::VERSION,
+            user: String::new(),
             now_ms,
             body: Some(body),
         });

@@ -1,0 +1,107 @@
+//! Changes that were committed, by table.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use oms_core::{RowOp, TableName, TablePair};
+
+/// Committed changes of one table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ChangeCounts {
+    /// Rows that came.
+    pub inserts: u64,
+    /// Rows that changed.
+    pub updates: u64,
+    /// Rows that went.
+    pub deletes: u64,
+}
+
+/// What the engines of one component have committed. Read at any time.
+#[derive(Debug, Default)]
+pub struct ApplyStatistics {
+    /// Names the component in traces.
+    pub component: String,
+    counted: Mutex<Counted>,
+}
+
+#[derive(Debug, Default)]
+struct Counted {
+    commits: u64,
+    tables: BTreeMap<TableName, ChangeCounts>,
+}
+
+impl ApplyStatistics {
+    /// Nothing yet, of this component.
+    pub fn of(component: String) -> Self {
+        Self {
+            component,
+            ..Self::default()
+        }
+    }
+
+    fn counted(&self) -> MutexGuard<'_, Counted> {
+        self.counted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Transactions with rows that were committed at the destination.
+    pub fn commits(&self) -> u64 {
+        self.counted().commits
+    }
+
+    /// The source tables that have had changes.
+    pub fn tables(&self) -> BTreeMap<TableName, ChangeCounts> {
+        self.counted().tables.clone()
+    }
+}
+
+/// The changes of a lane's open transaction.
+pub(super) struct Tally {
+    pub(super) statistics: Arc<ApplyStatistics>,
+    tables: Arc<Vec<TablePair>>,
+    open: BTreeMap<u32, ChangeCounts>,
+}
+
+impl Tally {
+    pub(super) fn new(statistics: Arc<ApplyStatistics>, tables: Arc<Vec<TablePair>>) -> Self {
+        Self {
+            statistics,
+            tables,
+            open: BTreeMap::new(),
+        }
+    }
+
+    /// An action of a foreign key is not counted: how many rows it changes is not known.
+    pub(super) fn add(&mut self, ops: &[RowOp]) {
+        for op in ops.iter().filter(|op| !op.cascades) {
+            let counts = self.open.entry(op.table).or_default();
+            match (&op.before, &op.after) {
+                (None, _) => counts.inserts += 1,
+                (_, None) => counts.deletes += 1,
+                _ => counts.updates += 1,
+            }
+        }
+    }
+
+    pub(super) fn roll_back(&mut self) {
+        self.open.clear();
+    }
+
+    pub(super) fn commit(&mut self) {
+        if self.open.is_empty() {
+            return;
+        }
+        let mut counted = self.statistics.counted();
+        counted.commits += 1;
+        for (table, counts) in std::mem::take(&mut self.open) {
+            let Some(pair) = self.tables.get(table as usize) else {
+                continue;
+            };
+            let total = counted.tables.entry(pair.source.name.clone()).or_default();
+            total.inserts += counts.inserts;
+            total.updates += counts.updates;
+            total.deletes += counts.deletes;
+        }
+    }
+}

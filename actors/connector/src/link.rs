@@ -1,0 +1,57 @@
+//! How fast the network to a data source is.
+
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use oms_core::Failure;
+
+/// What is sent to measure the rate; within the smallest usual `max_allowed_packet`.
+const BYTES: usize = 1_000_000;
+/// Of each measurement the best of so many counts, as far as they begin within `PATIENCE`.
+const TRIES: usize = 5;
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// A connection whose statements cost the server next to nothing.
+#[async_trait]
+pub trait LinkProbe: Send {
+    /// One round trip that carries about so many bytes to the server, and so many back.
+    async fn exchange(&mut self, up: usize, down: usize) -> Result<(), Failure>;
+}
+
+/// The speed of one direction of a link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LinkSpeed {
+    /// Without a payload.
+    pub round_trip: Duration,
+    /// What is left beside the link's other traffic.
+    pub bytes_per_second: u64,
+}
+
+impl LinkSpeed {
+    /// Measures the way to the server if `upload`, else that from it.
+    ///
+    /// # Errors
+    /// Those of the probe.
+    pub async fn measure(probe: &mut dyn LinkProbe, upload: bool) -> Result<Self, Failure> {
+        let round_trip = fastest(probe, (0, 0)).await?;
+        let loaded = fastest(probe, if upload { (BYTES, 0) } else { (0, BYTES) }).await?;
+        let micros = loaded.saturating_sub(round_trip).as_micros().max(1);
+        Ok(Self {
+            round_trip,
+            bytes_per_second: u64::try_from(BYTES as u128 * 1_000_000 / micros).unwrap_or(u64::MAX),
+        })
+    }
+}
+
+async fn fastest(probe: &mut dyn LinkProbe, (up, down): (usize, usize)) -> Result<Duration, Failure> {
+    let (first, mut best) = (Instant::now(), Duration::MAX);
+    for _ in 0..TRIES {
+        let begun = Instant::now();
+        probe.exchange(up, down).await?;
+        best = best.min(begun.elapsed());
+        if first.elapsed() > PATIENCE {
+            break;
+        }
+    }
+    Ok(best)
+}

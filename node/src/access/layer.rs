@@ -1,0 +1,138 @@
+//! What every call of the public API passes: trace, identity, permission, audit.
+
+use axum::{
+    body::{Body, to_bytes},
+    extract::{Request, State},
+    middleware::Next,
+    response::Response,
+};
+use oms_core::{Failure, TRACES, codes};
+use oms_proto::v1::Role;
+use oms_telemetry::{TRACEPARENT, continue_trace};
+use tonic::Status;
+use tracing::{Instrument as _, field::Empty};
+
+use super::{
+    Audit, Principal, audit,
+    permissions::{Effect, Who, permission},
+};
+use crate::{
+    api::{Backend, MAX_MESSAGE, status},
+    trust::Opened,
+};
+
+/// Metadata key with the user whose call another node passes on.
+pub(crate) const USER_KEY: &str = "omsnode-user";
+
+/// Middleware of the services of `oms.v1`.
+pub(crate) async fn guard(State(backend): State<Backend>, request: Request, next: Next) -> Response {
+    let path = request.uri().path().to_owned();
+    let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
+    let Some(line @ (method, ..)) = permission(method) else {
+        return Status::unimplemented("this node does not know the call").into_http();
+    };
+    let span = tracing::trace_span!(target: TRACES, "call", otel.name = method, otel.kind = "server", rpc.service = service, result = Empty);
+    if let Some(parent) = request
+        .headers()
+        .get(TRACEPARENT)
+        .and_then(|value| value.to_str().ok())
+    {
+        continue_trace(&span, parent);
+    }
+    let answer = Box::pin(admit(&backend, service, line, request, next))
+        .instrument(span.clone())
+        .await;
+    let response = answer.unwrap_or_else(|failure| status(failure).into_http());
+    span.record("result", result(&response));
+    backend
+        .monitor
+        .calls
+        .with_label_values(&[method, result(&response)])
+        .inc();
+    response
+}
+
+/// `ok`, or the code of the error with which a call has ended at once.
+fn result(response: &Response) -> &str {
+    let header = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok());
+    match header("grpc-status") {
+        None | Some("0") => "ok",
+        Some(_) => header("oms-code").unwrap_or(codes::api::INVALID_ARGUMENT.as_str()),
+    }
+}
+
+async fn admit(
+    backend: &Backend,
+    service: &str,
+    (method, who, effect): (&str, Who, Effect),
+    request: Request,
+    next: Next,
+) -> Result<Response, Failure> {
+    let (head, body) = request.into_parts();
+    let opened = head.extensions.get::<Opened>().copied();
+    let address = opened.and_then(|opened| opened.from);
+    // The node that was called first has judged and audited it.
+    if opened.is_some_and(|opened| opened.is_node()) {
+        let user = head
+            .headers
+            .get(USER_KEY)
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default();
+        return Ok(Principal::named(user, Role::Root, address)
+            .calls(next.run(Request::from_parts(head, body)))
+            .await);
+    }
+    if who == Who::Anybody {
+        return Ok(Principal::named(Principal::ANONYMOUS, Role::Unspecified, address)
+            .calls(next.run(Request::from_parts(head, body)))
+            .await);
+    }
+    let principal = match head.extensions.get::<Principal>() {
+        // A call from within the process, for somebody who has been identified.
+        Some(principal) => principal.clone(),
+        None => {
+            backend
+                .authentication
+                .identify(&head.headers, opened.as_ref(), effect != Effect::ReadsLocally)
+                .await?
+        }
+    };
+    let (body, described) = match effect {
+        Effect::Changes => {
+            let bytes = to_bytes(body, MAX_MESSAGE + 5).await;
+            let bytes = bytes.map_err(|e| {
+                Failure::new(
+                    codes::api::INVALID_ARGUMENT,
+                    format!("the request cannot be read: {e}"),
+                )
+            })?;
+            (
+                Body::from(bytes.clone()),
+                audit::describe(service, method, &bytes),
+            )
+        }
+        Effect::Reads | Effect::ReadsLocally => (body, None),
+    };
+    let entry = described.map(|request| Audit::of(&backend.metadata, &principal, method, request));
+    let role = principal.user.role();
+    let response = if who.roles().contains(&role) {
+        if let Some(entry) = &entry {
+            entry.begin().await;
+        }
+        principal.calls(next.run(Request::from_parts(head, body))).await
+    } else {
+        let roles: Vec<&str> = who.roles().iter().map(|role| role.name()).collect();
+        let words = format!(
+            "{method} is for {}; {:?} is {}",
+            roles.join(", "),
+            principal.user.name,
+            role.name()
+        );
+        status(Failure::new(codes::api::PERMISSION_DENIED, words)).into_http()
+    };
+    if let Some(entry) = entry {
+        let result = result(&response).to_owned();
+        entry.end(&result).await;
+    }
+    Ok(response)
+}

@@ -1,0 +1,17 @@
+//! Who calls the public API, whether they may, and the audit of what they change (`node/docs/design/access.md`).
+
+mod audit;
+mod authentication;
+mod layer;
+mod passwords;
+mod permissions;
+mod principal;
+mod tokens;
+
+pub(crate) use audit::Audit;
+pub(crate) use authentication::Authentication;
+pub(crate) use layer::{USER_KEY, guard};
+pub(crate) use passwords::hash_password;
+pub(crate) use principal::Principal;
+pub use tokens::LOCAL_TOKEN_FILE;
+pub(crate) use tokens::{digest, new_token, random};

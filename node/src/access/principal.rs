@@ -1,0 +1,91 @@
+//! Who makes a call.
+
+use std::net::SocketAddr;
+
+use oms_core::{Failure, codes};
+use oms_meta::{DEFAULT_DEPARTMENT, Scope};
+use oms_proto::v1::{Role, User};
+
+tokio::task_local! {
+    static CURRENT: Principal;
+}
+
+/// Who makes a call. Names in parentheses are no users.
+#[derive(Clone, Debug)]
+pub(crate) struct Principal {
+    pub(crate) user: User,
+    pub(crate) address: Option<SocketAddr>,
+}
+
+impl Principal {
+    /// Anybody, where no identity is needed.
+    pub(crate) const ANONYMOUS: &str = "(anonymous)";
+    /// Who can read the node's data directory.
+    pub(crate) const LOCAL: &str = "(local)";
+
+    /// Somebody without a user's record.
+    pub(crate) fn named(name: &str, role: Role, address: Option<SocketAddr>) -> Self {
+        let user = User {
+            name: name.to_owned(),
+            role: role as i32,
+            department: DEFAULT_DEPARTMENT.to_owned(),
+            ..User::default()
+        };
+        Self { user, address }
+    }
+
+    /// Runs the handler of this principal's call.
+    pub(crate) async fn calls<T>(self, handler: impl Future<Output = T>) -> T {
+        CURRENT.scope(self, handler).await
+    }
+
+    /// Whose call is being handled. Tasks that a handler spawns, and its streams, have none.
+    pub(crate) fn current() -> Result<Self, Failure> {
+        CURRENT
+            .try_with(Self::clone)
+            .map_err(|_| Failure::new(codes::api::INTERNAL, "the caller is not known"))
+    }
+
+    /// The same by name; empty where the cluster acts by itself.
+    pub(crate) fn current_name() -> String {
+        CURRENT
+            .try_with(|principal| principal.user.name.clone())
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn is_user(&self) -> bool {
+        !self.user.name.starts_with('(')
+    }
+
+    /// The owner and the department of what it creates.
+    pub(crate) fn ownership(&self) -> (String, String) {
+        match self.is_user() {
+            true => (self.user.name.clone(), self.user.department.clone()),
+            false => Default::default(),
+        }
+    }
+
+    pub(crate) fn scope(&self) -> Scope {
+        match self.user.role() {
+            Role::Root | Role::RootViewer => Scope::All,
+            Role::Admin | Role::AdminViewer => Scope::Department(self.user.department.clone()),
+            Role::User | Role::Unspecified => Scope::Owner(self.user.name.clone()),
+        }
+    }
+
+    pub(crate) fn is_administrator(&self) -> bool {
+        matches!(self.user.role(), Role::Root | Role::Admin)
+    }
+
+    /// Whether it may create, change and act as such a user.
+    pub(crate) fn administers(&self, other: &User) -> bool {
+        match self.user.role() {
+            Role::Root => true,
+            Role::Admin => {
+                other.department == self.user.department
+                    && matches!(other.role(), Role::AdminViewer | Role::User)
+            }
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! The actions, and those about projects, data sources and labels.
+
+use oms_proto::v1::{
+    BatchOperation, BatchProjectsRequest, Connection, CreateDataSourceRequest, CreateLabelRequest,
+    CreateProjectRequest, DataSource, DataSourceKind, GetDataSourceRequest, ListDataSourcesRequest,
+    ListLabelsRequest, ListProjectsRequest, ProjectRequest, ProjectState, ReleaseProjectRequest,
+    ResumeProjectRequest,
+};
+use serde_json::{Value, json};
+use tonic::Status;
+
+use super::{
+    api::Api,
+    components,
+    fields::{Fields, Reply, invalid},
+    results, spec, views,
+};
+
+pub(super) async fn act(api: &Api, action: &str, r: Fields<'_>) -> Result<Reply, Status> {
+    let id = || r.required("id");
+    let named = || id().map(|project| ProjectRequest { project });
+    let mut projects = api.projects();
+    let data = match action {
+        "CreateProject" => {
+            let destination = api
+                .data_sources()
+                .get_data_source(GetDataSourceRequest {
+                    name: r.required("sinkEndpointId")?,
+                })
+                .await?;
+            let spec = Some(spec::of(r, destination.get_ref())?);
+            projects
+                .create_project(CreateProjectRequest { spec })
+                .await?
+                .into_inner()
+                .id
+                .into()
+        }
+        "StartProject" => projects.start_project(named()?).await.map(nothing)?,
+        "StopProject" => projects.pause_project(named()?).await.map(nothing)?,
+        "ResumeProject" => resume(api, id()?).await?,
+        "ReleaseProject" => projects
+            .release_project(ReleaseProjectRequest {
+                project: id()?,
+                force: false,
+            })
+            .await
+            .map(nothing)?,
+        "DeleteProject" => projects.delete_project(named()?).await.map(nothing)?,
+        "ListProjects" => return list_projects(api, r).await,
+        "DescribeProject" => views::project_in_full(&api.snapshot(&id()?).await?, &data_sources(api).await?),
+        "DescribeProjectSteps" => views::steps(&api.snapshot(&id()?).await?),
+        "DescribeProjectProgress" => views::progress(&api.snapshot(&id()?).await?),
+        "DescribeProjectStepMetric" => components::step_metric(api, r).await?,
+        "DescribeProjectComponents" => components::describe(api, &id()?).await?,
+        "ListProjectFullVerifyResult" => return results::tables(api, r).await,
+        "ListFullVerifyInconsistenciesResult" => return results::differences(api, r, false).await,
+        "ListFullVerifyCorrectionsResult" => return results::differences(api, r, true).await,
+        "StartProjectsByLabel" => by_label(api, &id()?, BatchOperation::Start, ProjectState::Init).await?,
+        "StopProjectsByLabel" => by_label(api, &id()?, BatchOperation::Pause, ProjectState::Running).await?,
+        "CreateMySqlDataSource" | "CreateMysqlDataSource" => {
+            create_data_source(api, r, &["mysql", "mariadb"]).await?
+        }
+        "CreateOceanBaseDataSource" => create_data_source(api, r, &["oceanbase"]).await?,
+        "ListDataSource" => return list_data_sources(api, r).await,
+        "CreateLabel" => {
+            let name = r.required("name")?;
+            api.operations()
+                .create_label(CreateLabelRequest { name: name.clone() })
+                .await?;
+            views::label_id(&name).into()
+        }
+        "ListAllLabels" => projects
+            .list_labels(ListLabelsRequest {})
+            .await?
+            .into_inner()
+            .labels
+            .iter()
+            .map(|label| views::label(&label.name))
+            .collect(),
+        "UpdateStore" | "UpdateFullImport" | "UpdateIncrSync" | "UpdateFullVerification" => {
+            components::update(api, action, r).await?
+        }
+        _ => {
+            return Err(invalid(format!(
+                "{action:?} is no action; the guide \"OMS's HTTP API\" lists them"
+            )));
+        }
+    };
+    Ok(data.into())
+}
+
+fn nothing<T>(_: T) -> Value {
+    Value::Null
+}
+
+/// Resuming accepts the rows of a destination that is not empty, and nobody can be asked about that here.
+async fn resume(api: &Api, project: String) -> Result<Value, Status> {
+    let found = api.project(&project).await?;
+    if let Some(error) = found
+        .error
+        .filter(|error| error.code == oms_core::codes::import::DESTINATION_NOT_EMPTY.as_str())
+    {
+        return Err(invalid(format!(
+            "{}; `omsnode project resume` asks whether to go on",
+            error.message
+        )));
+    }
+    api.projects()
+        .resume_project(ResumeProjectRequest {
+            project,
+            ..ResumeProjectRequest::default()
+        })
+        .await
+        .map(nothing)
+}
+
+async fn data_sources(api: &Api) -> Result<Vec<DataSource>, Status> {
+    Ok(api
+        .data_sources()
+        .list_data_sources(ListDataSourcesRequest::default())
+        .await?
+        .into_inner()
+        .data_sources)
+}
+
+async fn list_projects(api: &Api, r: Fields<'_>) -> Result<Reply, Status> {
+    let request = ListProjectsRequest {
+        with_sub_projects: r.flag("visibleSubProject")?,
+        ..ListProjectsRequest::default()
+    };
+    let (mut all, ends) = (
+        api.projects().list_projects(request).await?.into_inner().projects,
+        data_sources(api).await?,
+    );
+    let (key, labels) = (r.text("searchKey"), r.texts("labelIds"));
+    all.retain(|project| {
+        let view = views::project(project, &ends);
+        let has = |choices: &str, field: &str| r.allows(choices, view[field].as_str().unwrap_or_default());
+        let spec = project.spec.clone().unwrap_or_default();
+        (spec.name.contains(&key) || project.id == key)
+            && (labels.is_empty()
+                || spec
+                    .labels
+                    .iter()
+                    .any(|label| labels.contains(&views::label_id(label))))
+            && has("type", "type")
+            && has("status", "status")
+            && has("sourceEndpointTypes", "sourceEndpointType")
+            && has("sinkEndpointTypes", "sinkEndpointType")
+    });
+    r.sort(&mut all, |project| (project.created_at_ms, project.updated_at_ms));
+    Reply::page(r, &all, |project| views::project(project, &ends))
+}
+
+async fn by_label(
+    api: &Api,
+    label: &str,
+    operation: BatchOperation,
+    state: ProjectState,
+) -> Result<Value, Status> {
+    let request = BatchProjectsRequest {
+        operation: operation as i32,
+        labels: vec![views::label_name(label)?],
+        state: state as i32,
+        ..BatchProjectsRequest::default()
+    };
+    let results = api.projects().batch_projects(request).await?.into_inner().results;
+    let ids = |done: bool| {
+        results
+            .iter()
+            .filter(|result| result.done == done)
+            .map(|result| &result.id)
+            .collect::<Vec<_>>()
+    };
+    Ok(json!({ "total": results.len(), "succeedProjectIds": ids(true), "failedProjectIds": ids(false) }))
+}
+
+/// OMS has one type for MySQL and MariaDB, so each of `kinds` is tried while the server is of another.
+async fn create_data_source(api: &Api, r: Fields<'_>, kinds: &[&str]) -> Result<Value, Status> {
+    let mut user = r.required("username")?;
+    for (sign, part) in [('@', r.text("tenant")), ('#', r.text("cluster"))] {
+        if !part.is_empty() && !user.contains(sign) {
+            user = format!("{user}{sign}{part}");
+        }
+    }
+    let port = r
+        .number("port")?
+        .try_into()
+        .map_err(|_| invalid("port is too high"))?;
+    let mut refusals = Vec::new();
+    for kind in kinds.iter().filter_map(|name| DataSourceKind::from_name(name)) {
+        let connection = Connection {
+            kind: kind as i32,
+            host: r.required("ip")?,
+            port,
+            user: user.clone(),
+            tls: kind.conventions().tls as i32,
+            database: r.text("schema"),
+            ..Connection::default()
+        };
+        let request = CreateDataSourceRequest {
+            name: r.required("name")?,
+            connection: Some(connection),
+            password: r.text("password"),
+            remarks: r.text("description"),
+            region: r.text("region"),
+        };
+        match api.data_sources().create_data_source(request).await {
+            Err(status) if status.code() == tonic::Code::InvalidArgument => refusals.push(status),
+            created => return Ok(created?.into_inner().id.into()),
+        }
+    }
+    Err(refusals
+        .into_iter()
+        .next()
+        .unwrap_or_else(|| invalid("no kind of data source fits")))
+}
+
+async fn list_data_sources(api: &Api, r: Fields<'_>) -> Result<Reply, Status> {
+    let (mut all, key) = (data_sources(api).await?, r.text("searchKey"));
+    all.retain(|source| {
+        (source.name.contains(&key) || source.id == key) && r.allows("types", &views::endpoint_type(source))
+    });
+    r.sort(&mut all, |source| (source.created_at_ms, source.updated_at_ms));
+    Reply::page(r, &all, views::data_source)
+}

@@ -1,0 +1,152 @@
+//! OMS's HTTP API, as calls of the gRPC services: they check the roles and keep the audit.
+
+mod actions;
+mod api;
+mod components;
+mod fields;
+mod results;
+mod spec;
+mod views;
+
+use std::{collections::BTreeMap, net::IpAddr, time::Instant};
+
+use axum::{
+    Json, Router,
+    body::to_bytes,
+    extract::{Path, Query, Request, State},
+    response::{IntoResponse as _, Response},
+    routing::{get, post},
+};
+use http::{StatusCode, header, request::Parts, uri::Authority};
+use oms_core::{ErrorCode, codes};
+use oms_proto::{error_of, status_of};
+use serde_json::{Value, json};
+use tonic::{Code, Status};
+
+use self::{
+    api::Api,
+    fields::{Fields, Reply},
+};
+use super::challenging;
+use crate::{
+    api::{Backend, status},
+    trust::Opened,
+};
+
+const MAX_BODY: usize = 16 << 20;
+
+pub(super) fn routes(backend: Backend, api: Router) -> Router {
+    Router::new()
+        .route("/api/v2", post(action))
+        .route("/api/omsp/v2/{kind}/{project}/progress", get(progress))
+        .with_state((backend, api))
+}
+
+async fn action(
+    State((backend, services)): State<(Backend, Router)>,
+    Query(query): Query<BTreeMap<String, String>>,
+    request: Request,
+) -> Response {
+    let (begun, (head, body)) = (Instant::now(), request.into_parts());
+    let acting = async {
+        let api = admit(&backend, services, &head).await?;
+        let bytes = to_bytes(body, MAX_BODY)
+            .await
+            .map_err(|e| fields::invalid(format!("the body cannot be read: {e}")))?;
+        let body: Value = match bytes.trim_ascii() {
+            [] => json!({}),
+            text => serde_json::from_slice(text)
+                .map_err(|e| fields::invalid(format!("the body is not JSON: {e}")))?,
+        };
+        Box::pin(actions::act(
+            &api,
+            query.get("Action").map_or("", String::as_str),
+            Fields(&body),
+        ))
+        .await
+    };
+    envelope(acting.await, begun)
+}
+
+async fn progress(
+    State((backend, services)): State<(Backend, Router)>,
+    Path((kind, project)): Path<(String, String)>,
+    request: Request,
+) -> Response {
+    let (begun, (head, _)) = (Instant::now(), request.into_parts());
+    let words = match kind.as_str() {
+        "migrations" => "Migration",
+        "sync" => "Sync",
+        _ => return StatusCode::NOT_FOUND.into_response(),
+    };
+    let asking = async {
+        Ok(views::legacy_progress(
+            &admit(&backend, services, &head).await?.snapshot(&project).await?,
+            words,
+        )
+        .into())
+    };
+    envelope(asking.await, begun)
+}
+
+/// Refuses who has no identity before a body is read, and the pages of a browser, which reach a node on the same machine.
+async fn admit(backend: &Backend, services: Router, head: &Parts) -> Result<Api, Status> {
+    let opened = head.extensions.get::<Opened>().copied();
+    let denied = |words: &str| Err(status_of(codes::api::PERMISSION_DENIED, words));
+    if head.headers.contains_key(header::ORIGIN) {
+        return denied("this API is for scripts, and refuses requests with the header Origin");
+    }
+    let caller = backend
+        .authentication
+        .identify(&head.headers, opened.as_ref(), true)
+        .await
+        .map_err(status)?;
+    let host = head
+        .headers
+        .get(header::HOST)
+        .and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    // A site can have its own name resolved to this machine.
+    let is_foreign = host.is_some_and(|host| {
+        host.host() != "localhost" && host.host().trim_matches(['[', ']']).parse::<IpAddr>().is_err()
+    });
+    if is_foreign
+        && !backend
+            .authentication
+            .is_on(&*backend.metadata.state().map_err(status)?)
+    {
+        return denied("while the cluster has no users, name the node by its IP address or as localhost");
+    }
+    Ok(Api::new(services, caller, head))
+}
+
+/// As OMS does, it has the status 200 also where the action has failed.
+fn envelope(outcome: Result<Reply, Status>, begun: Instant) -> Response {
+    let (reply, failed) = outcome.map_or_else(
+        |status| (Reply::from(Value::Null), Some(status)),
+        |reply| (reply, None),
+    );
+    let error = failed.as_ref().map(error_of);
+    let advice = error
+        .as_ref()
+        .and_then(|error| ErrorCode::find(&error.code))
+        .map(ErrorCode::action);
+    let body = json!({
+        "success": error.is_none(),
+        "errorDetail": error.as_ref().map(views::error_detail),
+        "code": error.as_ref().map(|error| &error.code),
+        "message": error.as_ref().map(|error| &error.message),
+        "advice": advice,
+        "requestId": uuid::Uuid::new_v4().to_string(),
+        "pageNumber": reply.page.map(|page| page.0),
+        "pageSize": reply.page.map(|page| page.1),
+        "totalCount": reply.page.map(|page| page.2),
+        "cost": format!("{} ms", begun.elapsed().as_millis()),
+        "data": reply.data,
+    });
+    let status = match failed.map(|status| status.code()) {
+        Some(Code::Unauthenticated) => StatusCode::UNAUTHORIZED,
+        Some(Code::PermissionDenied) => StatusCode::FORBIDDEN,
+        _ => StatusCode::OK,
+    };
+    challenging((status, Json(body)).into_response())
+}

@@ -1,0 +1,62 @@
+//! Metrics, history and diagnosis (`node/docs/design/monitoring.md`).
+
+mod diagnosis;
+mod history;
+mod influxdb;
+mod metrics;
+mod ring;
+mod sampler;
+mod table_history;
+
+use std::path::Path;
+
+use oms_core::{Failure, codes};
+use oms_proto::v1::NodeLoad;
+use parking_lot::Mutex;
+use prometheus::{IntCounterVec, Opts};
+
+pub(crate) use self::{
+    diagnosis::{Interval, Readings, diagnose},
+    history::{HISTORY_DIR, HistoryFiles, merge_history},
+    influxdb::InfluxDb,
+    metrics::metrics,
+    sampler::Sampler,
+};
+use crate::load::LoadMeter;
+
+/// What this node measures of itself, and remembers of all.
+pub(crate) struct Monitor {
+    /// Calls of the API by method and result.
+    pub(crate) calls: IntCounterVec,
+    pub(crate) history: HistoryFiles,
+    meter: Mutex<(LoadMeter, NodeLoad)>,
+}
+
+impl Monitor {
+    pub(crate) fn new(data_dir: &Path) -> Result<Self, Failure> {
+        let calls = IntCounterVec::new(
+            Opts::new(
+                "omsnode_api_calls_total",
+                "Calls of the API, by result: ok or an error code.",
+            ),
+            &["method", "result"],
+        );
+        let mut meter = LoadMeter::default();
+        let load = meter.read(data_dir);
+        Ok(Self {
+            calls: calls.map_err(|e| Failure::new(codes::api::INTERNAL, e.to_string()))?,
+            history: HistoryFiles::new(data_dir),
+            meter: Mutex::new((meter, load)),
+        })
+    }
+
+    /// The machine as of the last sample.
+    pub(crate) fn load(&self) -> NodeLoad {
+        self.meter.lock().1
+    }
+
+    fn measure(&self, data_dir: &Path) {
+        let mut meter = self.meter.lock();
+        meter.1 = meter.0.read(data_dir);
+    }
+}

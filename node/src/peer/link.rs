@@ -1,0 +1,33 @@
+//! The link from this node to a data source.
+
+use std::time::Duration;
+
+use oms_actors::MetadataStore as _;
+use oms_core::{Failure, codes};
+use oms_proto::peer::{MeasureLinkRequest, MeasureLinkResponse};
+
+use crate::api::Backend;
+
+const PATIENCE: Duration = Duration::from_secs(12);
+
+pub(crate) async fn measure_link(
+    backend: &Backend,
+    request: MeasureLinkRequest,
+) -> Result<MeasureLinkResponse, Failure> {
+    let data_source = backend
+        .wiring
+        .data_source(&*backend.metadata.state()?, &request.data_source)?;
+    let speed = tokio::time::timeout(PATIENCE, data_source.link_speed(request.upload)).await;
+    let speed = speed.map_err(|_| {
+        Failure::new(
+            codes::api::UNAVAILABLE,
+            format!("the link was not measured within {} s", PATIENCE.as_secs()),
+        )
+    })??;
+    Ok(
+        speed.map_or_else(MeasureLinkResponse::default, |speed| MeasureLinkResponse {
+            round_trip_us: u64::try_from(speed.round_trip.as_micros()).unwrap_or(u64::MAX),
+            bytes_per_second: speed.bytes_per_second,
+        }),
+    )
+}

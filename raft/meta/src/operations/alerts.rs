@@ -1,0 +1,165 @@
+//! Alerts, and the channels that they are sent to.
+
+use std::sync::Arc;
+
+use oms_proto::{
+    meta::{AlertChannelRecord, AlertRecord, NoteDeliveries},
+    v1::{Alert, AlertChannel, AlertDelivery, AlertState},
+};
+use oms_types::codes;
+
+use super::{Parameter, shortened};
+use crate::state::{MetaState, Outcome, refuse};
+
+/// Resolved alerts. Firing ones are bounded by projects and nodes.
+const MOST: usize = 2_000;
+const MOST_CHANNELS: usize = 32;
+
+fn fires(record: &AlertRecord) -> bool {
+    record
+        .public
+        .as_ref()
+        .is_some_and(|alert| alert.state() == AlertState::Firing)
+}
+
+impl MetaState {
+    /// Alerts, the oldest first.
+    pub fn alerts(&self) -> impl DoubleEndedIterator<Item = &Alert> {
+        self.operations
+            .alerts
+            .iter()
+            .filter_map(|record| record.public.as_ref())
+    }
+
+    /// The key and the id of each alert that fires.
+    pub fn firing_alerts(&self) -> impl Iterator<Item = (&str, u64)> {
+        let firing = self.operations.alerts.iter().filter(|record| fires(record));
+        firing.filter_map(|record| Some((record.key.as_str(), record.public.as_ref()?.id)))
+    }
+
+    /// Channels by name.
+    pub fn alert_channels(&self) -> impl Iterator<Item = &AlertChannelRecord> {
+        self.operations.alert_channels.values()
+    }
+
+    pub(super) fn put_alert_channel(&mut self, now: i64, record: &AlertChannelRecord) -> Outcome {
+        let channel = AlertChannel {
+            created_at_ms: now,
+            ..record.public.clone().unwrap_or_default()
+        };
+        let (name, channels) = (channel.name.clone(), &mut self.operations.alert_channels);
+        if !(1..=50).contains(&name.chars().count()) || name.contains(char::is_control) {
+            return refuse(
+                codes::api::INVALID_ARGUMENT,
+                "a channel's name has 1 to 50 characters",
+            );
+        }
+        if channels.len() >= MOST_CHANNELS && !channels.contains_key(&name) {
+            return refuse(codes::api::QUOTA, format!("there are {MOST_CHANNELS} channels"));
+        }
+        Arc::make_mut(channels).insert(
+            name,
+            AlertChannelRecord {
+                public: Some(channel),
+                ..record.clone()
+            },
+        );
+        Ok(0)
+    }
+
+    pub(super) fn delete_alert_channel(&mut self, name: &str) -> Outcome {
+        if Arc::make_mut(&mut self.operations.alert_channels)
+            .remove(name)
+            .is_none()
+        {
+            return refuse(
+                codes::api::NOT_FOUND,
+                format!("alert channel {name:?} does not exist"),
+            );
+        }
+        self.change_alerts(
+            |alert| alert.deliveries.iter().any(|d| d.channel == name),
+            |alert| alert.deliveries.retain(|d| d.channel != name),
+        );
+        Ok(0)
+    }
+
+    pub(super) fn fire_alert(&mut self, now: i64, record: &AlertRecord) -> Outcome {
+        if let Some((_, id)) = self.firing_alerts().find(|(key, _)| *key == record.key) {
+            return Ok(id);
+        }
+        let (id, from) = (
+            self.operations.last_alert_id.saturating_add(1),
+            self.kept_from(now, Parameter::AlertDays),
+        );
+        let given = record.public.clone().unwrap_or_default();
+        let alert = Alert {
+            id,
+            state: AlertState::Firing as i32,
+            fired_at_ms: now,
+            message: shortened(&given.message),
+            ..given
+        };
+        self.operations.last_alert_id = id;
+        let alerts = Arc::make_mut(&mut self.operations.alerts);
+        let mut resolved = alerts.iter().filter(|record| !fires(record)).count();
+        alerts.retain(|record| {
+            let goes = !fires(record)
+                && (resolved >= MOST
+                    || record
+                        .public
+                        .as_ref()
+                        .is_none_or(|alert| alert.resolved_at_ms < from));
+            resolved -= usize::from(goes);
+            !goes
+        });
+        alerts.push(Arc::new(AlertRecord {
+            public: Some(alert),
+            key: record.key.clone(),
+        }));
+        Ok(id)
+    }
+
+    pub(super) fn resolve_alert(&mut self, now: i64, id: u64) -> Outcome {
+        self.change_alerts(
+            |alert| alert.id == id && alert.state() == AlertState::Firing,
+            |alert| (alert.state, alert.resolved_at_ms) = (AlertState::Resolved as i32, now),
+        );
+        Ok(id)
+    }
+
+    pub(super) fn note_deliveries(&mut self, now: i64, c: &NoteDeliveries) -> Outcome {
+        if !self.operations.alert_channels.contains_key(&c.channel) {
+            return refuse(
+                codes::api::NOT_FOUND,
+                format!("alert channel {:?} does not exist", c.channel),
+            );
+        }
+        for (ids, state) in [
+            (&c.firing, AlertState::Firing),
+            (&c.resolved, AlertState::Resolved),
+        ] {
+            self.change_alerts(
+                |alert| ids.contains(&alert.id),
+                |alert| {
+                    alert.deliveries.retain(|delivery| delivery.channel != c.channel);
+                    alert.deliveries.push(AlertDelivery {
+                        channel: c.channel.clone(),
+                        state: state as i32,
+                        at_ms: now,
+                        error: shortened(&c.error),
+                    });
+                },
+            );
+        }
+        Ok(0)
+    }
+
+    fn change_alerts(&mut self, is_meant: impl Fn(&Alert) -> bool, change: impl Fn(&mut Alert)) {
+        for record in Arc::make_mut(&mut self.operations.alerts) {
+            if record.public.as_ref().is_some_and(&is_meant) {
+                change(Arc::make_mut(record).public.get_or_insert_default());
+            }
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Which projects and data sources a caller sees.
+
+use oms_proto::v1::Project;
+
+use super::DEFAULT_DEPARTMENT;
+use crate::MetaState;
+
+/// Whose projects and data sources a caller sees.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// Everybody's.
+    All,
+    /// Those of this department.
+    Department(String),
+    /// Those that this user owns.
+    Owner(String),
+}
+
+impl Scope {
+    /// Whether it has what belongs to this user in this department; an empty one is the default department.
+    pub fn covers(&self, owner: &str, department: &str) -> bool {
+        match self {
+            Self::All => true,
+            Self::Department(name) => {
+                name == if department.is_empty() {
+                    DEFAULT_DEPARTMENT
+                } else {
+                    department
+                }
+            }
+            Self::Owner(name) => name == owner,
+        }
+    }
+}
+
+impl MetaState {
+    /// A copy for reading, without the projects and data sources outside a scope.
+    #[must_use]
+    pub fn within(&self, scope: &Scope) -> Self {
+        let mut seen = self.clone();
+        seen.data_sources.retain(|_, record| {
+            record
+                .public
+                .as_ref()
+                .is_some_and(|d| scope.covers(&d.owner, &d.department))
+        });
+        seen.projects.retain(|_, record| {
+            let owning = record.public.as_ref().map(|project| self.owning(project));
+            owning.is_some_and(|project| scope.covers(&project.owner, &project.department))
+        });
+        seen
+    }
+
+    /// The project that a sub-project or a reverse project belongs to, or the project itself.
+    pub fn owning<'s>(&'s self, project: &'s Project) -> &'s Project {
+        let above = |p: &&'s Project| {
+            [&p.parent, &p.reverse_of]
+                .into_iter()
+                .find_map(|id| self.projects.get(id)?.public.as_ref())
+        };
+        // A project belongs to an older one, so the bound is never reached.
+        std::iter::successors(Some(project), above)
+            .take(self.projects.len() + 1)
+            .last()
+            .unwrap_or(project)
+    }
+}

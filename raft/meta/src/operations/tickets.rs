@@ -1,0 +1,276 @@
+//! Tickets: long actions with their steps. They follow the state and steer nothing, so none can hold up its action.
+
+use std::sync::Arc;
+
+use oms_proto::{
+    meta::{ComponentRecord, Desired, ProjectChange, ProjectRecord, command::Body},
+    v1::{ComponentState, NodeState, ProjectState, Ticket, TicketKind, TicketState, TicketStep},
+};
+use oms_types::codes;
+
+use super::{OPERATIONS_LEVEL, Parameter, shortened};
+use crate::{
+    component::is_live,
+    state::{MetaState, Outcome, project_id, project_name, refuse},
+};
+
+const MOST: usize = 1_000;
+
+fn is_open(state: TicketState) -> bool {
+    matches!(state, TicketState::Running | TicketState::Failed)
+}
+
+fn done(name: String) -> TicketStep {
+    TicketStep {
+        name,
+        state: TicketState::Succeeded as i32,
+        ..TicketStep::default()
+    }
+}
+
+fn waiting(name: String, project: &ProjectRecord, kind: &str) -> TicketStep {
+    TicketStep {
+        name,
+        state: TicketState::Running as i32,
+        component: format!("{}.{kind}", project_id(project)),
+        error: String::new(),
+    }
+}
+
+fn is_wanted(component: &ComponentRecord) -> bool {
+    component.desired() == Desired::Run && is_live(component)
+}
+
+impl MetaState {
+    /// Tickets, the oldest first.
+    pub fn tickets(&self) -> impl DoubleEndedIterator<Item = &Ticket> {
+        self.operations.tickets.iter().map(Arc::as_ref)
+    }
+
+    /// After a command that was carried out: advances the open tickets, and opens that of the command.
+    pub(crate) fn follow_tickets(&mut self, now: i64, user: &str, body: &Body) {
+        if let Some(ticket) = self
+            .ticket_of(body)
+            .filter(|_| self.feature_level() >= OPERATIONS_LEVEL)
+        {
+            self.open_ticket(Ticket {
+                user: user.to_owned(),
+                created_at_ms: now,
+                state: TicketState::Running as i32,
+                ..ticket
+            });
+        }
+        let open = self.tickets().filter(|ticket| is_open(ticket.state()));
+        let advanced: Vec<Ticket> = open
+            .filter_map(|ticket| Some(self.advanced(now, ticket)).filter(|next| next != ticket))
+            .collect();
+        advanced
+            .into_iter()
+            .for_each(|ticket| self.replace_ticket(ticket));
+    }
+
+    fn ticket_of(&self, body: &Body) -> Option<Ticket> {
+        let of = |kind: TicketKind, project: &ProjectRecord, steps: Vec<TicketStep>| Ticket {
+            kind: kind as i32,
+            subject: project_name(project).to_owned(),
+            project: project_id(project).to_owned(),
+            steps,
+            ..Ticket::default()
+        };
+        match body {
+            Body::AssignComponent(c)
+                if c.raise_epoch && (c.by_user || c.failover) && c.desired() != Desired::Remove =>
+            {
+                let project = self.projects.get(&c.project)?;
+                let steps = vec![
+                    done(format!("assign it to node {}: {}", c.node, shortened(&c.because))),
+                    waiting(format!("start it on node {}", c.node), project, &c.kind),
+                ];
+                let ticket = of(
+                    if c.failover {
+                        TicketKind::Failover
+                    } else {
+                        TicketKind::Move
+                    },
+                    project,
+                    steps,
+                );
+                Some(Ticket {
+                    subject: format!("{}.{}", ticket.subject, c.kind),
+                    node: c.node,
+                    ..ticket
+                })
+            }
+            Body::ChangeNode(c) if c.state() == NodeState::Draining => {
+                let here = self.projects().flat_map(|p| {
+                    p.components
+                        .iter()
+                        .filter(|k| k.node == c.id && is_wanted(k))
+                        .map(move |k| (p, k))
+                });
+                let moves = here.map(|(project, k)| {
+                    waiting(
+                        format!("move {}.{} away", project_id(project), k.kind),
+                        project,
+                        &k.kind,
+                    )
+                });
+                Some(Ticket {
+                    kind: TicketKind::Drain as i32,
+                    subject: format!("node {}", c.id),
+                    node: c.id,
+                    steps: [done("cordon the node".to_owned())]
+                        .into_iter()
+                        .chain(moves)
+                        .collect(),
+                    ..Ticket::default()
+                })
+            }
+            Body::ChangeProject(c) if c.change() == ProjectChange::Release => {
+                let project = self.projects.get(&c.id)?;
+                let steps = project
+                    .components
+                    .iter()
+                    .filter(|k| k.epoch > 0)
+                    .map(|k| waiting(format!("remove what {} keeps", k.kind), project, &k.kind));
+                Some(of(TicketKind::Release, project, steps.collect()))
+            }
+            Body::SetProject(c) => {
+                let project = self.projects.get(&c.id)?;
+                let restarted = project
+                    .components
+                    .iter()
+                    .filter(|k| c.restart.contains(&k.kind) && is_wanted(k));
+                let steps = restarted.map(|k| waiting(format!("restart {}", k.kind), project, &k.kind));
+                Some(of(
+                    TicketKind::Update,
+                    project,
+                    [done("store the options".to_owned())]
+                        .into_iter()
+                        .chain(steps)
+                        .collect(),
+                ))
+            }
+            _ => None,
+        }
+    }
+
+    fn open_ticket(&mut self, ticket: Ticket) {
+        // A release that is forced, or a drain that is asked for again, has its ticket.
+        let repeats = matches!(ticket.kind(), TicketKind::Release | TicketKind::Drain);
+        if repeats
+            && self.tickets().any(|t| {
+                is_open(t.state())
+                    && (t.kind, &t.project, t.node) == (ticket.kind, &ticket.project, ticket.node)
+            })
+        {
+            return;
+        }
+        let (id, from) = (
+            self.operations.last_ticket_id.saturating_add(1),
+            self.kept_from(ticket.created_at_ms, Parameter::TicketDays),
+        );
+        self.operations.last_ticket_id = id;
+        let tickets = Arc::make_mut(&mut self.operations.tickets);
+        let mut count = tickets.len();
+        tickets.retain(|old| {
+            let goes = count >= MOST || !is_open(old.state()) && old.finished_at_ms < from;
+            count -= usize::from(goes);
+            !goes
+        });
+        tickets.push(Arc::new(Ticket { id, ..ticket }));
+    }
+
+    fn replace_ticket(&mut self, ticket: Ticket) {
+        if let Some(slot) = Arc::make_mut(&mut self.operations.tickets)
+            .iter_mut()
+            .find(|known| known.id == ticket.id)
+        {
+            *slot = Arc::new(ticket);
+        }
+    }
+
+    fn advanced(&self, now: i64, ticket: &Ticket) -> Ticket {
+        let mut next = ticket.clone();
+        for step in next.steps.iter_mut().filter(|step| is_open(step.state())) {
+            let found = step.component.rsplit_once('.').and_then(|(project, kind)| {
+                let project = self.projects.get(project)?;
+                Some((project, project.components.iter().find(|c| c.kind == kind)?))
+            });
+            let (state, error) = match found {
+                Some((project, component)) => self.step_state(ticket, project, component),
+                None => (TicketState::Canceled, None),
+            };
+            (step.state, step.error) = (state as i32, shortened(&error.unwrap_or_default()));
+        }
+        let first = [
+            TicketState::Failed,
+            TicketState::Running,
+            TicketState::Skipped,
+            TicketState::Canceled,
+        ]
+        .into_iter()
+        .find(|state| next.steps.iter().any(|step| step.state() == *state));
+        next.set_state(first.unwrap_or(TicketState::Succeeded));
+        if !is_open(next.state()) {
+            next.finished_at_ms = now;
+        }
+        next
+    }
+
+    fn step_state(
+        &self,
+        ticket: &Ticket,
+        project: &ProjectRecord,
+        c: &ComponentRecord,
+    ) -> (TicketState, Option<String>) {
+        use TicketState as S;
+        let error = c
+            .error
+            .as_ref()
+            .map(|error| format!("{} {}", error.code, error.message));
+        let is_draining = self
+            .node(ticket.node)
+            .is_some_and(|node| node.state() == NodeState::Draining);
+        let is_releasing = project
+            .public
+            .as_ref()
+            .is_some_and(|p| matches!(p.state(), ProjectState::Releasing | ProjectState::Released));
+        match ticket.kind() {
+            TicketKind::Release if c.removed => (S::Succeeded, None),
+            // Until then its error is that of its last run.
+            TicketKind::Release if c.desired() == Desired::Remove && error.is_some() => (S::Failed, error),
+            TicketKind::Release => (S::Running, None),
+            TicketKind::Drain if c.node != ticket.node || !is_wanted(c) => (S::Succeeded, None),
+            TicketKind::Drain if !is_draining => (S::Canceled, None),
+            TicketKind::Drain if !c.waiting.is_empty() => (S::Failed, Some(c.waiting.clone())),
+            TicketKind::Drain => (S::Running, None),
+            _ if is_releasing || ticket.node != 0 && c.node != ticket.node => (S::Canceled, None),
+            _ => match c.state() {
+                ComponentState::Running | ComponentState::Completed => (S::Succeeded, None),
+                ComponentState::Failed => (S::Failed, error),
+                ComponentState::Stopped => (S::Canceled, None),
+                ComponentState::Assigned | ComponentState::Unspecified => (S::Running, None),
+            },
+        }
+    }
+
+    pub(super) fn skip_ticket(&mut self, now: i64, id: u64) -> Outcome {
+        let Some(mut ticket) = self
+            .tickets()
+            .find(|ticket| ticket.id == id && ticket.state() == TicketState::Failed)
+            .cloned()
+        else {
+            return refuse(codes::api::WRONG_STATE, format!("ticket {id} has no failed step"));
+        };
+        for step in ticket
+            .steps
+            .iter_mut()
+            .filter(|step| step.state() == TicketState::Failed)
+        {
+            step.set_state(TicketState::Skipped);
+        }
+        self.replace_ticket(self.advanced(now, &ticket));
+        Ok(id)
+    }
+}

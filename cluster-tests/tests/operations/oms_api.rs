@@ -1,0 +1,236 @@
+//! A script that was written for OMS moves a database.
+
+use oms_testbed::Server;
+use serde_json::{Value, json};
+
+use super::{
+    http,
+    shell::{PASSWORD, Shell},
+    shop, sql, until,
+};
+
+struct Script {
+    address: String,
+    user: &'static str,
+}
+
+impl Script {
+    async fn send(&self, request: reqwest::RequestBuilder) -> (u16, Value) {
+        let answer = request
+            .basic_auth(self.user, Some(PASSWORD))
+            .send()
+            .await
+            .unwrap();
+        (answer.status().as_u16(), answer.json().await.unwrap())
+    }
+
+    async fn call(&self, action: &str, body: Value) -> (u16, Value) {
+        self.send(
+            http()
+                .post(format!("http://{}/api/v2?Action={action}", self.address))
+                .json(&body),
+        )
+        .await
+    }
+
+    async fn data(&self, action: &str, body: Value) -> Value {
+        let (status, answer) = self.call(action, body).await;
+        assert!(
+            status == 200 && answer["success"] == true && answer["requestId"].is_string(),
+            "{action}: {answer}"
+        );
+        answer["data"].clone()
+    }
+
+    async fn data_source(&self, name: &str, server: &Server) -> Value {
+        let body = json!({ "name": name, "type": "MYSQL_PUBLIC", "region": "default", "ip": "127.0.0.1", "port": server.port(), "userName": server.oms_user(), "password": server.password() });
+        self.data("CreateMySqlDataSource", body).await
+    }
+
+    async fn reaches(&self, id: &Value, status: &str) {
+        until(status, async || {
+            (self.data("DescribeProject", json!({ "id": id })).await["status"] == status).then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_moves_a_database_under_the_same_roles() {
+    let scenario = shop().await;
+    Shell::at(&scenario.node).ok("user create ann --role root");
+    let shell = Shell::logged_in(&scenario.node, "ann");
+    shell.ok("user create viewer --role root_viewer");
+    let [ann, viewer, stranger] = ["ann", "viewer", "stranger"].map(|user| Script {
+        address: scenario.node.address(),
+        user,
+    });
+    assert_eq!(stranger.call("ListProjects", json!({})).await.0, 401);
+
+    let (source, sink) = (
+        ann.data_source("from", &scenario.source).await,
+        ann.data_source("to", &scenario.destination).await,
+    );
+    let (_, listed) = viewer
+        .call(
+            "ListDataSource",
+            json!({ "searchKey": "from", "pageNumber": 1, "pageSize": 10 }),
+        )
+        .await;
+    assert_eq!(
+        (&listed["totalCount"], &listed["data"][0]["id"]),
+        (&json!(1), &source)
+    );
+    let label = ann.data("CreateLabel", json!({ "name": "night" })).await;
+    assert_eq!(ann.data("ListAllLabels", json!({})).await[0]["id"], label);
+    let request = json!({
+        "name": "shop", "type": "MIGRATION", "labelIds": [label], "sourceEndpointId": source, "sinkEndpointId": sink,
+        "enableStructTransfer": true, "enableFullTransfer": true, "enableIncrTransfer": true, "enableFullVerify": true,
+        "transferMapping": { "mode": "SPECIFIC", "databases": [{ "name": "shop", "mappedName": "shop", "tables": [{ "name": "items", "mappedName": "items" }] }] },
+        "commonTransferConfig": { "tableCategory": "ALL" }, "incrTransferConfig": { "recordTypeWhiteList": ["INSERT", "UPDATE", "DELETE"] },
+    });
+    assert_eq!(viewer.call("CreateProject", request.clone()).await.0, 403);
+    let id = ann.data("CreateProject", request).await;
+    let named = || json!({ "id": id });
+    ann.data("StartProject", named()).await;
+    until("verification", async || {
+        let steps = viewer.data("DescribeProjectSteps", named()).await;
+        steps
+            .as_array()?
+            .iter()
+            .any(|step| step["name"] == "FULL_VERIFIER" && step["status"] == "FINISHED")
+            .then_some(())
+    })
+    .await;
+    scenario.assert_equal("shop", &["items"]).await.unwrap();
+    let progress = viewer.data("DescribeProjectProgress", named()).await;
+    assert!(
+        progress["fullTransferProgress"] == 100
+            && progress["incrSyncCheckpoint"].as_i64() > Some(1_700_000_000),
+        "{progress}"
+    );
+    for (route, field) in [
+        ("migrations", "fullMigrationProgress"),
+        ("sync", "fullSyncProgress"),
+    ] {
+        let url = format!(
+            "http://{}/api/omsp/v2/{route}/{}/progress",
+            ann.address,
+            id.as_str().unwrap()
+        );
+        assert_eq!(viewer.send(http().get(url)).await.1["data"][field], 100);
+    }
+    let metric = json!({ "projectId": id, "stepName": "INCR_TRANSFER", "metricType": "DELAY" });
+    until("a point", async || {
+        viewer.data("DescribeProjectStepMetric", metric.clone()).await["metrics"][0]["dataPoints"][0]["value"]
+            .as_f64()
+    })
+    .await;
+
+    let components = viewer.data("DescribeProjectComponents", named()).await;
+    for (action, list, config) in [
+        (
+            "UpdateIncrSync",
+            "incrSyncComponents",
+            json!({ "sink": { "workerNum": 3 } }),
+        ),
+        (
+            "UpdateStore",
+            "storeList",
+            json!({ "store.clearer.outdated": 172_800 }),
+        ),
+        (
+            "UpdateFullVerification",
+            "fullVerifyComponents",
+            json!({ "limitator.reviewer.rounds.max": 1 }),
+        ),
+    ] {
+        let ticket = ann
+            .data(
+                action,
+                json!({ "dimension": "NAME", "key": components[list][0]["name"], "config": config }),
+            )
+            .await;
+        assert_eq!(shell.json(&format!("ticket show {ticket}"))["kind"], "update");
+    }
+    let spec = viewer.data("DescribeProject", named()).await["incrTransferConfig"].clone();
+    assert_eq!(
+        (&spec["incrSyncConcurrency"], &spec["storeLogKeptHour"]),
+        (&json!(3), &json!(48))
+    );
+    let (status, refused) = ann
+        .call(
+            "UpdateFullImport",
+            json!({ "key": components["fullImportComponents"][0]["name"], "config": { "jvm": 1 } }),
+        )
+        .await;
+    assert!(
+        status == 200
+            && refused["success"] == false
+            && refused["message"].as_str().unwrap().contains("throttleRps"),
+        "{refused}"
+    );
+
+    sql(
+        &scenario.destination,
+        &["UPDATE shop.items SET v = 'wrong' WHERE id = 5"],
+    )
+    .await;
+    assert!(shell.json("project verify shop --wait").is_null());
+    let table = json!({ "projectId": id, "schema": "shop", "table": "items" });
+    let result = viewer.data("ListProjectFullVerifyResult", table.clone()).await;
+    assert!(
+        result["differentNumber"] == 1 && result["fullVerifyTableStatistics"][0]["mismatchedCount"] == 1,
+        "{result}"
+    );
+    assert_eq!(
+        viewer
+            .data("ListFullVerifyInconsistenciesResult", table.clone())
+            .await[0]["type"],
+        "MISMATCHED"
+    );
+    sql(
+        &scenario.destination,
+        &[viewer.data("ListFullVerifyCorrectionsResult", table).await[0]
+            .as_str()
+            .unwrap()],
+    )
+    .await;
+    scenario.assert_equal("shop", &["items"]).await.unwrap();
+
+    assert_eq!(
+        ann.data("StopProjectsByLabel", json!({ "id": label })).await["succeedProjectIds"],
+        json!([id])
+    );
+    assert_eq!(
+        viewer
+            .data("ListProjects", json!({ "status": ["SUSPEND"] }))
+            .await[0]["id"],
+        id
+    );
+    assert_eq!(
+        ann.data("StartProjectsByLabel", json!({ "id": label })).await["total"],
+        0
+    );
+    for (action, status) in [
+        ("ResumeProject", "RUNNING"),
+        ("StopProject", "SUSPEND"),
+        ("ReleaseProject", "RELEASED"),
+    ] {
+        ann.data(action, named()).await;
+        ann.reaches(&id, status).await;
+    }
+    ann.data("DeleteProject", named()).await;
+    assert_eq!(viewer.data("ListProjects", json!({})).await, json!([]));
+    assert!(
+        shell
+            .list("audit --user ann", "entries")
+            .iter()
+            .any(|entry| entry["call"] == "DeleteProject")
+    );
+    // A page in a browser cannot act with a password that the browser remembers.
+    let from_page = http()
+        .post(format!("http://{}/api/v2?Action=ListProjects", ann.address))
+        .header("origin", "http://example.com");
+    assert_eq!(ann.send(from_page).await.0, 403);
+}

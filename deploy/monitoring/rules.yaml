@@ -1,0 +1,64 @@
+# Alert rules for Prometheus, which scrapes every node in a job named omsnode.
+groups:
+  - name: omsnode
+    rules:
+      - alert: OmsnodeDown
+        expr: up{job="omsnode"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer."
+      - alert: OmsnodeNoLeader
+        expr: omsnode_raft_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader."
+      - alert: OmsnodeProjectFailed
+        expr: max by (project) (omsnode_project_state{state="FAILED"}) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.project }} has failed; `omsnode project show` says why."
+      - alert: OmsnodeLag
+        expr: max by (project) (omsnode_component_lag_seconds{component="incr-sync"}) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.project }} is {{ $value | humanizeDuration }} behind; `omsnode project diagnose` says why."
+      - alert: OmsnodeComponentRetrying
+        expr: max by (project, component) (omsnode_component_retrying) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.project }}.{{ $labels.component }} keeps retrying."
+      - alert: OmsnodeVerificationDifferences
+        expr: max by (project) (omsnode_verification_differences) > 0
+        for: 0s
+        labels: {severity: critical}
+        annotations:
+          summary: "Verification of {{ $labels.project }} found differences."
+      - alert: OmsnodeSourceLogExpiring
+        expr: omsnode_source_retention_headroom_seconds < 3600
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Within an hour the source may purge log that {{ $labels.project }} has not read."
+      - alert: OmsnodeSlotNearLimit
+        expr: omsnode_source_retained_bytes / omsnode_source_retained_limit_bytes > 0.5
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The replication slot of {{ $labels.project }} holds more than half of what the source allows."
+      - alert: OmsnodeFailovers
+        expr: max by (project, component) (increase(omsnode_component_failovers_total[30m])) > 2
+        for: 0s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.project }}.{{ $labels.component }} fails over again and again."
+      - alert: OmsnodeDiskNearlyFull
+        expr: omsnode_host_disk_free_bytes / omsnode_host_disk_size_bytes < 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The data directory of {{ $labels.instance }} has less than 10 % of its disk left."

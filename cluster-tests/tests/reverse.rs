@@ -186,7 +186,7 @@ async fn run(node: &OmsNode, project: &ProjectClient) -> Run {
     Run {
         run: (component.epoch, component.retries),
         rows: progress.rows,
-        left_out: left_out.map_or(0, |n| n.trim().parse().unwrap()),
+        left_out: left_out.map_or(0, |n| n.split(' ').next().unwrap().parse().unwrap()),
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) async fn measure(
     let bootstrap = kafka.bootstrap(Listener::Plain);
     let sql = source.client().await?;
     sql.execute(&format!(
-        "CREATE TABLE t (id int PRIMARY KEY, k int, c varchar(120), pad varchar(60)); \
+        "CREATE TABLE t (id int PRIMARY KEY, k int, c varchar(120), pad varchar(60)); ALTER TABLE t REPLICA IDENTITY FULL; \
          INSERT INTO t SELECT n, n, repeat('c', 119), repeat('p', 59) FROM generate_series(1, {TABLE_ROWS}) n; \
          CREATE PUBLICATION dbz_publication FOR TABLE t"
     ))

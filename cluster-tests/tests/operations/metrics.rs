@@ -25,14 +25,14 @@ async fn answered(prometheus: &Program, expression: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn prometheus_answers_the_rules_and_the_dashboard() {
     let mut scenario = shop().await;
-    let (address, folder) = (
+    let (address, dir) = (
         scenario.node.address(),
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/monitoring"),
     );
     let config = format!(
         "global: {{scrape_interval: 2s, evaluation_interval: 2s}}\nrule_files: [{:?}]\n\
          scrape_configs: [{{job_name: omsnode, static_configs: [{{targets: ['{address}']}}]}}]",
-        folder.join("rules.yaml")
+        dir.join("rules.yaml")
     );
     let prometheus = Program::prometheus(&config).await;
     for path in ["/livez", "/readyz"] {
@@ -89,7 +89,7 @@ async fn prometheus_answers_the_rules_and_the_dashboard() {
     .await;
 
     let (rules, dashboard) = ["rules.yaml", "dashboard.json"]
-        .map(|name| fs::read_to_string(folder.join(name)).unwrap())
+        .map(|name| fs::read_to_string(dir.join(name)).unwrap())
         .into();
     let parsed: Value = serde_json::from_str(&dashboard).unwrap();
     for target in parsed["panels"]

@@ -30,7 +30,7 @@ pub(super) async fn measure(
     options: &BenchOptions,
     progress: &mut dyn FnMut(String),
 ) -> anyhow::Result<BenchResult> {
-    let (source, kafka, folder) = (
+    let (source, kafka, dir) = (
         source().await?,
         KafkaCluster::start_large().await?,
         tempfile::tempdir()?,
@@ -45,7 +45,7 @@ pub(super) async fn measure(
     .await?;
     sql.execute("SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')")
         .await?;
-    let mut node = OmsNode::start(&folder.path().join("node")).await?;
+    let mut node = OmsNode::start(&dir.path().join("node")).await?;
     source.register(&node, "src").await?;
     let project = launch(&node, &bootstrap).await?;
     let theirs = format!("{}.public.t", Debezium::PREFIX);

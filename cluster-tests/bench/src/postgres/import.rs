@@ -22,8 +22,8 @@ pub(super) async fn measure(
     let source = source().await?;
     let destination =
         BenchServer::start(ServerKind::MariaDb, Role::Destination, options.rows, progress).await?;
-    let folder = tempfile::tempdir()?;
-    let node = OmsNode::start(&folder.path().join("node")).await?;
+    let dir = tempfile::tempdir()?;
+    let node = OmsNode::start(&dir.path().join("node")).await?;
     source.register(&node, "src").await?;
     node.register("dst", &destination).await?;
     let (sql, mut there) = (source.client().await?, destination.client().await?);

@@ -19,8 +19,8 @@ pub(super) async fn measure(
         BenchServer::start(ServerKind::MariaDb, Role::Destination, options.rows, progress).await?;
     let mut peaks = Vec::new();
     for round in 1..=options.rounds {
-        let (source, folder) = (source().await?, tempfile::tempdir()?);
-        let node = OmsNode::start(&folder.path().join("node")).await?;
+        let (source, dir) = (source().await?, tempfile::tempdir()?);
+        let node = OmsNode::start(&dir.path().join("node")).await?;
         source.register(&node, "src").await?;
         node.register("dst", &destination).await?;
         let (sql, mut there) = (source.client().await?, destination.client().await?);

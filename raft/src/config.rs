@@ -20,7 +20,7 @@ pub struct NodeInfo {
 /// Times of the protocol. The defaults fit nodes up to about 100 ms apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaftTimings {
-    /// How often a leader shows that it is there; also the deadline of one replication call, so it must
+    /// How often a leader shows that it is there; also the deadline of a small replication call, so it must
     /// exceed a round trip plus a disk sync.
     pub heartbeat: Duration,
     /// Shortest election timeout of all voters.
@@ -29,12 +29,19 @@ pub struct RaftTimings {
     /// process, so voters with overlapping ranges could collide for ever; see
     /// [`RaftConfig::election_slot`].
     pub election_step: Duration,
-    /// Deadline of a proposal or read barrier, waiting for a leader included.
+    /// Deadline of a proposal or read barrier, waiting for a leader included. A large command gets more time.
     pub operation: Duration,
     /// Deadline of a membership change, waiting for a learner to catch up included.
     pub membership: Duration,
     /// Deadline of one chunk of a snapshot.
     pub snapshot_chunk: Duration,
+}
+
+impl RaftTimings {
+    /// How long so many bytes take at 1 Mbit/s: a link of 5 Mbit/s that a leader shares among its followers.
+    pub(crate) fn on_slowest_link(bytes: usize) -> Duration {
+        Duration::from_micros((bytes as u64).saturating_mul(8))
+    }
 }
 
 impl Default for RaftTimings {
@@ -77,10 +84,13 @@ pub struct RaftConfig {
 impl RaftConfig {
     /// Number of disjoint ranges of election timeouts.
     pub const ELECTION_SLOTS: u64 = 7;
-    /// Entries of together about this size travel in one replication call.
-    pub(crate) const APPEND_BYTES: usize = 1 << 20;
+    /// Entries of together about this size travel in one replication call. More would keep the queue of a slow link
+    /// full for longer than heartbeats may be late.
+    pub(crate) const APPEND_BYTES: usize = 256 << 10;
     /// Size of a snapshot chunk.
-    pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
+    pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 256 << 10;
+    /// The largest request that shares the connection and the deadline of heartbeats: 13 ms at 5 Mbit/s.
+    pub(crate) const SMALL_BYTES: usize = 8 << 10;
 
     /// A configuration with defaults for everything else.
     #[must_use]
@@ -98,9 +108,10 @@ impl RaftConfig {
         }
     }
 
-    /// Largest gRPC message: one command on top of a full replication call, and room for framing.
+    /// Largest gRPC message: one command on top of a full replication call, and room for framing. Leaders of feature
+    /// level 6 put 1 MiB into a call.
     pub(crate) fn max_message_bytes(&self) -> usize {
-        self.max_command_bytes + Self::APPEND_BYTES.max(Self::SNAPSHOT_CHUNK_BYTES) + (1 << 20)
+        self.max_command_bytes + (2 << 20)
     }
 
     pub(crate) fn to_openraft(&self) -> RaftResult<openraft::Config> {

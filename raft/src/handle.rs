@@ -9,7 +9,7 @@ use openraft::error::{InitializeError, RaftError as OpenraftError};
 use tokio::sync::watch;
 use tokio::time::{Duration, Instant};
 
-use crate::config::{NodeInfo, RaftConfig};
+use crate::config::{NodeInfo, RaftConfig, RaftTimings};
 use crate::error::{RaftError, RaftResult};
 use crate::handover::{self, Silence};
 use crate::network::{Connect, NetworkFactory, Peers, RaftEndpoint};
@@ -127,8 +127,9 @@ impl<S: StateMachine> RaftHandle<S> {
     /// # Cancellation
     /// Dropping the future leaves it open whether the command is applied.
     pub async fn propose(&self, command: Vec<u8>) -> RaftResult<Applied> {
-        self.submit(Operation::Propose(command), self.config.timings.operation)
-            .await
+        // It may travel twice: to the leader, and from there.
+        let timeout = self.config.timings.operation + 2 * RaftTimings::on_slowest_link(command.len());
+        self.submit(Operation::Propose(command), timeout).await
     }
 
     /// Returns once this node's state includes everything that was committed anywhere before the call;

@@ -7,4 +7,5 @@ mod handover;
 mod memory;
 mod recovery;
 mod single;
+mod slow_links;
 mod testbed;

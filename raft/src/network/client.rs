@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oms_proto::raft as pb;
+use oms_proto::raft::append_reply::Outcome as Appended;
 use openraft::error::{
     InstallSnapshotError, NetworkError, RPCError, RaftError as OpenraftError, RemoteError, SnapshotMismatch,
     Unreachable,
@@ -14,10 +15,13 @@ use openraft::raft::{
     VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, SnapshotSegmentId};
+use prost::Message as _;
+use tokio::time::timeout;
 
 use super::peers::{CallError, Method, Peers};
+use super::transfer::Transfer;
 use crate::codec;
-use crate::config::NodeInfo;
+use crate::config::{NodeInfo, RaftConfig};
 use crate::types::TypeConfig;
 
 type RpcResult<T, E = OpenraftError<u64>> = Result<T, RPCError<u64, NodeInfo, E>>;
@@ -37,6 +41,7 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
             peers: Arc::clone(&self.0),
             target,
             node: node.clone(),
+            transfer: None,
         }
     }
 }
@@ -46,6 +51,7 @@ pub(crate) struct PeerNetwork {
     peers: Arc<Peers>,
     target: u64,
     node: NodeInfo,
+    transfer: Option<Transfer>,
 }
 
 impl PeerNetwork {
@@ -59,19 +65,72 @@ impl PeerNetwork {
             .peers
             .call(self.target, &self.node, method, request, option.hard_ttl())
             .await;
-        match outcome {
-            Ok(answer) => Ok(answer),
-            // openraft waits before it tries an unreachable node again.
-            Err(error @ (CallError::NotSent(_) | CallError::Refused(_))) => {
-                Err(RPCError::Unreachable(Unreachable::new(&error)))
+        for_openraft(outcome).await
+    }
+
+    /// Sends entries that may not arrive within openraft's deadline, which is the heartbeat interval whatever their size.
+    ///
+    /// They travel in a [`Transfer`]. Until it is over, each call is a heartbeat that reports no progress, and openraft calls
+    /// again. openraft takes an answer as proof that the follower followed when the call began, so what a transfer
+    /// has stored is confirmed by a heartbeat behind its last entry.
+    async fn append_large(&mut self, request: pb::AppendRequest, option: &RPCOption) -> RpcResult<Appended> {
+        let mut heartbeat = pb::AppendRequest {
+            ballot: request.ballot,
+            previous: request.previous,
+            entries: Vec::new(),
+            committed: request.committed,
+        };
+        self.transfer.take_if(|transfer| !transfer.begins(&request));
+        let transfer = self.transfer.get_or_insert_with(|| {
+            Transfer::start(Arc::clone(&self.peers), self.target, self.node.clone(), request)
+        });
+        // The wait also keeps heartbeats on a fast link from following each other without a pause.
+        if let Ok(answer) = timeout(option.hard_ttl() / 16, transfer.stored()).await {
+            match answer {
+                Ok(true) => heartbeat.previous = transfer.last(),
+                // The heartbeat is refused, too, if the reason still holds.
+                Ok(false) => self.transfer = None,
+                Err(error) => {
+                    self.transfer = None;
+                    return for_openraft(Err(error)).await;
+                }
             }
-            // After this it does not, as long as there are entries to send.
-            Err(error @ CallError::Lost(_)) => {
-                tokio::time::sleep(PAUSE).await;
-                Err(RPCError::Network(NetworkError::new(&error)))
+        }
+        let matched = heartbeat.previous;
+        let answer = self
+            .call(Method::Append, &heartbeat, option)
+            .await
+            .and_then(outcome);
+        match answer {
+            Ok(Appended::Success(_)) => Ok(Appended::Partial(pb::PartialSuccess { matched })),
+            // The link may be only slow.
+            late @ Err(RPCError::Network(_)) => late,
+            refusal => {
+                self.transfer = None;
+                refusal
             }
         }
     }
+}
+
+async fn for_openraft<A, E: std::error::Error>(outcome: Result<A, CallError>) -> RpcResult<A, E> {
+    match outcome {
+        Ok(answer) => Ok(answer),
+        // openraft waits before it tries an unreachable node again.
+        Err(error @ (CallError::NotSent(_) | CallError::Refused(_))) => {
+            Err(RPCError::Unreachable(Unreachable::new(&error)))
+        }
+        // After this it does not, as long as there are entries to send.
+        Err(error @ CallError::Lost(_)) => {
+            tokio::time::sleep(PAUSE).await;
+            Err(RPCError::Network(NetworkError::new(&error)))
+        }
+    }
+}
+
+#[allow(clippy::result_large_err, reason = "the error is openraft's")]
+fn outcome(reply: pb::AppendReply) -> RpcResult<Appended> {
+    reply.outcome.ok_or_else(|| malformed("no outcome"))
 }
 
 fn malformed<E: std::error::Error>(what: &str) -> RPCError<u64, NodeInfo, E> {
@@ -92,17 +151,18 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
             entries: rpc.entries.iter().map(codec::entry_to).collect(),
             committed: rpc.leader_commit.as_ref().map(codec::log_id_to),
         };
-        let reply: pb::AppendReply = self.call(Method::Append, &request, &option).await?;
-        use pb::append_reply::Outcome;
-        match reply.outcome {
-            Some(Outcome::Success(_)) => Ok(AppendEntriesResponse::Success),
-            Some(Outcome::Partial(partial)) => Ok(AppendEntriesResponse::PartialSuccess(
-                partial.matched.as_ref().map(codec::log_id_from),
-            )),
-            Some(Outcome::Conflict(_)) => Ok(AppendEntriesResponse::Conflict),
-            Some(Outcome::Higher(ballot)) => Ok(AppendEntriesResponse::HigherVote(codec::vote_from(&ballot))),
-            None => Err(malformed("no outcome")),
-        }
+        let appended = match request.encoded_len() > RaftConfig::SMALL_BYTES {
+            true => self.append_large(request, &option).await?,
+            false => outcome(self.call(Method::Append, &request, &option).await?)?,
+        };
+        Ok(match appended {
+            Appended::Success(_) => AppendEntriesResponse::Success,
+            Appended::Partial(partial) => {
+                AppendEntriesResponse::PartialSuccess(partial.matched.as_ref().map(codec::log_id_from))
+            }
+            Appended::Conflict(_) => AppendEntriesResponse::Conflict,
+            Appended::Higher(ballot) => AppendEntriesResponse::HigherVote(codec::vote_from(&ballot)),
+        })
     }
 
     async fn install_snapshot(
@@ -162,7 +222,6 @@ mod tests {
 
     use super::super::connect::TcpConnect;
     use super::*;
-    use crate::config::RaftConfig;
     use openraft::error::RPCError;
     use tokio::net::TcpListener;
     use tokio::time::Instant;

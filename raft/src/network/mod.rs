@@ -4,6 +4,7 @@ mod client;
 mod connect;
 mod endpoint;
 mod peers;
+mod transfer;
 
 pub(crate) use client::NetworkFactory;
 pub use connect::{Connect, TcpConnect, endpoint};

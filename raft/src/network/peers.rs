@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use super::WIRE_VERSION;
 use super::connect::Connect;
 use crate::codec;
-use crate::config::{NodeInfo, RaftConfig};
+use crate::config::{NodeInfo, RaftConfig, RaftTimings};
 
 /// Which call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,11 +44,14 @@ pub(crate) enum CallError {
 /// up a connection for long after the cut has healed.
 const MOST_MISSES: u32 = 5;
 
-/// Channels to other nodes, one per member.
+/// A member and whether the connection is the one for large requests, behind which no heartbeat must wait.
+type LineId = (u64, bool);
+
+/// Channels to other nodes, two per member.
 pub(crate) struct Peers {
     config: RaftConfig,
     connect: Arc<dyn Connect>,
-    clients: Mutex<BTreeMap<u64, Line>>,
+    clients: Mutex<BTreeMap<LineId, Line>>,
 }
 
 struct Line {
@@ -67,7 +70,11 @@ impl Peers {
         }
     }
 
-    fn client(&self, id: u64, node: &NodeInfo) -> Result<RaftServiceClient<Channel>, CallError> {
+    pub(super) fn timings(&self) -> &RaftTimings {
+        &self.config.timings
+    }
+
+    fn client(&self, id: LineId, node: &NodeInfo) -> Result<RaftServiceClient<Channel>, CallError> {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(line) = clients.get(&id)
             && line.node == *node
@@ -89,20 +96,24 @@ impl Peers {
         Ok(client)
     }
 
-    fn note(&self, id: u64, answered: bool) {
+    fn note(&self, id: LineId, answered: bool) {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(line) = clients.get_mut(&id) {
-            line.misses = match answered {
-                true => 0,
-                false => line.misses.saturating_add(1),
-            };
+        let Some(line) = clients.get_mut(&id) else { return };
+        line.misses = match answered {
+            true => 0,
+            false => line.misses.saturating_add(1),
+        };
+        // Large requests are too rare and wait too long to count their misses.
+        let (member, large) = id;
+        if !answered && (large || line.misses >= MOST_MISSES) {
+            clients.remove(&(member, true));
         }
     }
 
     /// The next call connects anew: whom a node refuses it may know by another connection.
     fn renew(&self, id: u64) {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
-        clients.remove(&id);
+        clients.retain(|(member, _), _| *member != id);
     }
 
     /// Calls a node and waits for its answer at most `deadline`.
@@ -114,7 +125,8 @@ impl Peers {
         request: &Q,
         deadline: Duration,
     ) -> Result<A, CallError> {
-        let mut client = self.client(id, node)?;
+        let line = (id, request.encoded_len() > RaftConfig::SMALL_BYTES);
+        let mut client = self.client(line, node)?;
         let mut envelope = tonic::Request::new(pb::PeerRequest {
             version: WIRE_VERSION,
             cluster_id: self.config.cluster_id.clone(),
@@ -132,7 +144,7 @@ impl Peers {
             }
         };
         let outcome = tokio::time::timeout(deadline, answer).await;
-        self.note(id, outcome.is_ok());
+        self.note(line, outcome.is_ok());
         let reply = match outcome {
             Ok(Ok(reply)) => reply.into_inner(),
             Ok(Err(status)) => {

@@ -12,6 +12,7 @@ mod binlog_fixtures;
 mod binlog_fuzz;
 mod binlog_outcomes;
 mod binlog_restart;
+mod binlog_slow_link;
 mod binlog_statements;
 mod binlog_types;
 mod binlog_variants;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oms_connector::SourceOptions;
 use oms_core::{LogEvent, LoopFilter, Position, Source, TableMap, TableName, Value, codes};
-use oms_testbed::Postgres;
+use oms_testbed::{Postgres, SlowLink};
 
 const PROJECT: &str = "p_0123456789abcdef0123456789abcdef";
 
@@ -131,6 +131,34 @@ async fn the_writes_of_the_other_direction_are_left_out() {
         "commit commit 2 commit 20 commit"
     );
     assert_eq!(filter.transactions(), 2);
+}
+
+/// The row needs 8 s, and the server gives up a reader that says nothing for 6 s.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_row_arrives_over_a_slow_link() {
+    let server = Postgres::start(Postgres::USUAL, &[]).await.unwrap();
+    let (sql, admin) = (server.client().await.unwrap(), server.superuser().await.unwrap());
+    for statement in [
+        "ALTER SYSTEM SET wal_sender_timeout = '6s'",
+        "SELECT pg_reload_conf()",
+    ] {
+        admin.execute(statement).await.unwrap();
+    }
+    sql.execute("CREATE TABLE t (id int PRIMARY KEY, b text)")
+        .await
+        .unwrap();
+    let options = || crate::options(PROJECT, [table()]);
+    let near = crate::source(&server.connection(), server.password(), options());
+    near.prepare().await.unwrap();
+    let start = near.start_position().await.unwrap();
+    sql.execute("INSERT INTO t VALUES (1, repeat('x', 5000000)), (2, '')")
+        .await
+        .unwrap();
+    let link = SlowLink::to(server.port()).await.unwrap();
+    let mut connection = server.connection();
+    connection.port = link.port().into();
+    let far = crate::source(&connection, server.password(), options());
+    assert_eq!(words(&events(&*far, &start).await), "1 2 commit");
 }
 
 /// The precheck may be long ago.

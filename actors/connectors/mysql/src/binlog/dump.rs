@@ -86,10 +86,12 @@ impl Dump {
         Ok(dump)
     }
 
-    /// The next packet. Cancel safe.
-    pub(crate) async fn next(&mut self) -> std::io::Result<DumpPacket> {
-        let packet = self.packets.read().await?;
-        Ok(match packet.first() {
+    /// The next packet; `None` when no byte came for `silence`. Cancel safe.
+    pub(crate) async fn next(&mut self, silence: Duration) -> std::io::Result<Option<DumpPacket>> {
+        let Some(packet) = self.packets.read_unless_silent(silence).await? else {
+            return Ok(None);
+        };
+        Ok(Some(match packet.first() {
             Some(0x00) => DumpPacket::Event(packet.slice(1..)),
             Some(0xff) => DumpPacket::Error(login::server_error(&packet)),
             Some(0xfe) if packet.len() < 9 => DumpPacket::End,
@@ -99,7 +101,7 @@ impl Dump {
                     "the dump holds a packet that is no event",
                 ));
             }
-        })
+        }))
     }
 
     async fn request(

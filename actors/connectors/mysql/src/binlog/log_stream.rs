@@ -136,27 +136,22 @@ impl LogStream {
     /// may be looking for the start, without a word: then a server that cannot be reached is told from a busy one by
     /// logins beside this connection.
     async fn packet(&mut self) -> Result<DumpPacket, Failure> {
+        let silence = if self.started { self.silence } else { START_SILENCE };
         let packet = match self.started {
-            true => tokio::time::timeout(self.silence, self.dump.next()).await,
+            true => self.dump.next(silence).await,
             false => {
                 tokio::select! {
                     biased;
-                    packet = tokio::time::timeout(START_SILENCE, self.dump.next()) => packet,
+                    packet = self.dump.next(silence) => packet,
                     failure = lost(&self.endpoint, Side::Source) => return Err(failure.context(&self.place)),
                 }
             }
         };
-        match packet {
-            Ok(result) => result.map_err(|e| login::broken(e).context(&self.place)),
-            Err(_) => {
-                let silence = if self.started { self.silence } else { START_SILENCE };
-                Err(Failure::new(
-                    codes::src::UNREACHABLE,
-                    format!("{}: nothing came for {} s", self.place, silence.as_secs()),
-                )
-                .lasting_for(silence))
-            }
-        }
+        let packet = packet.map_err(|e| login::broken(e).context(&self.place))?;
+        packet.ok_or_else(|| {
+            let what = format!("{}: nothing came for {} s", self.place, silence.as_secs());
+            Failure::new(codes::src::UNREACHABLE, what).lasting_for(silence)
+        })
     }
 
     fn refused(&self, error: ServerError) -> Failure {

@@ -1,6 +1,6 @@
 //! Packets of the MySQL protocol.
 
-use std::io;
+use std::{io, time::Duration};
 
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -139,16 +139,35 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PacketStream<S> {
             if let Some(packet) = self.complete()? {
                 return Ok(packet);
             }
-            let wanted = self.wanted();
-            if self.received.capacity() - self.received.len() < wanted.min(READ_BLOCK) {
-                self.received.reserve(wanted.max(self.block));
+            self.receive().await?;
+        }
+    }
+
+    /// The next packet, however long it takes to arrive; `None` when no byte came for `silence`.
+    pub(crate) async fn read_unless_silent(&mut self, silence: Duration) -> io::Result<Option<Bytes>> {
+        loop {
+            if let Some(packet) = self.complete()? {
+                return Ok(Some(packet));
             }
-            match self.stream.read_buf(&mut self.received).await? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                read if read > self.block / 2 => self.block = (self.block * 2).min(READ_BLOCK),
-                _ => {}
+            match tokio::time::timeout(silence, self.receive()).await {
+                Ok(received) => received?,
+                Err(_) => return Ok(None),
             }
         }
+    }
+
+    /// Waits for at least one more byte.
+    async fn receive(&mut self) -> io::Result<()> {
+        let wanted = self.wanted();
+        if self.received.capacity() - self.received.len() < wanted.min(READ_BLOCK) {
+            self.received.reserve(wanted.max(self.block));
+        }
+        match self.stream.read_buf(&mut self.received).await? {
+            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            read if read > self.block / 2 => self.block = (self.block * 2).min(READ_BLOCK),
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Sends a packet that continues the exchange.

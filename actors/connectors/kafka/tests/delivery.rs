@@ -400,3 +400,43 @@ async fn order_and_content_survive_the_loss_of_brokers() {
     assert_eq!(copies(&bootstrap, "__omsnode.p_orders.incr-sync"), 3);
     assert_exact(&committed(&bootstrap, "orders"), 600);
 }
+
+#[tokio::test]
+async fn batches_shrink_to_what_a_topic_takes() {
+    const MESSAGES: u64 = 20_000;
+    let kafka = KafkaCluster::start(1).await.unwrap();
+    let bootstrap = kafka.bootstrap(Listener::Plain);
+    let sink = KafkaSink::new(KafkaSettings::new(&bootstrap));
+    let plan = TopicPlan {
+        name: "orders".into(),
+        partitions: PARTITIONS,
+        replication: Some(1),
+        config: BTreeMap::from([("max.message.bytes".into(), "4096".into())]),
+    };
+    sink.create_topic(&plan).await.unwrap();
+    topic(&sink, "orders", 1).await;
+    let attempt = async |messages: Vec<Message>| {
+        let claim = sink.claim(token(1), 1).await?;
+        let mut producer = claim.producer(LaneId(0))?;
+        producer.begin().await?;
+        producer.write(messages).await?;
+        producer.commit(&state(MESSAGES)).await
+    };
+    let small = || (1..=MESSAGES).map(|n| message("orders", n)).collect();
+
+    let failure = attempt(small()).await.unwrap_err();
+    assert!(failure.is_transient(), "{failure}");
+    assert!(
+        failure.text().contains("takes batches of 4096 bytes"),
+        "{failure}"
+    );
+    attempt(small()).await.unwrap();
+    assert_exact(&committed(&bootstrap, "orders"), MESSAGES);
+
+    let large = Message {
+        value: Some(Bytes::from(vec![b'x'; 5_000])),
+        ..message("orders", 1)
+    };
+    let failure = attempt(vec![large]).await.unwrap_err();
+    assert_eq!(failure.code(), codes::message::TOO_LARGE, "{failure}");
+}

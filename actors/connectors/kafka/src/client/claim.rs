@@ -15,6 +15,7 @@ use super::{
     native::settle,
     positions::{self, CLAIM_KEY, ClaimRecord},
     producer::{CALL_BOUND, Lane, LaneProducer, initialize, open},
+    sink::KafkaSink,
 };
 use crate::KafkaSettings;
 
@@ -24,6 +25,9 @@ pub(crate) struct Shared {
     settings: KafkaSettings,
     /// The topic of positions.
     pub(crate) topic: String,
+    pub(crate) sink: KafkaSink,
+    /// The size of a batch that the lanes were made with.
+    pub(crate) batch_bytes: u64,
     mine: ClaimRecord,
 }
 
@@ -60,7 +64,13 @@ impl std::fmt::Debug for KafkaClaim {
 
 impl KafkaClaim {
     /// Claims. Blocks.
-    pub(crate) fn new(settings: KafkaSettings, token: &ClaimToken, wanted: u32) -> Result<Self, Failure> {
+    pub(crate) fn new(
+        sink: KafkaSink,
+        settings: KafkaSettings,
+        batch_bytes: u64,
+        token: &ClaimToken,
+        wanted: u32,
+    ) -> Result<Self, Failure> {
         let topic = positions::topic_of(&token.component);
         let mut lanes: Vec<Lane> = Vec::new();
         let mut needed = wanted.max(1);
@@ -70,7 +80,7 @@ impl KafkaClaim {
             for number in lanes.len()..needed as usize {
                 let id =
                     positions::transactional_id(&token.component, u32::try_from(number).unwrap_or(u32::MAX));
-                let lane = open(&connect::producer(&settings, &id))?;
+                let lane = open(&connect::producer(&settings, &id, batch_bytes))?;
                 initialize(&lane, &topic)?;
                 lanes.push(lane);
             }
@@ -99,6 +109,8 @@ impl KafkaClaim {
         let shared = Shared {
             settings,
             topic,
+            sink,
+            batch_bytes,
             mine,
         };
         // Only who holds the first lane gets this committed, so of two that claim at the same time one fails here.

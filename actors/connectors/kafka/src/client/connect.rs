@@ -46,9 +46,10 @@ pub(crate) fn base(settings: &KafkaSettings) -> ClientConfig {
 
 /// A producer of one transactional id. Idempotent and with `acks=all`, as transactions demand; librdkafka then keeps the
 /// order of a partition through retries.
-pub(crate) fn producer(settings: &KafkaSettings, transactional_id: &str) -> ClientConfig {
+pub(crate) fn producer(settings: &KafkaSettings, transactional_id: &str, batch_bytes: u64) -> ClientConfig {
     let mut config = sender(settings);
     config.set("transactional.id", transactional_id);
+    config.set("batch.size", batch_bytes.to_string());
     config.set(
         "transaction.timeout.ms",
         settings.transaction_timeout_ms.to_string(),

@@ -17,7 +17,7 @@ fn code_of(code: Code) -> ErrorCode {
         Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::UnknownPartition => {
             codes::message::TOPIC_MISSING
         }
-        Code::MessageSizeTooLarge => codes::message::TOO_LARGE,
+        Code::MessageSizeTooLarge | Code::MessageBatchTooLarge => codes::message::TOO_LARGE,
         Code::Authentication | Code::SaslAuthenticationFailed => codes::dst::ACCESS_DENIED,
         Code::TopicAuthorizationFailed
         | Code::GroupAuthorizationFailed
@@ -31,6 +31,12 @@ fn code_of(code: Code) -> ErrorCode {
         | Code::NotImplemented
         | Code::UnsupportedCompressionType
         | Code::InvalidTransactionTimeout
+        | Code::UnsupportedFeature
+        | Code::UnsupportedVersion
+        | Code::UnsupportedForMessageFormat
+        | Code::UnsupportedSASLMechanism
+        | Code::InvalidRequiredAcks
+        | Code::InvalidRecord
         | Code::InvalidTopic => codes::message::BROKER_REFUSED,
         Code::BrokerTransportFailure | Code::AllBrokersDown | Code::Resolve => codes::dst::UNREACHABLE,
         // Elections, moving coordinators, time-outs: they pass.
@@ -45,10 +51,51 @@ pub(crate) fn failure(doing: &str, error: KafkaError) -> Failure {
         KafkaError::ClientConfig(..) | KafkaError::ClientCreation(_) => codes::message::BROKER_REFUSED,
         other => other.rdkafka_error_code().map_or(codes::dst::TRANSIENT, code_of),
     };
-    Failure::new(code, doing.to_owned()).with_source(error)
+    let advice = match &error {
+        KafkaError::AdminOp(code) => advice(*code),
+        other => other.rdkafka_error_code().map_or("", advice),
+    };
+    Failure::new(code, format!("{doing}{advice}")).with_source(error)
+}
+
+/// What to do where the brokers' words do not say it.
+fn advice(code: Code) -> &'static str {
+    match code {
+        Code::UnsupportedFeature | Code::UnsupportedVersion | Code::UnsupportedForMessageFormat => {
+            " (transactions need brokers and a message format of Kafka 0.11 or later, and creating a topic with \
+             the brokers' default replication needs 2.4)"
+        }
+        Code::InvalidTransactionTimeout => {
+            " (raise the brokers' transaction.max.timeout.ms to its default, 900000)"
+        }
+        _ => "",
+    }
 }
 
 /// A failure that the brokers reported for one thing.
 pub(crate) fn refused(doing: &str, code: Code) -> Failure {
-    Failure::new(code_of(code), format!("{doing}: {code}"))
+    Failure::new(code_of(code), format!("{doing}: {code}{}", advice(code)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_brokers_will_never_take_is_not_retried() {
+        for (code, words) in [
+            (Code::UnsupportedFeature, "needs 2.4"),
+            (Code::UnsupportedVersion, "0.11 or later"),
+            (Code::InvalidTransactionTimeout, "transaction.max.timeout.ms"),
+        ] {
+            for failure in [
+                refused("writing", code),
+                failure("writing", KafkaError::AdminOp(code)),
+            ] {
+                assert_eq!(failure.code(), codes::message::BROKER_REFUSED);
+                assert!(failure.detail().contains(words), "{failure}");
+            }
+        }
+        assert!(refused("writing", Code::NotLeaderForPartition).is_transient());
+    }
 }

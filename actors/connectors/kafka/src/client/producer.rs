@@ -130,7 +130,7 @@ impl LaneProducer {
         work: impl FnOnce(&Lane, &Shared) -> Result<T, KafkaError> + Send + 'static,
     ) -> Result<T, Failure> {
         let lane = self.lane()?;
-        let shared = self.shared.clone();
+        let (shared, deliveries) = (self.shared.clone(), Arc::clone(lane.context()));
         let done = tokio::task::spawn_blocking(move || {
             let error = match work(&lane, &shared) {
                 Ok(value) => return Ok(value),
@@ -139,18 +139,26 @@ impl LaneProducer {
             if is_fence(&error) {
                 return Err(shared.why_fenced());
             }
-            Err(match lane.context().first.lock().take() {
-                Some((code, topic)) => refused(&format!("{doing}, to topic `{topic}`"), code),
+            Err(match &*lane.context().first.lock() {
+                Some((code, topic)) => refused(&format!("{doing}, to topic `{topic}`"), *code),
                 None => failure(doing, error),
             })
         })
         .await
         .map_err(|e| Failure::new(codes::apply::INTERNAL, doing).with_source(e))
         .flatten();
-        if done.is_err() {
-            self.lane = None;
-        }
-        done
+        let Err(failure) = done else { return done };
+        self.lane = None;
+        let first = deliveries.first.lock().take();
+        Err(match first {
+            Some((_, topic)) if failure.code() == codes::message::TOO_LARGE => {
+                let Shared {
+                    sink, batch_bytes, ..
+                } = &*self.shared;
+                sink.shrink_batches(&topic, *batch_bytes, failure).await
+            }
+            _ => failure,
+        })
     }
 
     async fn end(&mut self) -> Result<(), Failure> {

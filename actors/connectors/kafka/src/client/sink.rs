@@ -2,7 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -34,6 +37,9 @@ use crate::KafkaSettings;
 /// How long a look at the cluster may take: somebody waits for it.
 const LOOK_BOUND: Duration = Duration::from_secs(10);
 
+/// librdkafka's default, which topics with default settings take.
+const BATCH_BYTES: u64 = 1_000_000;
+
 /// How many copies a component's own topic has, where there are brokers for them, whatever new topics have there: without it nothing can
 /// be written, so it shall outlive a broker.
 const COPIES: [Option<u32>; 3] = [Some(3), Some(2), None];
@@ -57,6 +63,8 @@ pub struct KafkaSink {
     settings: KafkaSettings,
     /// Made when it is first used, and kept: closing one takes up to a tenth of a second, and a project looks at each of its topics.
     admin: Arc<Mutex<Option<Arc<Admin>>>>,
+    /// The size of a batch for the producers of the next claim.
+    batch_bytes: Arc<AtomicU64>,
 }
 
 impl KafkaSink {
@@ -65,6 +73,7 @@ impl KafkaSink {
         Self {
             settings,
             admin: Arc::default(),
+            batch_bytes: Arc::new(AtomicU64::new(BATCH_BYTES)),
         }
     }
 
@@ -94,6 +103,23 @@ impl KafkaSink {
         let entries = self.topic_settings(topic).await?;
         let largest = entries.iter().find(|entry| entry.name == "max.message.bytes");
         Ok(largest.and_then(|entry| entry.value.as_ref()?.parse().ok()))
+    }
+
+    /// Judges a topic's refusal of a batch from a producer that makes batches of `made` bytes. If the topic takes less than that,
+    /// later claims make smaller ones and the failure is transient. Otherwise a single message is too large.
+    ///
+    /// The limit is learned this way because topics come, and limits change, while a claim lasts.
+    pub(super) async fn shrink_batches(&self, topic: &str, made: u64, refusal: Failure) -> Failure {
+        match self.largest_batch(topic).await {
+            Ok(Some(limit)) if (2..made).contains(&limit) => {
+                // Room for the client's estimate of the framing.
+                self.batch_bytes.fetch_min(limit - limit / 8, Ordering::Relaxed);
+                let what = format!("topic `{topic}` takes batches of {limit} bytes: smaller ones are made");
+                Failure::new(codes::dst::TRANSIENT, what)
+            }
+            Err(failure) if failure.is_transient() => failure,
+            _ => refusal,
+        }
     }
 
     /// The settings of a topic; none if the brokers do not tell them.
@@ -308,8 +334,9 @@ impl MessageSink for KafkaSink {
                 Err(code) => return Err(refused(&doing, code)),
             }
         }
-        let settings = self.settings.clone();
-        let claim = blocking(move || KafkaClaim::new(settings, &token, lanes)).await?;
+        let (sink, settings) = (self.clone(), self.settings.clone());
+        let batch_bytes = self.batch_bytes.load(Ordering::Relaxed);
+        let claim = blocking(move || KafkaClaim::new(sink, settings, batch_bytes, &token, lanes)).await?;
         Ok(Arc::new(claim))
     }
 

@@ -177,3 +177,20 @@ async fn a_source_that_is_lost_before_its_log_begins() {
     assert!(failure.lasting() >= Duration::from_secs(5), "{failure}");
     server.thaw().unwrap();
 }
+
+#[tokio::test]
+async fn an_ed25519_account_is_refused_with_what_to_do() {
+    let server = Server::start(ServerKind::MariaDb, ServerOptions::source())
+        .await
+        .unwrap();
+    let setup = [
+        "INSTALL SONAME 'auth_ed25519'",
+        "CREATE USER ed IDENTIFIED VIA ed25519 USING PASSWORD('secret')",
+    ];
+    server.client().await.unwrap().run_all(&setup).await.unwrap();
+    let account = endpoint(server.host(), server.port(), "ed", "secret", TlsMode::Prefer);
+    let failure = connect(&account, Side::Source).await.unwrap_err();
+    assert_eq!(failure.code(), codes::src::ACCESS_DENIED);
+    let advice = "ed25519, which is not supported; give it mysql_native_password";
+    assert!(failure.to_string().contains(advice), "{failure}");
+}

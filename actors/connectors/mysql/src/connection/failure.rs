@@ -146,6 +146,12 @@ pub(crate) fn server_meaning(e: &ServerError) -> Meaning {
             Meaning::Transient
         }
         4265 | 5158 | 5627 if has("schema") => Meaning::Transient,
+        // A server of the cluster starts, stops or does not answer another; a partition or a unit has moved.
+        8001 | 8002 if has("initializing") || has("stopping") => Meaning::Transient,
+        4012 | 4265 if has("rpc") => Meaning::Transient,
+        4225 if has("partition") => Meaning::Transient,
+        6231 if has("replica") => Meaning::Transient,
+        4653 | 4719 | 4723 | 5150 => Meaning::Transient,
         6001 | 6002 | 6004..=6006 | 6210 | 6211 | 6213 | 6224..=6226 => Meaning::Transient,
         _ => Meaning::StatementFailed,
     }
@@ -193,11 +199,20 @@ pub(crate) fn io_meaning(e: &io::Error) -> Meaning {
     }
 }
 
+fn unsupported_method(name: &str) -> String {
+    format!(
+        "the account uses the authentication method {name}, which is not supported; give it \
+         mysql_native_password or caching_sha2_password"
+    )
+}
+
 /// The driver's text, except where it would carry packet contents.
 fn client_detail(e: &Error) -> String {
     match e {
         Error::Driver(DriverError::FromValue { .. }) => "a value of an unexpected type".into(),
         Error::Driver(DriverError::FromRow { .. }) => "a row of an unexpected form".into(),
+        Error::Driver(DriverError::UnknownAuthPlugin { name }) => unsupported_method(name),
+        Error::Driver(DriverError::CleartextPluginDisabled) => unsupported_method("mysql_clear_password"),
         Error::Driver(other) => other.to_string(),
         Error::Io(IoError::Io(io)) => match io.kind() {
             io::ErrorKind::ConnectionRefused => "connection refused".into(),
@@ -285,6 +300,39 @@ mod tests {
         ];
         for (number, text, code) in cases {
             assert_eq!(server(number, text).code(), code, "{number} {text}");
+        }
+    }
+
+    #[test]
+    fn what_passes_in_an_oceanbase_cluster_is_retried_at_both_ends() {
+        for (code, message) in [
+            (8001, "Server is initializing"),
+            (8002, "Server is stopping"),
+            (4012, "RPC send error"),
+            (4012, "RPC post error"),
+            (4265, "Rpc connect error"),
+            (4225, "Partition entry not exists"),
+            (6231, "replica is not readable"),
+            (5150, "Tenant not in this server"),
+            (4653, "Location not exist"),
+            (4719, "log stream does not exist"),
+            (4723, "Mapping between tablet and ls not exist"),
+        ] {
+            for side in [Side::Source, Side::Destination] {
+                let error = ServerError {
+                    code,
+                    state: "HY000".into(),
+                    message: message.into(),
+                };
+                assert!(
+                    failure(Error::Server(error), side).is_transient(),
+                    "{code} {message}"
+                );
+            }
+        }
+        // Other servers use some of the numbers for other things.
+        for code in [8001, 4225, 4265, 6231] {
+            assert!(!server(code, "Something else").is_transient(), "{code}");
         }
     }
 

@@ -1,7 +1,8 @@
 //! Opening a connection.
 
-use std::time::Duration;
+use std::{panic::AssertUnwindSafe, time::Duration};
 
+use futures::FutureExt as _;
 use mysql_async::{Conn, DriverError, Error, OptsBuilder, SslOpts};
 use oms_core::Failure;
 use tokio::time::Instant;
@@ -51,16 +52,33 @@ pub async fn connect(endpoint: &Endpoint, side: Side) -> Result<Conn, Failure> {
 
 /// `None` instead of an error: the time was up.
 async fn open(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<Conn, Option<Error>> {
-    match tokio::time::timeout(CONNECT_TIMEOUT, Conn::new(options(endpoint, tls, side))).await {
+    match tokio::time::timeout(CONNECT_TIMEOUT, log_in(options(endpoint, tls, side))).await {
         Err(_) => Err(None),
         Ok(Err(Error::Driver(DriverError::NoClientSslFlagFromServer))) if tls == TlsMode::Prefer => {
-            let plain = Conn::new(options(endpoint, TlsMode::Disable, side));
+            let plain = log_in(options(endpoint, TlsMode::Disable, side));
             match tokio::time::timeout(CONNECT_TIMEOUT, plain).await {
                 Err(_) => Err(None),
                 Ok(result) => result.map_err(Some),
             }
         }
         Ok(result) => result.map_err(Some),
+    }
+}
+
+/// The driver panics when a server asks for MariaDB's ed25519 or parsec. Its features for them stay off: it cuts a zero byte off
+/// the end of their random nonce, so one login in 256 would be refused.
+async fn log_in(options: OptsBuilder) -> Result<Conn, Error> {
+    let panic = match AssertUnwindSafe(Conn::new(options)).catch_unwind().await {
+        Ok(result) => return result,
+        Err(panic) => panic,
+    };
+    let text = (panic.downcast_ref::<&str>().copied()).or(panic.downcast_ref::<String>().map(String::as_str));
+    match ["ed25519", "parsec"]
+        .into_iter()
+        .find(|name| text.is_some_and(|text| text.contains(name)))
+    {
+        Some(name) => Err(DriverError::UnknownAuthPlugin { name: name.into() }.into()),
+        None => std::panic::resume_unwind(panic),
     }
 }
 

@@ -390,6 +390,18 @@ async fn hidden_columns_are_left_out() {
             [Value::Int(2), Value::Text(b"z"), Value::Int(5), Value::Null]
         );
     }
+
+    // Among BIGINTs alone a hidden key could stand at either end.
+    bed.run(&["CREATE TABLE n (a BIGINT, b BIGINT)"]).await;
+    let (tables, start) = (bed.tables("d", &["n"]).await, bed.position().await);
+    bed.run(&["INSERT INTO n VALUES (1, 2)"]).await;
+    let records = bed.records(&start, &bed.position().await).await;
+    let failure = super::binlog_bed::decode(&tables, &start, &records).unwrap_err();
+    assert_eq!(failure.code(), oms_core::codes::schema::DEFINITION_DIFFERS);
+    assert!(
+        failure.text().contains("Give the table a primary key"),
+        "{failure}"
+    );
 }
 
 #[tokio::test]

@@ -259,7 +259,9 @@ impl LogFollower {
             event.truncate(event.len().saturating_sub(CHECKSUM_LENGTH));
             return Ok(());
         }
-        let made_up = header.is_artificial() || header.end == 0 || role == Role::Heartbeat;
+        // From MariaDB 11.4 on the events inside a transaction have no end position either.
+        let unplaced = header.end == 0 && role == Role::Context;
+        let made_up = header.is_artificial() || unplaced || role == Role::Heartbeat;
         if made_up {
             if checksum::matches(event) {
                 event.truncate(event.len() - CHECKSUM_LENGTH);
@@ -468,6 +470,30 @@ mod tests {
             _ => None,
         };
         out.into_iter().filter_map(offset).collect()
+    }
+
+    #[test]
+    fn an_event_without_an_end_position_is_held_to_its_checksum() {
+        const WRITE_ROWS_V1: u8 = 23;
+        let mut intact = event(WRITE_ROWS_V1, 0, 0, b"some rows....").to_vec();
+        let summed = intact.len() - CHECKSUM_LENGTH;
+        let sum = crc32fast::hash(&intact[..summed]);
+        intact[summed..].copy_from_slice(&sum.to_le_bytes());
+        let mut damaged = intact.clone();
+        damaged[HEADER_LENGTH] ^= 1;
+
+        let mut follower = LogFollower::new(BinlogPosition {
+            server: "s".into(),
+            file: "log.000001".into(),
+            offset: 4,
+            gtid: GtidState::None,
+        });
+        (follower.described, follower.checksums, follower.group) = (true, true, Group::Inside);
+        let mut out = VecDeque::new();
+        follower.accept(intact.into(), 0, &mut out).unwrap();
+        assert_eq!(out[0].payload.len(), summed);
+        let failure = follower.accept(damaged.into(), 0, &mut out).unwrap_err();
+        assert_eq!(failure.code(), codes::src::CORRUPT_EVENT);
     }
 
     /// MySQL 5.6 tells heartbeats the place of the last event that it sent, not of those it skipped.

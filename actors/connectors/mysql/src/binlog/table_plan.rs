@@ -42,7 +42,8 @@ impl TablePlan {
     ///
     /// An event has the columns of the table in their order, generated and invisible ones
     /// included. Two kinds of columns may come on top that servers hide: the invisible primary key
-    /// MySQL generates, at the front, and MariaDB's hash of a long unique key, at the end.
+    /// MySQL generates, at the front, and MariaDB's hash of a long unique key, at the end. Alibaba
+    /// Cloud RDS hides a key at the end, which is not read: where all columns are BIGINT it looks like MySQL's.
     ///
     /// # Errors
     /// `OMS-SCHEMA-0005` when the definition is not that of the event.
@@ -51,10 +52,18 @@ impl TablePlan {
         let defined = table.columns.len();
         let extra = stored.len().checked_sub(defined);
         let hidden = |s: &StorageType| s.number == storage::LONGLONG;
+        let lacks_primary_key = !table.keys.iter().any(|k| k.primary);
         let first = match extra {
             Some(0) => 0,
             Some(n) if n <= long_unique_keys(table) && stored.iter().rev().take(n).all(hidden) => 0,
-            Some(1) if stored.first().is_some_and(hidden) && !table.keys.iter().any(|k| k.primary) => 1,
+            Some(1) if lacks_primary_key && stored.iter().all(hidden) => {
+                return Err(EventError::definition(format!(
+                    "the log has one more BIGINT column than {}, and it cannot be told which one the server hides. \
+                     Give the table a primary key, or in MySQL 8 set show_gipk_in_create_table_and_information_schema=ON",
+                    table.name
+                )));
+            }
+            Some(1) if lacks_primary_key && stored.first().is_some_and(hidden) => 1,
             _ => {
                 return Err(EventError::definition(format!(
                     "{} was read with {defined} columns, but the log has {}",

@@ -193,3 +193,29 @@ async fn mysql_97_to_mariadb() {
 async fn mariadb_to_mysql_97() {
     pair_is_judged(ServerKind::MariaDb, ServerKind::Mysql97).await;
 }
+
+/// A procedure of the same name and columns stands in for that of Amazon RDS.
+#[tokio::test]
+async fn the_retention_of_a_managed_service_counts() {
+    let server = Server::start(ServerKind::MariaDb, ServerOptions::source())
+        .await
+        .unwrap();
+    let mut client = server.client().await.unwrap();
+    let setup = ["CREATE DATABASE shop", "CREATE TABLE shop.a (id INT PRIMARY KEY)"];
+    client.run_all(&setup).await.unwrap();
+    let root = endpoint(&server, "root");
+    for (hours, status, words) in [
+        ("NULL", PrecheckStatus::Warning, "is not set"),
+        ("'2'", PrecheckStatus::Warning, "is only 2"),
+        ("'72'", PrecheckStatus::Passed, "kept for 3.0 days"),
+    ] {
+        let procedure = format!(
+            "CREATE OR REPLACE PROCEDURE mysql.rds_show_configuration() \
+             SELECT 'binlog retention hours' AS name, {hours} AS value, '' AS description"
+        );
+        client.query_drop(&procedure).await.unwrap();
+        let items = run(&root, &root, &plan(&[("a", "a")], &[])).await;
+        let item = items.iter().find(|item| item.key == "DB_INCR_LOG").unwrap();
+        assert!(item.status == status && item.message.contains(words), "{item:?}");
+    }
+}

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use mysql_async::{Conn, Error, Row, prelude::Queryable};
 use oms_core::{PrecheckPlan, PrecheckSide, codes};
 
-use super::ledger::{Ledger, listed};
+use super::{
+    ledger::{Ledger, listed},
+    managed_retention::{self, ManagedRetention},
+};
 use crate::connection::{Flavor, ServerInfo, variables};
 
 const KEY: &str = "DB_INCR_LOG";
@@ -37,6 +40,7 @@ struct Found<'a> {
     filters: Option<Filters>,
     /// Asked only of a server that would not log it.
     replicates: Replicates,
+    managed: Option<ManagedRetention>,
     /// The selected ones.
     databases: Vec<&'a str>,
 }
@@ -61,7 +65,7 @@ pub(super) async fn check(
         "wsrep_on",
         "gtid_slave_pos",
     ];
-    let v = variables(conn, &names).await?;
+    let v = variables(conn, &[&names[..], &managed_retention::VARIABLES].concat()).await?;
     let filters = match log_status(conn).await {
         Ok(filters) => filters,
         Err(Error::Server(e)) if matches!(e.code, 1227 | 1044 | 1045) => {
@@ -79,6 +83,7 @@ pub(super) async fn check(
     let found = Found {
         filters,
         replicates,
+        managed: managed_retention::ask(conn, &v).await?,
         databases: plan.source_databases(),
     };
     judge(info, &v, &found, ledger);
@@ -146,7 +151,14 @@ fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, found: &Found<'_>, led
         (_, Some(days)) => days * 86_400.0,
         _ => 0.0,
     };
-    if seconds > 0.0 && seconds < 86_400.0 {
+    let seconds = match found.managed {
+        Some(ManagedRetention::Hours(hours)) => f64::from(hours) * 3_600.0,
+        _ => seconds,
+    };
+    if let Some((message, action)) = found.managed.and_then(managed_warning) {
+        sound = false;
+        ledger.warning(KEY, SOURCE, message, action);
+    } else if seconds > 0.0 && seconds < 86_400.0 {
         sound = false;
         ledger.warning(
             KEY,
@@ -194,6 +206,24 @@ fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, found: &Found<'_>, led
             "Use its change feed.",
         );
     }
+}
+
+/// What is wrong with a managed service's retention, and what to do.
+fn managed_warning(retention: ManagedRetention) -> Option<(String, &'static str)> {
+    const SET_HOURS: &str = "Keep the log for at least a day, so that an interruption does not mean importing again: \
+                             CALL mysql.rds_set_configuration('binlog retention hours', 72).";
+    Some(match retention {
+        ManagedRetention::Hours(24..) => return None,
+        ManagedRetention::Hours(hours) => (format!("binlog retention hours is only {hours}"), SET_HOURS),
+        ManagedRetention::Unset => (
+            "binlog retention hours is not set: the service may remove the log at any time".to_owned(),
+            SET_HOURS,
+        ),
+        ManagedRetention::Unknown(service) => (
+            format!("{service} removes the log by a policy of its own, which this account cannot read"),
+            "Make sure in the service's settings that the log is kept for at least a day.",
+        ),
+    })
 }
 
 /// Whether the server logs all databases.
@@ -324,6 +354,7 @@ mod tests {
         let found = Found {
             filters,
             replicates,
+            managed: None,
             databases: vec!["shop", "crm"],
         };
         let v = pairs

@@ -5,6 +5,7 @@ mod foreign_keys;
 mod grants;
 mod ledger;
 mod log;
+mod managed_retention;
 mod objects;
 mod pair;
 mod privileges;

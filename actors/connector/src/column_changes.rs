@@ -12,6 +12,10 @@ pub trait ColumnChanges: Send + Sync {
     /// # Errors
     /// `OMS-DST-0010` for an added column that only the user can add.
     async fn plan(&self) -> Result<ColumnPlan, Failure>;
+
+    /// The first of these tables that was changed in another way, with words that continue its name. The log tells the same
+    /// later, so this only explains definitions that do not fit.
+    async fn redefined(&self, tables: &[TableName]) -> Result<Option<(TableName, String)>, Failure>;
 }
 
 /// Changes of the destination.

@@ -35,7 +35,7 @@ impl Assignment<'_> {
             true => Some(self.destination.as_destination()?.dialect()),
             false => None,
         };
-        let columns = match spec.follows_columns() {
+        let columns = match source.capabilities().column_changes && !spec.publishes() {
             true => source.route_to(&self.destination)?.column_changes(project),
             false => None,
         };
@@ -46,7 +46,7 @@ impl Assignment<'_> {
             self.sync_settings()?,
         )
         .leaving_out(left_out)
-        .following_columns(columns)
+        .comparing_columns(columns, spec.follows_columns())
         .after(interventions(project)?)
         .diagnosing(dialect)
         .truncating(

@@ -239,6 +239,19 @@ async fn other_changes_stop_their_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_run_that_begins_after_a_renaming_names_it() {
+    for options in ["", "incremental: {ddl: columns}"] {
+        let table = "CREATE TABLE t (id int PRIMARY KEY, n int)";
+        let mut bed = Bed::start(Postgres::USUAL, ServerKind::MariaDb, table).await;
+        bed.migrate(options).await;
+        bed.node.kill().unwrap();
+        bed.run("ALTER TABLE t RENAME n TO m").await;
+        bed.node.restart().await.unwrap();
+        bed.assert_stops("OMS-APPLY-0003", &["`n` renamed to `m`"]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn release_10_stops_at_truncate() {
     stops_at(10, &[("TRUNCATE @", "truncated or rewritten")]).await;
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use oms_connector::{ColumnChanges, ColumnPlan};
-use oms_core::{Failure, ProjectId, codes};
+use oms_core::{Failure, ProjectId, TableName, codes};
 use oms_mysql_control::{ColumnHistory, FamilyDestination};
 use oms_plan::{all_mappings, spec_of};
 use oms_proto::meta::ProjectRecord;
@@ -17,21 +17,32 @@ pub(crate) struct ProjectColumns {
     pub(crate) project: ProjectRecord,
 }
 
-#[async_trait]
-impl ColumnChanges for ProjectColumns {
-    async fn plan(&self) -> Result<ColumnPlan, Failure> {
+impl ProjectColumns {
+    fn slot(&self) -> Result<Slot, Failure> {
         let id = self
             .project
             .public
             .as_ref()
             .and_then(|project| project.id.parse::<ProjectId>().ok());
         let id = id.ok_or_else(|| Failure::new(codes::api::INTERNAL, "the project's record has no id"))?;
+        Ok(Slot::of(&id))
+    }
+}
+
+#[async_trait]
+impl ColumnChanges for ProjectColumns {
+    async fn redefined(&self, tables: &[TableName]) -> Result<Option<(TableName, String)>, Failure> {
+        let all = self
+            .slot()?
+            .redefined_tables(&self.source.session().await?)
+            .await?;
+        Ok(all.into_iter().find(|(table, _)| tables.contains(table)))
+    }
+
+    async fn plan(&self) -> Result<ColumnPlan, Failure> {
         let moved = all_mappings(&self.project);
         let mut tables = BTreeMap::new();
-        for altered in Slot::of(&id)
-            .altered_tables(&self.source.session().await?)
-            .await?
-        {
+        for altered in self.slot()?.altered_tables(&self.source.session().await?).await? {
             if moved.iter().any(|mapping| mapping.source == altered.name) {
                 let added = altered
                     .added

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oms_connector::{ColumnChange, ColumnChanges, ColumnPlan};
-use oms_core::{Claim, Definer, Failure, Record};
+use oms_core::{Claim, Definer, Failure, Mapping, Record, codes};
 
 use super::IncrSync;
 use crate::Context;
@@ -14,7 +14,7 @@ const DROPPED: &str = "dropped-columns";
 impl IncrSync {
     /// Gives the destination's tables the columns that the source's have now. Whether there was anything to do.
     pub(super) async fn follow_columns(&self, context: &Context) -> Result<bool, Failure> {
-        let Some(columns) = self.columns.as_deref() else {
+        let Some(columns) = self.columns.as_deref().filter(|_| self.follows_columns) else {
             return Ok(false);
         };
         let plan = self.due(context, columns).await?;
@@ -39,6 +39,20 @@ impl IncrSync {
         let changed = context.cancel.run_until_cancelled(changing).await;
         definer.close().await;
         changed.unwrap_or(Ok(false))
+    }
+
+    /// The cause of definitions that do not fit. To the destination a renamed column looks like a missing one, and the log tells
+    /// of the renaming only to a run that has begun.
+    pub(super) async fn cause_of(&self, failure: Failure, tables: &[Mapping]) -> Failure {
+        let Some(columns) = self.columns.as_deref().filter(|_| !failure.is_transient()) else {
+            return failure;
+        };
+        let names: Vec<_> = tables.iter().map(|table| table.source.clone()).collect();
+        match columns.redefined(&names).await {
+            Ok(Some((table, how))) => Failure::new(codes::apply::DDL_NOT_FOLLOWED, format!("{table} {how}")),
+            Err(unasked) if unasked.is_transient() => unasked,
+            Ok(None) | Err(_) => failure,
+        }
     }
 
     async fn due(&self, context: &Context, columns: &dyn ColumnChanges) -> Result<ColumnPlan, Failure> {

@@ -112,6 +112,7 @@ pub struct IncrSync {
     settings: IncrSyncSettings,
     follow: Option<FollowSettings>,
     columns: Option<Arc<dyn ColumnChanges>>,
+    follows_columns: bool,
     left_out: Option<Arc<LeftOut>>,
     loops: Option<LoopCount>,
     reconciling: Option<Reconciling>,
@@ -142,6 +143,7 @@ impl IncrSync {
             settings,
             follow: None,
             columns: None,
+            follows_columns: false,
             left_out: None,
             loops: None,
             reconciling: None,
@@ -168,10 +170,15 @@ impl IncrSync {
         self
     }
 
-    /// The same, which adds and drops columns at the destination. Without that an added one stops it.
+    /// The same for a source that logs no DDL. With `follows` it adds and drops columns at the destination; without, an added one
+    /// stops it.
     #[must_use]
-    pub fn following_columns(self, columns: Option<Arc<dyn ColumnChanges>>) -> Self {
-        Self { columns, ..self }
+    pub fn comparing_columns(self, columns: Option<Arc<dyn ColumnChanges>>, follows: bool) -> Self {
+        Self {
+            columns,
+            follows_columns: follows,
+            ..self
+        }
     }
 
     /// The same, which reproduces the actions of foreign keys that the source does not log, and stops at keys of which it cannot.
@@ -240,10 +247,10 @@ impl IncrSync {
         let tables = statistics.tables().into_iter().map(|(name, counts)| TableCounts {
             database: name.database,
             table: name.table,
-            imported: 0,
             inserts: counts.inserts,
             updates: counts.updates,
             deletes: counts.deletes,
+            ..TableCounts::default()
         });
         let tables = Arc::new(tables.collect());
         context

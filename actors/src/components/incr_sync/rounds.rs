@@ -77,7 +77,10 @@ impl IncrSync {
         while Box::pin(self.follow_columns(context)).await? {
             pairs = load_pairs(&*self.source, &*self.sink, &tables).await;
         }
-        let pairs = pairs?;
+        let pairs = match pairs {
+            Ok(pairs) => pairs,
+            Err(failure) => return Err(Box::pin(self.cause_of(failure, &tables)).await),
+        };
         let follows_from = match self.follow {
             Some(_) => Some(self.source.current_position().await?),
             None => None,

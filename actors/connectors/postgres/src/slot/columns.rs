@@ -20,14 +20,36 @@ pub(crate) struct AlteredTable {
 }
 
 impl Slot {
-    /// The published tables whose columns are not those of the start, whether a watch has recorded that yet or not.
-    pub(crate) async fn altered_tables(&self, session: &Session) -> Result<Vec<AlteredTable>, Failure> {
+    /// The publication's record, and those of its tables that exist.
+    async fn recorded_and_present(&self, session: &Session) -> Result<(Published, Vec<Table>), Failure> {
         let published = Published::read(session, self)
             .await?
             .ok_or_else(|| self.publication_lost())?;
         let oids: Vec<u32> = published.tables.iter().map(|table| table.oid).collect();
         let present =
             catalog::load_relations(session, catalog::relations_by_oid(session, &oids).await?).await?;
+        Ok((published, present))
+    }
+
+    /// The published tables that were changed otherwise than by added and dropped columns, and how.
+    pub(crate) async fn redefined_tables(
+        &self,
+        session: &Session,
+    ) -> Result<Vec<(TableName, String)>, Failure> {
+        let (published, present) = self.recorded_and_present(session).await?;
+        let redefined = published.tables.into_iter().filter_map(|mut record| {
+            let how = match present.iter().find(|table| table.relation.oid == record.oid) {
+                Some(table) => record.redefined.take().or_else(|| compare(&mut record, table))?,
+                None => "was dropped".to_owned(),
+            };
+            Some((record.name, how))
+        });
+        Ok(redefined.collect())
+    }
+
+    /// The published tables whose columns are not those of the start, whether a watch has recorded that yet or not.
+    pub(crate) async fn altered_tables(&self, session: &Session) -> Result<Vec<AlteredTable>, Failure> {
+        let (published, present) = self.recorded_and_present(session).await?;
         let altered = published.tables.into_iter().filter_map(|mut record| {
             let table = present.iter().find(|table| table.relation.oid == record.oid)?;
             let is_followed = record.redefined.is_none() && compare(&mut record, table).is_none();

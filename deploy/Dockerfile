@@ -1,9 +1,14 @@
 # From the top of the repository: docker build -f deploy/Dockerfile -t omsnode:0.1.0 .
 
+FROM node:22-bookworm-slim AS nodejs
+
 # Has the C and C++ compilers, make, pkg-config and the headers of OpenSSL and zlib.
 FROM rust:1.95-bookworm AS build
+COPY --from=nodejs /usr/local /opt/nodejs
+ENV PATH=/opt/nodejs/bin:$PATH
 WORKDIR /src
 COPY . .
+RUN (cd node/console && node install.js)
 RUN cargo build --release --locked -p oms-cli && strip -o /omsnode target/release/omsnode
 
 FROM debian:bookworm-slim

@@ -36,7 +36,7 @@ pub struct Progress {
     pub writing_ms: u64,
     /// Transactions that were committed at the destination.
     pub commits: u64,
-    /// The tables with rows that moved.
+    /// The tables with rows that moved; of full import, all tables.
     pub tables: Arc<Vec<TableCounts>>,
     /// Source position reached, for people.
     pub position: String,

@@ -41,7 +41,7 @@ use crate::{
     removal::Removals,
     secrets::Vault,
     server,
-    trust::{Authority, Gate, Incoming, NodeConnect, NodeTls, TLS_LEVEL, all_can},
+    trust::{Authority, Gate, Incoming, NodeConnect, NodeTls, TLS_LEVEL, all_can, console_tls},
     wiring::Wiring,
 };
 
@@ -294,6 +294,7 @@ impl Daemon {
         let cancel = CancellationToken::new();
         let incoming = Incoming {
             tls: tls.server,
+            console_tls: console_tls(&config.console)?,
             nodes: connect.clone(),
         };
         let gate = Gate::new(config.clients == "known").opening_metrics(config.metrics_clients == "anyone");

@@ -40,6 +40,7 @@ mod server;
 mod trust;
 mod wiring;
 
+pub use crate::http::has_console;
 pub use access::LOCAL_TOKEN_FILE;
 pub use daemon::{Daemon, DaemonError, StopReason};
 pub use join::JoinOptions;

@@ -40,18 +40,24 @@ pub(crate) fn serve(
     )
     .add_service(health::service(backend.metadata.clone()))
     .add_service(raft.service())
-    .add_service(peer::service(backend));
+    .add_service(peer::service(backend.clone()));
     match reflection {
         Ok(service) => routes = routes.add_service(service),
         Err(error) => tracing::error!("reflection is not served: {error}"),
     }
+    let routes = routes
+        .into_axum_router()
+        .layer(axum::middleware::from_fn_with_state(
+            backend,
+            http::admit_browsers,
+        ));
     let router = Server::builder()
         .accept_http1(true)
         // Notices readers of change logs that are gone without a word: they hold back retention.
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
         .layer(gate)
-        .add_routes(routes);
+        .add_routes(Routes::from(routes));
     tokio::spawn(async move {
         router
             .serve_with_incoming_shutdown(connections, cancel.cancelled_owned())

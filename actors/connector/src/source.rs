@@ -99,6 +99,9 @@ pub enum PreparedTransactions {
 /// What a database holds, as it is now and as far as the account sees it. Reads only.
 #[async_trait]
 pub trait Catalog: Send + Sync {
+    /// The names of the databases, the server's own among them.
+    async fn databases(&self) -> Result<Vec<String>, Failure>;
+
     /// The tables and views of each of these databases, by name. A database that does not exist has no entry.
     async fn objects(&self, databases: &[String]) -> Result<BTreeMap<String, Vec<CatalogObject>>, Failure>;
 

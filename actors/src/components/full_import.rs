@@ -7,7 +7,7 @@ use oms_apply::{
     CascadeScope, ImportConfig, ImportEnd, ImportReport, ImportTuning, Importer, TableState, Workers,
 };
 use oms_core::{ClaimToken, Failure, Mapping, Sink, Source};
-use oms_proto::v1::TableCounts;
+use oms_proto::v1::{StepState, TableCounts};
 use oms_transform::LeftOut;
 
 use super::{
@@ -140,10 +140,18 @@ fn publish(context: &Context, importer: &Importer, left_out: Option<&LeftOut>) {
         .map(|t| t.table.to_string())
         .collect();
     let held_back = importer.held_back();
-    let counts = tables.iter().filter(|t| t.rows > 0).map(|t| TableCounts {
+    let counts = tables.iter().map(|t| TableCounts {
         database: t.table.database.clone(),
         table: t.table.table.clone(),
         imported: t.rows,
+        estimated_rows: t.estimated_rows,
+        import_state: match t.state {
+            TableState::Waiting => StepState::Init,
+            TableState::Running => StepState::Running,
+            TableState::Finished => StepState::Finished,
+            TableState::Failed => StepState::Failed,
+        }
+        .into(),
         ..TableCounts::default()
     });
     let counts = Arc::new(counts.collect());

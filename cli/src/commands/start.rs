@@ -66,6 +66,19 @@ pub(super) fn start_logging(config: &NodeConfig, file: Option<PathBuf>) -> Resul
     })
 }
 
+/// Where a browser finds the console: with a certificate under the advertised name, else on this machine.
+fn console_url(config: &NodeConfig, bound: std::net::SocketAddr) -> String {
+    let has_certificate = !config.console.certificate.as_os_str().is_empty();
+    let scheme = if has_certificate { "https" } else { "http" };
+    if has_certificate && !config.advertise.is_empty() {
+        format!("{scheme}://{}/", config.advertise)
+    } else if bound.ip().is_unspecified() {
+        format!("{scheme}://localhost:{}/", bound.port())
+    } else {
+        format!("{scheme}://{bound}/")
+    }
+}
+
 async fn serve(config: &NodeConfig, join: Option<JoinOptions>, out: &Output) -> Result<Exit, CliError> {
     let _telemetry = start_logging(config, None)?;
     let mut signals = Signals::listen()?;
@@ -84,9 +97,17 @@ async fn serve(config: &NodeConfig, join: Option<JoinOptions>, out: &Output) -> 
         message: message_of(&e),
     })?;
     let address = daemon.address().to_string();
+    let console = oms_node::has_console().then(|| console_url(config, daemon.address()));
+    if !out.is_json() {
+        // Standard output has one line, which scripts wait for.
+        let _ = out.note(&match &console {
+            Some(url) => format!("the web console is at {url}"),
+            None => "this build has no web console: Node.js was missing when it was made".to_owned(),
+        });
+    }
     // A node whose output nobody reads works all the same.
     let _ = if out.is_json() {
-        out.json_line(&serde_json::json!({ "ready": address }))
+        out.json_line(&serde_json::json!({ "ready": address, "console": console }))
     } else {
         out.line(&format!("omsnode is ready on {address}"))
     };

@@ -178,6 +178,15 @@ fn stream<T: Send + 'static>(items: Vec<T>) -> Response<Streaming<T>> {
 
 #[tonic::async_trait]
 impl data_source_service_server::DataSourceService for Fake {
+    async fn list_catalog(
+        &self,
+        _: Request<ListCatalogRequest>,
+    ) -> Result<Response<ListCatalogResponse>, Status> {
+        Err(Status::unimplemented("only the console calls this"))
+    }
+    async fn get_grants(&self, _: Request<GetGrantsRequest>) -> Result<Response<GetGrantsResponse>, Status> {
+        Err(Status::unimplemented("only the console calls this"))
+    }
     async fn create_data_source(
         &self,
         r: Request<CreateDataSourceRequest>,
@@ -534,6 +543,13 @@ impl project_service_server::ProjectService for Fake {
         drop(self.called(format!("delete-template {}", r.into_inner().name)));
         Ok(Response::new(DeleteTemplateResponse {}))
     }
+    type WatchProjectsStream = Streaming<ProjectSnapshots>;
+    async fn watch_projects(
+        &self,
+        _: Request<ListProjectsRequest>,
+    ) -> Result<Response<Self::WatchProjectsStream>, Status> {
+        Err(Status::unimplemented("only the console calls this"))
+    }
     type WatchProjectStream = Streaming<ProjectSnapshot>;
     async fn watch_project(
         &self,
@@ -629,6 +645,12 @@ impl project_service_server::ProjectService for Fake {
 
 #[tonic::async_trait]
 impl component_service_server::ComponentService for Fake {
+    async fn list_component_tables(
+        &self,
+        _: Request<GetComponentRequest>,
+    ) -> Result<Response<ListComponentTablesResponse>, Status> {
+        Err(Status::unimplemented("only the console calls this"))
+    }
     async fn list_components(
         &self,
         _: Request<ListComponentsRequest>,

@@ -7,4 +7,4 @@ mod load;
 mod settings;
 
 pub use load::{ConfigError, Source, load};
-pub use settings::{NodeConfig, TelemetryConfig};
+pub use settings::{ConsoleConfig, NodeConfig, TelemetryConfig};

@@ -32,6 +32,18 @@ pub struct NodeConfig {
     pub lease_ms: u64,
     /// Logs and traces.
     pub telemetry: TelemetryConfig,
+    /// The web console.
+    pub console: ConsoleConfig,
+}
+
+/// What browsers on other machines need.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ConsoleConfig {
+    /// A PEM file with a certificate that browsers trust, followed by its chain; empty: only browsers on this machine are answered.
+    pub certificate: PathBuf,
+    /// A PEM file with its key.
+    pub key: PathBuf,
 }
 
 impl Default for NodeConfig {
@@ -48,6 +60,7 @@ impl Default for NodeConfig {
             require_login: false,
             lease_ms: 2_500,
             telemetry: TelemetryConfig::default(),
+            console: ConsoleConfig::default(),
         }
     }
 }
@@ -131,6 +144,9 @@ impl NodeConfig {
             if !matches!(text.as_str(), "known" | "anyone") {
                 problems.push(format!("{key} = {text:?} is neither \"known\" nor \"anyone\""));
             }
+        }
+        if self.console.certificate.as_os_str().is_empty() != self.console.key.as_os_str().is_empty() {
+            problems.push("console.certificate and console.key go together".to_owned());
         }
         if self.telemetry.trace_percent > 100 {
             problems.push(format!(

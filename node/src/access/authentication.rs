@@ -122,6 +122,11 @@ impl Authentication {
         }
         let state = self.state(needs_leader).await?;
         if !self.is_on(&state) {
+            if opened.is_some_and(Opened::needs_login) {
+                return Err(refused(
+                    "the cluster has no users; create one on a node's machine: `omsnode user create NAME --role root`",
+                ));
+            }
             return Ok(Principal::named(Principal::ANONYMOUS, Role::Root, address));
         }
         let user = match (shown, opened.and_then(|opened| opened.certificate)) {

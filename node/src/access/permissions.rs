@@ -43,7 +43,14 @@ const TABLE: &[(Who, Effect, &[&str])] = &[
     (
         Who::AllRoles,
         Effect::ReadsLocally,
-        &["ListNodes", "GetNode", "GetCluster", "GetHistory"],
+        &[
+            "ListNodes",
+            "GetNode",
+            "GetCluster",
+            "GetHistory",
+            "GetGrants",
+            "GetErrorExplanation",
+        ],
     ),
     (
         Who::AllRoles,
@@ -61,6 +68,8 @@ const TABLE: &[(Who, Effect, &[&str])] = &[
             "ListLabels",
             "ListTemplates",
             "WatchProject",
+            "WatchProjects",
+            "ListComponentTables",
             "WaitCaughtUp",
             "ListPrecheckItems",
             "ListObjects",
@@ -82,13 +91,13 @@ const TABLE: &[(Who, Effect, &[&str])] = &[
     (
         Who::AllRoles,
         Effect::Changes,
-        &["SetPassword", "CreateApiKey", "RevokeApiKey"],
+        &["Logout", "SetPassword", "CreateApiKey", "RevokeApiKey"],
     ),
     (Who::Writers, Effect::ReadsLocally, &["TestDataSource"]),
     (
         Who::Writers,
         Effect::Reads,
-        &["ValidateProject", "PreviewProject"],
+        &["ValidateProject", "PreviewProject", "ListCatalog"],
     ),
     (
         Who::Writers,

@@ -10,8 +10,8 @@ use oms_proto::{
         ApiKey, ApiKeyKind, CreateApiKeyRequest, CreateApiKeyResponse, CreateUserRequest, DeleteUserRequest,
         DeleteUserResponse, DepartmentRequest, GetIdentityRequest, ListApiKeysRequest, ListApiKeysResponse,
         ListDepartmentsRequest, ListDepartmentsResponse, ListUsersRequest, ListUsersResponse, LoginRequest,
-        RevokeApiKeyRequest, RevokeApiKeyResponse, Role, SetPasswordRequest, UpdateUserRequest, User,
-        access_service_server::AccessService,
+        LogoutRequest, LogoutResponse, RevokeApiKeyRequest, RevokeApiKeyResponse, Role, SetPasswordRequest,
+        UpdateUserRequest, User, access_service_server::AccessService,
     },
 };
 use tonic::{Request, Response, Status};
@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status};
 use super::{Backend, answer};
 use crate::{
     access::{Audit, Principal, digest, hash_password, new_token, random},
+    http::LoginCookie,
     trust::{Authority, client_credentials},
 };
 
@@ -134,6 +135,18 @@ impl Access {
         .end("ok")
         .await;
         Ok(issued)
+    }
+
+    async fn log_out(&self, token: &str) -> Result<LogoutResponse, Failure> {
+        let (state, digest) = (self.0.metadata.latest().await?, digest(token.as_bytes()));
+        let key = state
+            .api_keys()
+            .find(|record| record.digest == digest)
+            .and_then(|record| record.public.as_ref());
+        if let Some(key) = key.filter(|key| key.kind() == ApiKeyKind::Login) {
+            self.change(Change::RevokeApiKey(key.id.clone())).await?;
+        }
+        Ok(LogoutResponse {})
     }
 
     async fn create(&self, r: CreateUserRequest) -> Result<User, Failure> {
@@ -258,7 +271,29 @@ impl Access {
 #[tonic::async_trait]
 impl AccessService for Access {
     async fn login(&self, request: Request<LoginRequest>) -> Result<Response<CreateApiKeyResponse>, Status> {
-        answer(self.log_in(request.into_inner()).await)
+        let cookie = request.extensions().get::<LoginCookie>().cloned();
+        let mut response = answer(self.log_in(request.into_inner()).await)?;
+        if let Some(cookie) = cookie {
+            // No script of the page ever has the token.
+            let token = std::mem::take(&mut response.get_mut().secret);
+            cookie.set(&token, response.metadata_mut());
+        }
+        Ok(response)
+    }
+
+    async fn logout(&self, request: Request<LogoutRequest>) -> Result<Response<LogoutResponse>, Status> {
+        let shown = request
+            .metadata()
+            .get("authorization")
+            .and_then(|value| value.to_str().ok());
+        let token = shown
+            .and_then(|shown| shown.split_once(' '))
+            .map(|(_, token)| token.trim());
+        let mut response = answer(self.log_out(token.unwrap_or_default()).await)?;
+        if let Some(cookie) = request.extensions().get::<LoginCookie>() {
+            cookie.remove(response.metadata_mut());
+        }
+        Ok(response)
     }
 
     async fn get_identity(&self, _: Request<GetIdentityRequest>) -> Result<Response<User>, Status> {

@@ -8,9 +8,9 @@ use oms_meta::{MetaCommand, MetaState};
 use oms_proto::{
     meta::{AssignComponent, ComponentRecord, Desired, FreezeComponent, ProjectRecord},
     v1::{
-        Component, ComponentState, FreezeComponentRequest, GetComponentRequest, ListComponentsRequest,
-        ListComponentsResponse, LogLine, MoveComponentRequest, NodeState, ReadComponentLogRequest,
-        UnfreezeComponentRequest, component_service_server::ComponentService,
+        Component, ComponentState, FreezeComponentRequest, GetComponentRequest, ListComponentTablesResponse,
+        ListComponentsRequest, ListComponentsResponse, LogLine, MoveComponentRequest, NodeState,
+        ReadComponentLogRequest, UnfreezeComponentRequest, component_service_server::ComponentService,
     },
 };
 use tokio_stream::wrappers::{BroadcastStream, errors::BroadcastStreamRecvError};
@@ -203,6 +203,24 @@ impl ComponentService for Components {
         }
         let lines = self.local_log(&key, request.get_ref()).map_err(status)?;
         Ok(Response::new(lines))
+    }
+
+    async fn list_component_tables(
+        &self,
+        request: Request<GetComponentRequest>,
+    ) -> Result<Response<ListComponentTablesResponse>, Status> {
+        let state = self.0.visible().await.map_err(status)?;
+        let (key, _, component) = find(&state, &request.get_ref().id).map_err(status)?;
+        if let Some(peer) = self.0.owner(&request, &state, component.node).map_err(status)? {
+            let asked = peer
+                .components()
+                .list_component_tables(peer.request(request.into_inner()))
+                .await;
+            return asked.map_err(|e| peer.failed(&e));
+        }
+        let seen = self.0.host.observe(&key).await;
+        let tables = seen.map(|seen| seen.progress.tables.to_vec()).unwrap_or_default();
+        Ok(Response::new(ListComponentTablesResponse { tables }))
     }
 
     async fn move_component(

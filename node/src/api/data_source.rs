@@ -9,7 +9,8 @@ use oms_proto::{
     meta::{CreateDataSource, DataSourceRecord, DeleteDataSource, UpdateDataSource},
     v1::{
         Connection, CopyDataSourceRequest, CreateDataSourceRequest, DataSource, DataSourceKind,
-        DeleteDataSourceRequest, DeleteDataSourceResponse, GetDataSourceRequest, ListDataSourcesRequest,
+        DeleteDataSourceRequest, DeleteDataSourceResponse, GetDataSourceRequest, GetGrantsRequest,
+        GetGrantsResponse, ListCatalogRequest, ListCatalogResponse, ListDataSourcesRequest,
         ListDataSourcesResponse, ServerFacts, TestDataSourceRequest, TestDataSourceResponse,
         UpdateDataSourceRequest, data_source_service_server::DataSourceService,
     },
@@ -17,7 +18,7 @@ use oms_proto::{
 use oms_types::DataSourceId;
 use tonic::{Request, Response, Status};
 
-use super::{Backend, status};
+use super::{Backend, answer, catalog, grants, status};
 use crate::{CONNECTORS, access::Principal, wiring::stored_capabilities};
 
 /// The data-source service.
@@ -230,6 +231,25 @@ impl DataSourceService for DataSources {
             })
             .collect();
         Ok(Response::new(ListDataSourcesResponse { data_sources }))
+    }
+
+    async fn list_catalog(
+        &self,
+        request: Request<ListCatalogRequest>,
+    ) -> Result<Response<ListCatalogResponse>, Status> {
+        let r = request.into_inner();
+        let listing = async {
+            let source = self.0.data_source(&*self.0.visible().await?, &r.data_source)?;
+            catalog::list(&source, &r.database).await
+        };
+        answer(listing.await)
+    }
+
+    async fn get_grants(
+        &self,
+        request: Request<GetGrantsRequest>,
+    ) -> Result<Response<GetGrantsResponse>, Status> {
+        answer(grants::statements(request.into_inner()))
     }
 
     async fn get_data_source(

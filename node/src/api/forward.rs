@@ -102,7 +102,7 @@ impl Peer {
     }
 
     pub(crate) fn components(&self) -> ComponentServiceClient<Channel> {
-        ComponentServiceClient::new(self.channel.clone())
+        ComponentServiceClient::new(self.channel.clone()).max_decoding_message_size(super::MAX_MESSAGE)
     }
 
     pub(crate) fn monitoring(&self) -> MonitoringServiceClient<Channel> {

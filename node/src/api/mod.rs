@@ -4,9 +4,11 @@
 
 mod access;
 mod admin;
+mod catalog;
 mod component;
 mod data_source;
 mod forward;
+mod grants;
 mod monitoring;
 mod node;
 mod operations;

@@ -1,14 +1,14 @@
 //! Audit, tickets and parameters.
 
-use oms_core::{Failure, codes};
+use oms_core::{ErrorCode, Failure, codes};
 use oms_meta::{MetaCommand, MetaState, Scope, operation};
 use oms_proto::{
     meta::{ChangeProject, ProjectChange, change_operations::Change},
     v1::{
-        CreateLabelRequest, CreateLabelResponse, ListAuditEntriesRequest, ListAuditEntriesResponse,
-        ListParametersRequest, ListParametersResponse, ListTicketsRequest, ListTicketsResponse, ProjectState,
-        Role, SetParametersRequest, Ticket, TicketKind, TicketRequest, TicketState,
-        operations_service_server::OperationsService,
+        CreateLabelRequest, CreateLabelResponse, ErrorExplanation, GetErrorExplanationRequest,
+        ListAuditEntriesRequest, ListAuditEntriesResponse, ListParametersRequest, ListParametersResponse,
+        ListTicketsRequest, ListTicketsResponse, ProjectState, Role, SetParametersRequest, Ticket,
+        TicketKind, TicketRequest, TicketState, operations_service_server::OperationsService,
     },
 };
 use tonic::{Request, Response, Status};
@@ -185,6 +185,24 @@ impl OperationsService for Operations {
         request: Request<SetParametersRequest>,
     ) -> Result<Response<ListParametersResponse>, Status> {
         answer(self.set(request.into_inner()).await)
+    }
+
+    async fn get_error_explanation(
+        &self,
+        request: Request<GetErrorExplanationRequest>,
+    ) -> Result<Response<ErrorExplanation>, Status> {
+        let code = request.into_inner().code;
+        let explanation = ErrorCode::find(&code).map(|code| ErrorExplanation {
+            title: code.title().to_owned(),
+            cause: code.cause().to_owned(),
+            action: code.action().to_owned(),
+        });
+        answer(explanation.ok_or_else(|| {
+            Failure::new(
+                codes::api::NOT_FOUND,
+                format!("{code:?} is no error code of this release"),
+            )
+        }))
     }
 
     async fn create_label(

@@ -31,11 +31,11 @@ use oms_proto::{
         ListLabelsResponse, ListObjectsRequest, ListObjectsResponse, ListPrecheckItemsResponse,
         ListProjectsRequest, ListProjectsResponse, ListTemplatesRequest, ListTemplatesResponse,
         ListVerifiedTablesResponse, ObjectState, PreviewItem, PreviewProjectRequest, Project, ProjectRequest,
-        ProjectSnapshot, ProjectSpec, PutTemplateRequest, RecopyTablesRequest, RecopyTablesResponse,
-        ReleaseProjectRequest, RemoveObjectsRequest, ResumeProjectRequest, SchemaObject, SetProjectRequest,
-        SetProjectResponse, StartSwitchoverRequest, SwitchoverPlan, Template, TuneProjectRequest,
-        ValidateProjectRequest, ValidateProjectResponse, VerifyProjectRequest, VerifyScope,
-        project_service_server::ProjectService,
+        ProjectSnapshot, ProjectSnapshots, ProjectSpec, PutTemplateRequest, RecopyTablesRequest,
+        RecopyTablesResponse, ReleaseProjectRequest, RemoveObjectsRequest, ResumeProjectRequest,
+        SchemaObject, SetProjectRequest, SetProjectResponse, StartSwitchoverRequest, SwitchoverPlan,
+        Template, TuneProjectRequest, ValidateProjectRequest, ValidateProjectResponse, VerifyProjectRequest,
+        VerifyScope, project_service_server::ProjectService,
     },
 };
 use tonic::{Request, Response, Status};
@@ -356,6 +356,17 @@ impl ProjectService for Projects {
     ) -> Result<Response<Self::WatchProjectStream>, Status> {
         self.watch(&request.into_inner().project)
             .await
+            .map(Response::new)
+            .map_err(status)
+    }
+
+    type WatchProjectsStream = Streaming<ProjectSnapshots>;
+
+    async fn watch_projects(
+        &self,
+        request: Request<ListProjectsRequest>,
+    ) -> Result<Response<Self::WatchProjectsStream>, Status> {
+        self.watch_all(request.into_inner())
             .map(Response::new)
             .map_err(status)
     }

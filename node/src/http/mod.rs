@@ -1,6 +1,9 @@
 //! HTTP on the node's port, and to other servers.
 
+mod browser;
 mod client;
+mod console;
+mod cookie;
 mod oms;
 mod probes;
 
@@ -13,7 +16,8 @@ use http::{HeaderMap, StatusCode, header};
 use oms_core::{Failure, codes};
 use tonic::Status;
 
-pub(crate) use self::client::post;
+pub use self::console::has_console;
+pub(crate) use self::{browser::admit_browsers, client::post, cookie::LoginCookie};
 use crate::api::Backend;
 
 /// The routes that are not gRPC's. `api` has the public services, which OMS's actions call.
@@ -27,16 +31,14 @@ pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
         .is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Answers what no route has.
+/// Answers what no route has. Every view of the console has a path of its own.
 pub(crate) async fn unknown(request: Request) -> Response {
-    match is_grpc(request.headers()) {
-        true => Status::unimplemented("").into_http(),
-        false => (
-            StatusCode::NOT_FOUND,
-            "omsnode serves gRPC, /metrics, /livez, /readyz and /api/v2\n",
-        )
-            .into_response(),
+    let (head, _) = request.into_parts();
+    if is_grpc(&head.headers) {
+        return Status::unimplemented("").into_http();
     }
+    let words = "omsnode serves gRPC, its web console, /metrics, /livez, /readyz and /api/v2\n";
+    console::serve(&head).unwrap_or_else(|| (StatusCode::NOT_FOUND, words).into_response())
 }
 
 /// A failure as text, with the status that says most about it.

@@ -24,6 +24,7 @@ pub(super) fn counts(tables: Vec<TableCounts>) -> Counts {
                 [t.imported, t.inserts, t.updates, t.deletes],
             )
         })
+        .filter(|(_, counts)| *counts != [0; 4])
         .collect()
 }
 
@@ -35,6 +36,7 @@ pub(super) fn tables(counts: Counts) -> Vec<TableCounts> {
         inserts,
         updates,
         deletes,
+        ..TableCounts::default()
     };
     counts.into_iter().map(table).collect()
 }

@@ -16,6 +16,8 @@ pub(crate) enum Caller {
     Client,
     /// Somebody on this machine.
     Neighbour,
+    /// Somebody on another machine, under the console's certificate. Only a login lets them do anything.
+    Web,
     /// Nothing.
     Stranger,
     /// Nothing, at a time when a node of an older version could not have proven anything.

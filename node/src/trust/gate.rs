@@ -96,10 +96,12 @@ impl Gate {
                 "the caller did not prove that it is a node of this cluster",
             )),
             (Purpose::Metrics, _) if self.open_metrics => Ok(()),
-            (Purpose::Clients | Purpose::Metrics, Caller::Stranger) if self.known_clients_only => {
+            (Purpose::Clients | Purpose::Metrics, Caller::Stranger) | (Purpose::Metrics, Caller::Web)
+                if self.known_clients_only =>
+            {
                 Err(Failure::new(
                     codes::api::UNKNOWN_CLIENT,
-                    "this node answers clients on other machines only if they have credentials",
+                    "this node answers clients on other machines only if they have credentials, and browsers only under console.certificate",
                 ))
             }
             (Purpose::Clients | Purpose::Metrics, _) => Ok(()),
@@ -179,6 +181,7 @@ mod tests {
             assert_eq!(allowed(known, Caller::Node), [JOIN, BEAT, VOTE, LIST, HEALTH]);
             assert_eq!(allowed(known, Caller::Client), [JOIN, LIST, HEALTH]);
             assert_eq!(allowed(known, Caller::Neighbour), [JOIN, LIST, HEALTH]);
+            assert_eq!(allowed(known, Caller::Web), [JOIN, LIST, HEALTH]);
             assert_eq!(allowed(known, Caller::Unproven), [JOIN, BEAT, VOTE, LIST, HEALTH]);
         }
         assert_eq!(allowed(true, Caller::Stranger), [JOIN, HEALTH]);

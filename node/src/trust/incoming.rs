@@ -10,18 +10,18 @@ use std::{
     time::Duration,
 };
 
-use rustls::ServerConfig;
+use rustls::{ServerConfig, server::Acceptor};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpListener, TcpStream},
     sync::{Semaphore, mpsc},
 };
-use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::either::Either;
 use tonic::transport::server::Connected;
 
-use super::{Caller, NodeConnect};
+use super::{Caller, NodeConnect, authority::NODE};
 
 /// First byte of a TLS connection: a record of the handshake. Plain HTTP/2 begins with a `P`.
 const HANDSHAKE: u8 = 22;
@@ -46,6 +46,7 @@ pub(crate) struct Opened {
     pub(crate) from: Option<SocketAddr>,
     /// SHA-256 of the certificate whose key it has proven to have.
     pub(crate) certificate: Option<[u8; 32]>,
+    pub(crate) is_encrypted: bool,
     local: Option<SocketAddr>,
 }
 
@@ -53,6 +54,11 @@ impl Opened {
     /// Whether it is a node of this cluster.
     pub(crate) fn is_node(&self) -> bool {
         self.by == Caller::Node
+    }
+
+    /// Whether it needs a login also while the cluster has no users.
+    pub(crate) fn needs_login(&self) -> bool {
+        self.by == Caller::Web
     }
 
     /// Whether it is on this machine, whatever it has shown.
@@ -64,6 +70,8 @@ impl Opened {
 /// Accepts connections under TLS and in plain text at one port.
 pub(crate) struct Incoming {
     pub(crate) tls: Arc<ServerConfig>,
+    /// For callers that ask for another name than a node's.
+    pub(crate) console_tls: Option<Arc<ServerConfig>>,
     /// Knows whether all nodes can prove who they are.
     pub(crate) nodes: NodeConnect,
 }
@@ -125,7 +133,20 @@ impl Incoming {
                 certificate: None,
             });
         }
-        let stream = TlsAcceptor::from(self.tls.clone()).accept(stream).await?;
+        let place = Caller::uncertified(stream.local_addr().ok(), stream.peer_addr().ok(), true);
+        let handshake = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let (config, uncertified) = match &self.console_tls {
+            Some(console) if handshake.client_hello().server_name() != Some(NODE) => (
+                console,
+                if place == Caller::Neighbour {
+                    place
+                } else {
+                    Caller::Web
+                },
+            ),
+            _ => (&self.tls, uncertified),
+        };
+        let stream = handshake.into_stream(config.clone()).await?;
         let shown = stream.get_ref().1.peer_certificates().and_then(|c| c.first());
         Ok(Connection {
             caller: shown.and_then(Caller::certified).unwrap_or(uncertified),
@@ -147,6 +168,7 @@ impl Connected for Connection {
             by: self.caller,
             from: stream.peer_addr().ok(),
             certificate: self.certificate,
+            is_encrypted: matches!(self.stream, Either::Right(_)),
             local: stream.local_addr().ok(),
         }
     }

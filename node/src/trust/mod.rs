@@ -6,6 +6,7 @@
 mod authority;
 mod caller;
 mod connect;
+mod console_tls;
 mod credentials;
 mod gate;
 mod incoming;
@@ -15,6 +16,7 @@ mod tests;
 pub(crate) use authority::{Authority, NodeTls};
 pub(crate) use caller::Caller;
 pub(crate) use connect::{Foreign, NodeConnect, TLS_LEVEL, all_can};
+pub(crate) use console_tls::console_tls;
 pub(crate) use credentials::client_credentials;
 pub use credentials::issue_credentials;
 pub(crate) use gate::Gate;

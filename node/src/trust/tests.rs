@@ -34,6 +34,7 @@ async fn port(authority: &Authority, secured: bool) -> Port {
     let address = listener.local_addr().unwrap().to_string();
     let incoming = Incoming {
         tls: tls.server,
+        console_tls: None,
         nodes: NodeConnect::new(tls.client, secured),
     };
     let gate = Gate::new(true);

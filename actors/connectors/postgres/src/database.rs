@@ -134,6 +134,12 @@ impl SourceDatabase for PostgresDatabase {
 
 #[async_trait]
 impl Catalog for PostgresDatabase {
+    async fn databases(&self) -> Result<Vec<String>, Failure> {
+        let session = self.session().await?;
+        let rows = session.rows("SELECT nspname FROM pg_namespace", &[]).await?;
+        rows.iter().map(|row| session.get(row, 0)).collect()
+    }
+
     async fn objects(&self, databases: &[String]) -> Result<BTreeMap<String, Vec<CatalogObject>>, Failure> {
         catalog::objects(&self.session().await?, databases).await
     }

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use futures::{Stream, stream};
+use futures::{Stream, future::join_all, stream};
 use oms_core::{Failure, codes};
-use oms_proto::v1::{CaughtUpProgress, Project, ProjectSnapshot, ProjectState};
+use oms_proto::v1::{
+    CaughtUpProgress, ListProjectsRequest, Project, ProjectSnapshot, ProjectSnapshots, ProjectState,
+};
 use tonic::Status;
 
 use super::{Projects, Streaming, find, public};
-use crate::api::status;
+use crate::{access::Principal, api::status};
 
 /// How often progress is shown.
 const EVERY: Duration = Duration::from_secs(1);
@@ -47,6 +49,41 @@ impl Projects {
             }
         });
         Ok(Box::pin(stream))
+    }
+
+    pub(super) fn watch_all(
+        &self,
+        request: ListProjectsRequest,
+    ) -> Result<Streaming<ProjectSnapshots>, Failure> {
+        let first = (self.clone(), Principal::current()?, request, Duration::ZERO);
+        Ok(Box::pin(stream::try_unfold(
+            first,
+            |(projects, caller, request, wait)| async move {
+                tokio::time::sleep(wait).await;
+                let snapshots = caller
+                    .clone()
+                    .calls(projects.snapshots(&request))
+                    .await
+                    .map_err(status)?;
+                Ok(Some((snapshots, (projects, caller, request, EVERY))))
+            },
+        )))
+    }
+
+    async fn snapshots(&self, request: &ListProjectsRequest) -> Result<ProjectSnapshots, Failure> {
+        let listed = self.listed(request).await?.projects;
+        let state = self.0.metadata.state()?;
+        let records = listed.iter().filter_map(|project| state.project(&project.id));
+        let snapshots = records.map(|record| async move {
+            ProjectSnapshot {
+                project: record.public.clone(),
+                progress: self.0.observer.progress(record).await,
+                at_ms: self.0.metadata.now_ms(),
+            }
+        });
+        Ok(ProjectSnapshots {
+            snapshots: join_all(snapshots).await,
+        })
     }
 
     pub(super) async fn caught_up(&self, name: &str) -> Result<Streaming<CaughtUpProgress>, Failure> {

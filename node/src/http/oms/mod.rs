@@ -8,7 +8,7 @@ mod results;
 mod spec;
 mod views;
 
-use std::{collections::BTreeMap, net::IpAddr, time::Instant};
+use std::{collections::BTreeMap, time::Instant};
 
 use axum::{
     Json, Router,
@@ -27,7 +27,7 @@ use self::{
     api::Api,
     fields::{Fields, Reply},
 };
-use super::challenging;
+use super::{browser::is_foreign, challenging};
 use crate::{
     api::{Backend, status},
     trust::Opened,
@@ -105,11 +105,7 @@ async fn admit(backend: &Backend, services: Router, head: &Parts) -> Result<Api,
         .headers
         .get(header::HOST)
         .and_then(|host| Authority::try_from(host.as_bytes()).ok());
-    // A site can have its own name resolved to this machine.
-    let is_foreign = host.is_some_and(|host| {
-        host.host() != "localhost" && host.host().trim_matches(['[', ']']).parse::<IpAddr>().is_err()
-    });
-    if is_foreign
+    if host.as_ref().is_some_and(is_foreign)
         && !backend
             .authentication
             .is_on(&*backend.metadata.state().map_err(status)?)

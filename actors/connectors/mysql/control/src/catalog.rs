@@ -13,6 +13,12 @@ use crate::{database::FamilyDatabase, server::Server};
 
 #[async_trait]
 impl Catalog for FamilyDatabase {
+    async fn databases(&self) -> Result<Vec<String>, Failure> {
+        let mut server = Server::open(&self.endpoint, Side::Source).await?;
+        let databases = server.catalog().databases().await?;
+        Ok(databases.into_iter().map(|database| database.name).collect())
+    }
+
     async fn objects(&self, databases: &[String]) -> Result<BTreeMap<String, Vec<CatalogObject>>, Failure> {
         let mut server = Server::open(&self.endpoint, Side::Source).await?;
         let mut catalog = server.catalog();

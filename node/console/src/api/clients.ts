@@ -1,0 +1,20 @@
+import { AccessService } from "@api/access_pb";
+import { NodeService, TokenService } from "@api/cluster_pb";
+import { ComponentService } from "@api/component_pb";
+import { DataSourceService } from "@api/datasource_pb";
+import { MonitoringService } from "@api/monitoring_pb";
+import { OperationsService } from "@api/operations_pb";
+import { ProjectService } from "@api/project_pb";
+import { createClient } from "@connectrpc/connect";
+import { createGrpcWebTransport } from "@connectrpc/connect-web";
+
+const transport = createGrpcWebTransport({ baseUrl: location.origin });
+
+export const access = createClient(AccessService, transport);
+export const components = createClient(ComponentService, transport);
+export const dataSources = createClient(DataSourceService, transport);
+export const monitoring = createClient(MonitoringService, transport);
+export const nodes = createClient(NodeService, transport);
+export const operations = createClient(OperationsService, transport);
+export const projects = createClient(ProjectService, transport);
+export const tokens = createClient(TokenService, transport);

@@ -1,0 +1,103 @@
+import { NodeHealth, NodeRole, NodeState, type Node } from "@api/cluster_pb";
+import { ComponentState, type Component } from "@api/component_pb";
+import type { ReactNode } from "react";
+import { Link } from "wouter";
+import { components, nodes } from "../../api/clients";
+import { bytes, duration, time } from "../../text/format";
+import { t } from "../../text/translate";
+import { Action } from "../../ui/Action";
+import { Select } from "../../ui/Fields";
+import { Badge, Status } from "../../ui/Status";
+
+const PLACED = [ComponentState.ASSIGNED, ComponentState.RUNNING, ComponentState.FAILED];
+
+function ComponentBox({ component, targets }: { component: Component; targets: Node[] }): ReactNode {
+  return (
+    <li>
+      <div>
+        <Link href={`/projects/${component.project}`}>{component.projectName}</Link> {component.kind}{" "}
+        <Status of={ComponentState} value={component.state} />{" "}
+        {component.failovers > 0n && (
+          <>
+            <Badge tone="warn">{t("Failovers: {0}", component.failovers)}</Badge>
+            <small>
+              {time(component.assignedAtMs)}: {component.placedBecause}
+            </small>
+          </>
+        )}
+        <small>{component.waiting || component.frozenReason}</small>
+      </div>
+      {targets.length > 0 && (
+        <Action
+          needs="administer"
+          label={t("Move")}
+          run={(value) => components.moveComponent({ id: component.id, node: BigInt(value("node")) })}
+        >
+          <Select
+            name="node"
+            label={t("To node")}
+            options={targets.map((node) => [String(node.id), `${node.id} · ${node.region} · ${node.address}`])}
+          />
+        </Action>
+      )}
+    </li>
+  );
+}
+
+/** A node with the components that it has now. `placed` is absent while they are not known. */
+export function NodeBox({ node, all, placed }: { node: Node; all: Node[]; placed?: Component[] }): ReactNode {
+  const { id, load } = node;
+  const isDown = node.health === NodeHealth.DOWN;
+  const own = placed?.filter((component) => component.node === id && PLACED.includes(component.state));
+  const targets = all.filter(
+    (other) =>
+      other.id !== id && !other.witness && other.state === NodeState.ACTIVE && other.health === NodeHealth.ONLINE,
+  );
+  return (
+    <article className={isDown ? "node down" : "node"} aria-label={t("Node {0}", id)}>
+      <div className="row">
+        <h3>{t("Node {0}", id)}</h3>
+        <Status of={NodeHealth} value={node.health} />
+        <Status of={NodeRole} value={node.role} />
+        {node.state !== NodeState.ACTIVE && <Status of={NodeState} value={node.state} />}
+      </div>
+      <small>
+        {node.address} · {t("Zone {0}", node.zone)} · {node.version}
+      </small>
+      <small>
+        {isDown
+          ? node.silentMs !== undefined && t("Silent for {0}", duration(node.silentMs))
+          : load &&
+            t(
+              "CPU {0} % · memory {1} % · {2} free on disk",
+              load.cpuPercent,
+              load.memoryPercent,
+              bytes(load.diskFreeBytes),
+            )}
+      </small>
+      <ul>
+        {own?.map((component) => (
+          <ComponentBox key={component.id} component={component} targets={targets} />
+        ))}
+      </ul>
+      {own?.length === 0 && <p className="muted">{t("No components.")}</p>}
+      <div className="row">
+        {node.state !== NodeState.DRAINING && (
+          <Action needs="administer" label={t("Drain")} run={() => nodes.drainNode({ id })}>
+            <p>{t("The components of node {0} move to other nodes, and it takes no new ones.", id)}</p>
+          </Action>
+        )}
+        {node.state === NodeState.ACTIVE ? (
+          <Action needs="administer" label={t("Cordon")} run={() => nodes.cordonNode({ id })} />
+        ) : (
+          <Action needs="administer" label={t("Uncordon")} run={() => nodes.uncordonNode({ id })} />
+        )}
+        {all.length > 1 && (
+          <Action needs="root" label={t("Remove")} confirm={node.address} run={() => nodes.removeNode({ id })}>
+            <p>{t("The node leaves the cluster for good. Drain it first if it is online.")}</p>
+          </Action>
+        )}
+      </div>
+    </article>
+  );
+}

@@ -1,0 +1,117 @@
+import { DataSourceKind, type DataSource } from "@api/datasource_pb";
+import type { ReactNode } from "react";
+import { dataSources } from "../../api/clients";
+import { usePolled } from "../../api/queries";
+import { label } from "../../text/labels";
+import { t } from "../../text/translate";
+import { Action } from "../../ui/Action";
+import { Field, type Values } from "../../ui/Fields";
+import { Card, Page } from "../../ui/Layout";
+import { Loaded } from "../../ui/Loaded";
+import { Table } from "../../ui/Table";
+import { ConnectionFields, connectionOf, Tested } from "./ConnectionFields";
+import { Grants } from "./Grants";
+
+export function AddDataSource({ primary }: { primary?: boolean }): ReactNode {
+  return (
+    <Action
+      primary={primary}
+      label={t("Add data source")}
+      run={(value) =>
+        dataSources.createDataSource({
+          name: value("name").trim(),
+          connection: connectionOf(value),
+          password: value("password"),
+        })
+      }
+    >
+      <Field name="name" label={t("Name")} maxLength={32} isRequired autoFocus />
+      <ConnectionFields />
+    </Action>
+  );
+}
+
+function update({ id }: DataSource, value: Values): Promise<unknown> {
+  const { host, port, user, tls, tlsCaPem, sasl } = connectionOf(value);
+  return dataSources.updateDataSource({
+    name: id,
+    host,
+    port,
+    user,
+    tls,
+    tlsCaPem,
+    sasl,
+    password: value("password") || undefined,
+  });
+}
+
+export function DataSources(): ReactNode {
+  const listed = usePolled(["data sources"], () => dataSources.listDataSources({}));
+  return (
+    <Page
+      title={t("Data sources")}
+      actions={
+        <>
+          <Grants />
+          <AddDataSource primary />
+        </>
+      }
+    >
+      <Card title={t("Databases and message queues")}>
+        <Loaded from={listed}>
+          {(data) => (
+            <Table
+              searchable
+              rows={data.dataSources}
+              id={(source) => source.name}
+              empty={t("No data sources yet. Add the database that you move from, and the one that you move to.")}
+              columns={[
+                [t("Name"), (source) => <b>{source.name}</b>, "nowrap"],
+                [
+                  t("Kind"),
+                  (source) => (
+                    <>
+                      {label(DataSourceKind, source.connection?.kind ?? 0)}
+                      <small className="clipped">{source.facts?.version}</small>
+                    </>
+                  ),
+                ],
+                [
+                  t("Address"),
+                  ({ connection }) => (
+                    <>
+                      {connection?.host}:{connection?.port}
+                      <small>{connection?.database}</small>
+                    </>
+                  ),
+                ],
+                [t("Account"), (source) => source.connection?.user],
+                [
+                  t("Actions"),
+                  (source) => (
+                    <>
+                      <Action
+                        label={t("Test")}
+                        run={() => dataSources.testDataSource({ name: source.id })}
+                        result={(answer) => <Tested answer={answer} />}
+                      />
+                      <Action label={t("Edit")} run={(value) => update(source, value)}>
+                        <ConnectionFields stored={source.connection} />
+                      </Action>
+                      <Action
+                        label={t("Delete")}
+                        confirm={source.name}
+                        run={() => dataSources.deleteDataSource({ name: source.id })}
+                      />
+                    </>
+                  ),
+                  "tools",
+                ],
+              ]}
+            />
+          )}
+        </Loaded>
+      </Card>
+    </Page>
+  );
+}

@@ -1,0 +1,106 @@
+import { DdlDecision, DdlState, ProjectState, type DdlStatement, type Project } from "@api/project_pb";
+import { DdlSynchronization } from "@api/spec_pb";
+import type { ReactNode } from "react";
+import { projects } from "../../api/clients";
+import { usePolled } from "../../api/queries";
+import { time } from "../../text/format";
+import { t } from "../../text/translate";
+import { Action } from "../../ui/Action";
+import { Code, script } from "../../ui/Code";
+import { Card, Empty } from "../../ui/Layout";
+import { Loaded } from "../../ui/Loaded";
+import { Status } from "../../ui/Status";
+import { Table } from "../../ui/Table";
+import { EditStatements } from "./EditStatements";
+
+async function newestFirst(project: string): Promise<DdlStatement[]> {
+  const all: DdlStatement[] = [];
+  let from = 0n;
+  do {
+    const page = await projects.listDdl({ project, from, limit: 1000 });
+    all.push(...page.statements);
+    from = page.next;
+  } while (from > 0n);
+  return all.reverse();
+}
+
+function Statements({ project }: { project: Project }): ReactNode {
+  const listed = usePolled(["ddl", project.id, project.state], () => newestFirst(project.id), 10_000);
+  const decide = async (number: bigint, decision: DdlDecision, statements: string[] = []): Promise<void> => {
+    await projects.decideDdl({ project: project.id, number, decision, statements });
+    if (project.state === ProjectState.FAILED) await projects.resumeProject({ project: project.id });
+  };
+  return (
+    <Loaded from={listed}>
+      {(statements) => (
+        <Table
+          searchable
+          rows={statements}
+          id={(ddl) => `${ddl.number} ${ddl.statement}`}
+          empty={t("No DDL so far.")}
+          columns={[
+            [
+              t("State"),
+              (ddl) => (
+                <>
+                  <Status of={DdlState} value={ddl.state} />
+                  <small>{time(ddl.executedAtMs)}</small>
+                </>
+              ),
+              "nowrap",
+            ],
+            [t("Source"), (ddl) => <Code text={ddl.statement} />],
+            [
+              t("Destination"),
+              (ddl) => (
+                <>
+                  {ddl.steps.length > 0 && <Code text={script(ddl.steps)} />}
+                  {[ddl.outcome, ...ddl.notes].map((line, at) => (
+                    <small key={at}>{line}</small>
+                  ))}
+                </>
+              ),
+            ],
+            [
+              t("Actions"),
+              (ddl) =>
+                ddl.state === DdlState.WAITING && (
+                  <>
+                    <EditStatements
+                      statements={ddl.steps}
+                      save={(statements) => decide(ddl.number, DdlDecision.EDIT, statements)}
+                    />
+                    <Action
+                      label={t("Skip")}
+                      confirm={project.spec?.name}
+                      run={() => decide(ddl.number, DdlDecision.SKIP)}
+                    >
+                      <p>
+                        {t(
+                          "Nothing is executed, and the project goes on. What the destination then lacks is left out of synchronization.",
+                        )}
+                      </p>
+                    </Action>
+                  </>
+                ),
+              "tools",
+            ],
+          ]}
+        />
+      )}
+    </Loaded>
+  );
+}
+
+export function Ddl({ project }: { project: Project }): ReactNode {
+  const isFollowed = project.spec?.incremental?.ddl === DdlSynchronization.FOLLOW;
+  return (
+    <Card title={t("DDL of the source")}>
+      {isFollowed ? (
+        <Statements project={project} />
+      ) : (
+        <Empty>{t("This project does not replicate DDL statements. The setting is incremental.ddl.")}</Empty>
+      )}
+    </Card>
+  );
+}

@@ -1,0 +1,81 @@
+import { ProjectState, StepKind, type Project, type ProjectSnapshot } from "@api/project_pb";
+import { useCallback, type ReactNode } from "react";
+import { Link } from "wouter";
+import { projects } from "../../api/clients";
+import { useStream } from "../../api/streams";
+import { t } from "../../text/translate";
+import { Empty, Page, Tabs } from "../../ui/Layout";
+import { Loaded } from "../../ui/Loaded";
+import { Status } from "../../ui/Status";
+import { Ddl } from "./Ddl";
+import { Failure } from "./Failure";
+import { LifeCycle } from "./LifeCycle";
+import { Logs } from "./Logs";
+import { Objects } from "./Objects";
+import { Prechecks } from "./Prechecks";
+import { Settings } from "./Settings";
+import { Summary } from "./Summary";
+import { SwitchoverView } from "./switchover/SwitchoverView";
+import { Tables } from "./Tables";
+import { Verification } from "./Verification";
+
+/** The views that a project's steps give it, as path, name and content. */
+function views(project: Project, snapshot: ProjectSnapshot): [string, string, ReactNode][] {
+  const has = (kind: StepKind): boolean => project.steps.some((step) => step.kind === kind);
+  const writesRows = !project.spec?.kafka && !project.spec?.rocketmq;
+  const all: [string, string, ReactNode][] = [
+    ["", t("Summary"), <Summary project={project} snapshot={snapshot} />],
+    ["tables", t("Tables"), <Tables project={project} />],
+    ["precheck", t("Precheck"), <Prechecks project={project} />],
+    ["objects", t("Objects"), has(StepKind.STRUCT_TRANSFER) && writesRows && <Objects project={project} />],
+    ["ddl", "DDL", has(StepKind.INCR_TRANSFER) && <Ddl project={project} />],
+    ["verification", t("Verification"), has(StepKind.FULL_VERIFIER) && <Verification project={project} />],
+    [
+      "switchover",
+      t("Switchover"),
+      has(StepKind.INCR_TRANSFER) && writesRows && <SwitchoverView project={project} nowMs={snapshot.atMs} />,
+    ],
+    ["logs", t("Logs"), <Logs project={project} />],
+    ["settings", t("Settings"), <Settings project={project} />],
+  ];
+  return all.filter(([, , content]) => content);
+}
+
+export default function ProjectPage({ id, view }: { id: string; view: string }): ReactNode {
+  const watched = useStream(
+    useCallback((signal: AbortSignal) => projects.watchProject({ project: id }, { signal }), [id]),
+  );
+  return (
+    <Loaded from={watched}>
+      {(snapshot) => {
+        const project = snapshot.project;
+        if (!project) return null;
+        const offered = views(project, snapshot);
+        return (
+          <Page
+            title={project.spec?.name ?? id}
+            actions={<LifeCycle project={project} />}
+            status={
+              <>
+                <Status of={ProjectState} value={project.state} />
+                <span className="muted">
+                  {project.spec?.source} → {project.spec?.destination}
+                </span>
+                {project.reverseOf && <Link href={`/projects/${project.reverseOf}`}>{t("Forward project")}</Link>}
+              </>
+            }
+          >
+            <Failure project={project} snapshot={snapshot} />
+            <Tabs
+              label={t("Project")}
+              tabs={offered.map(([path, name]) => [`/projects/${id}${path && "/"}${path}`, name])}
+            />
+            {offered.find(([path]) => path === view)?.[2] ?? (
+              <Empty>{t("The console has no page at this address.")}</Empty>
+            )}
+          </Page>
+        );
+      }}
+    </Loaded>
+  );
+}

@@ -1,0 +1,68 @@
+import { RecopyMode, type ObjectName, type Project } from "@api/project_pb";
+import type { ReactNode } from "react";
+import { projects } from "../../api/clients";
+import { useOnce } from "../../api/queries";
+import { objectName } from "../../text/format";
+import { t } from "../../text/translate";
+import { Action } from "../../ui/Action";
+import { Loaded } from "../../ui/Loaded";
+
+interface Request {
+  project: string;
+  mode: RecopyMode;
+  tables: Pick<ObjectName, "database" | "table">[];
+}
+
+function DryRun({ request }: { request: Request }): ReactNode {
+  const plan = useOnce(["recopy", request], () => projects.recopyTables({ ...request, dryRun: true }));
+  return (
+    <Loaded from={plan}>
+      {({ emptied, repaired }) => (
+        <>
+          {repaired.length > 0 && (
+            <p>
+              {t(
+                "Rows that differ are overwritten or deleted at the destination in: {0}",
+                repaired.map(objectName).join(", "),
+              )}
+            </p>
+          )}
+          {emptied.length > 0 && (
+            <p className="notice warn">
+              {t(
+                "These tables are emptied at the destination and copied again: {0}",
+                emptied.map(objectName).join(", "),
+              )}
+            </p>
+          )}
+          <p>{t("Incremental synchronization waits meanwhile, and a verification follows.")}</p>
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+/** Repairs tables or copies them again, after showing which ones that concerns. */
+export function Recopy({
+  project,
+  mode,
+  tables = [],
+}: {
+  project: Project;
+  mode: RecopyMode;
+  tables?: Request["tables"];
+}): ReactNode {
+  const request = { project: project.id, mode, tables };
+  const label =
+    mode === RecopyMode.REPAIR ? t("Repair") : mode === RecopyMode.ALL ? t("Copy everything again") : t("Copy again");
+  return (
+    <Action
+      primary={mode === RecopyMode.REPAIR}
+      label={label}
+      confirm={project.spec?.name}
+      run={() => projects.recopyTables(request)}
+    >
+      <DryRun request={request} />
+    </Action>
+  );
+}

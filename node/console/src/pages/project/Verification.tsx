@@ -1,0 +1,169 @@
+import { DifferenceKind, RecopyMode, StepKind, StepState, type Difference, type Project } from "@api/project_pb";
+import type { ReactNode } from "react";
+import { Link, useSearchParams } from "wouter";
+import { projects } from "../../api/clients";
+import { collect, useOnce, usePolled } from "../../api/queries";
+import { count, objectName } from "../../text/format";
+import { t } from "../../text/translate";
+import { Action } from "../../ui/Action";
+import { Card } from "../../ui/Layout";
+import { Loaded } from "../../ui/Loaded";
+import { Status } from "../../ui/Status";
+import { Table } from "../../ui/Table";
+import { Recopy } from "./Recopy";
+import { Verdict } from "./Verdict";
+
+const LIMIT = 500;
+
+function SideBySide({ row: { columns, sourceCount, destinationCount } }: { row: Difference }): ReactNode {
+  if (columns.length === 0)
+    return (
+      sourceCount + destinationCount > 0n &&
+      t("{0} at the source, {1} at the destination", count(sourceCount), count(destinationCount))
+    );
+  return (
+    <table className="sides">
+      <thead>
+        <tr>
+          <th>{t("Column")}</th>
+          <th>{t("Source")}</th>
+          <th>{t("Destination")}</th>
+        </tr>
+      </thead>
+      <tbody>
+        {columns.map(({ column, source, destination }) => (
+          <tr key={column}>
+            <td>{column}</td>
+            <td>
+              <code className="good">{source}</code>
+            </td>
+            <td>
+              <code className="bad">{destination}</code>
+            </td>
+          </tr>
+        ))}
+      </tbody>
+    </table>
+  );
+}
+
+function Differences({ project }: { project: Project }): ReactNode {
+  const [search] = useSearchParams();
+  const only = { database: search.get("database") ?? "", table: search.get("table") ?? "" };
+  const listed = useOnce(["differences", project.id, project.verification?.run, only], () =>
+    collect(projects.listDifferences({ project: project.id, ...only, withValues: true, limit: BigInt(LIMIT) })),
+  );
+  return (
+    <Card
+      title={only.table ? t("Differences in {0}", objectName(only)) : t("Differences")}
+      actions={<Recopy project={project} mode={RecopyMode.REPAIR} tables={only.table ? [only] : []} />}
+    >
+      <Loaded from={listed}>
+        {(differences) => (
+          <>
+            {differences.length === LIMIT && <p className="muted">{t("Only the first {0} are listed.", LIMIT)}</p>}
+            <Table
+              rows={differences}
+              id={(_, at) => String(at)}
+              empty={t("No rows are recorded as different.")}
+              columns={[
+                [
+                  t("Row"),
+                  (row) => (
+                    <>
+                      {objectName(row)}
+                      <small>
+                        <code>{row.key.map(({ column, value }) => `${column} = ${value}`).join(", ")}</code>
+                      </small>
+                    </>
+                  ),
+                ],
+                [t("Kind"), (row) => <Status of={DifferenceKind} value={row.kind} />],
+                [t("Values now"), (row) => <SideBySide row={row} />, "wide"],
+              ]}
+            />
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+export function Verification({ project }: { project: Project }): ReactNode {
+  const request = { project: project.id };
+  const step = project.steps.find((step) => step.kind === StepKind.FULL_VERIFIER);
+  const verified = usePolled(
+    ["verified", project.id, step?.state, project.verification?.run],
+    () => projects.listVerifiedTables(request),
+    5000,
+  );
+  const isWorking = step?.state === StepState.RUNNING;
+  const actions = (
+    <>
+      <Verdict project={project} />
+      {!isWorking && step?.state !== StepState.INIT && (
+        <Action label={t("Verify again")} run={() => projects.verifyProject(request)} />
+      )}
+      {(isWorking || step?.state === StepState.FAILED) && (
+        <Action
+          label={t("Skip verification")}
+          confirm={project.spec?.name}
+          run={() => projects.skipVerification(request)}
+        />
+      )}
+    </>
+  );
+  return (
+    <>
+      <Card title={t("Last verification")} actions={actions}>
+        <Loaded from={verified}>
+          {({ tables }) => {
+            const rows = tables.map((table) => ({
+              ...table,
+              differing: table.sourceOnly + table.destinationOnly + table.mismatched,
+            }));
+            return (
+              <Table
+                searchable
+                rows={rows.sort((a, b) => Number(!a.error) - Number(!b.error) || Number(b.differing - a.differing))}
+                id={objectName}
+                empty={t("No table has been verified yet.")}
+                columns={[
+                  [
+                    t("Table"),
+                    (row) => (
+                      <>
+                        {row.differing > 0n ? (
+                          <Link href={`?${new URLSearchParams({ database: row.database, table: row.table })}`}>
+                            {objectName(row)}
+                          </Link>
+                        ) : (
+                          objectName(row)
+                        )}
+                        <small>{row.error?.message}</small>
+                      </>
+                    ),
+                  ],
+                  [
+                    t("State"),
+                    (row) =>
+                      row.differing > 0n ? (
+                        <Status of={DifferenceKind} value={DifferenceKind.MISMATCHED} />
+                      ) : (
+                        <Status of={StepState} value={row.state} />
+                      ),
+                  ],
+                  [t("Rows"), (row) => count(row.rows), "number"],
+                  [t("Only at the source"), (row) => count(row.sourceOnly), "number"],
+                  [t("Only at the destination"), (row) => count(row.destinationOnly), "number"],
+                  [t("Different"), (row) => count(row.mismatched), "number"],
+                ]}
+              />
+            );
+          }}
+        </Loaded>
+      </Card>
+      {!isWorking && project.verification?.consistent === false && <Differences project={project} />}
+    </>
+  );
+}

@@ -1,0 +1,186 @@
+import {
+  SwitchoverDecision,
+  SwitchoverState,
+  SwitchStepKind,
+  SwitchStepState,
+  type Project,
+  type Switchover,
+} from "@api/project_pb";
+import type { ReactNode } from "react";
+import { projects } from "../../../api/clients";
+import { duration, time } from "../../../text/format";
+import { label } from "../../../text/labels";
+import { t } from "../../../text/translate";
+import { Action } from "../../../ui/Action";
+import { Code } from "../../../ui/Code";
+import { ErrorBox } from "../../../ui/ErrorBox";
+import { Field } from "../../../ui/Fields";
+import { Card, Figures } from "../../../ui/Layout";
+import { Badge, Status } from "../../../ui/Status";
+import { Table } from "../../../ui/Table";
+import { expectedMs } from "./expected";
+
+function writeStopMs(switchover: Switchover, nowMs: bigint): bigint | undefined {
+  if (switchover.state === SwitchoverState.DONE) return switchover.writeStopMs;
+  return switchover.writesStoppedAtMs ? (switchover.finishedAtMs || nowMs) - switchover.writesStoppedAtMs : undefined;
+}
+
+/** A switchover that has begun: its steps, and the decisions that it waits for. */
+export function Checklist({
+  project,
+  switchover,
+  nowMs,
+}: {
+  project: Project;
+  switchover: Switchover;
+  nowMs: bigint;
+}): ReactNode {
+  const decide = (
+    decision: SwitchoverDecision,
+    about: { step?: SwitchStepKind; reason?: string; item?: string } = {},
+  ): Promise<unknown> => projects.decideSwitchover({ project: project.id, decision, ...about });
+  const isUnderWay = switchover.state === SwitchoverState.RUNNING;
+  const name = project.spec?.name;
+  const waitsForItems =
+    isUnderWay &&
+    switchover.steps.some((step) => step.kind === SwitchStepKind.OBJECTS && step.state === SwitchStepState.NEEDS_USER);
+  const completeAll = async (): Promise<void> => {
+    for (const item of switchover.items.filter((item) => !item.completedAtMs))
+      await decide(SwitchoverDecision.COMPLETE, { item: item.name });
+  };
+  return (
+    <>
+      {switchover.state === SwitchoverState.DONE && (
+        <p className="notice good" role="status">
+          {t("The switchover is done. Point the applications at the destination.")}
+        </p>
+      )}
+      <Figures
+        figures={[
+          [t("State"), <Status of={SwitchoverState} value={switchover.state} />],
+          [t("Write stop"), duration(writeStopMs(switchover, nowMs))],
+          [t("Expected write stop"), duration(expectedMs(project.id, switchover.number))],
+        ]}
+      />
+      <Card
+        title={t("Checklist")}
+        actions={
+          isUnderWay &&
+          !switchover.forwardStopped && (
+            <Action label={t("Cancel switchover")} run={() => decide(SwitchoverDecision.CANCEL)}>
+              <p>{t("The source is as before, and synchronization goes on.")}</p>
+            </Action>
+          )
+        }
+      >
+        <Table
+          rows={switchover.steps}
+          id={(step) => String(step.kind)}
+          empty={t("None")}
+          columns={[
+            [t("Step"), (step) => label(SwitchStepKind, step.kind), "nowrap"],
+            [t("State"), (step) => <Status of={SwitchStepState} value={step.state} />],
+            [
+              t("Result"),
+              (step) =>
+                step.error && step.state === SwitchStepState.FAILED ? <ErrorBox problem={step.error} /> : step.summary,
+              "wide",
+            ],
+            [
+              t("Actions"),
+              ({ kind: step, state }) =>
+                isUnderWay && (
+                  <>
+                    {state === SwitchStepState.NEEDS_USER && step === SwitchStepKind.WRITES_STOPPED && (
+                      <Action
+                        primary
+                        label={t("Writes have stopped")}
+                        confirm={name}
+                        run={() => decide(SwitchoverDecision.CONFIRM, { step })}
+                      >
+                        <p>
+                          {t(
+                            "No application may write to the source any more. Once both sides are found equal, synchronization ends for good.",
+                          )}
+                        </p>
+                      </Action>
+                    )}
+                    {state === SwitchStepState.FAILED && (
+                      <>
+                        <Action primary label={t("Retry")} run={() => decide(SwitchoverDecision.RETRY)} />
+                        <Action
+                          label={t("Skip")}
+                          confirm={name}
+                          run={(value) => decide(SwitchoverDecision.SKIP, { step, reason: value("reason") })}
+                        >
+                          <p className="notice warn">
+                            {t("What this step would prove or do stays open. The skip is recorded.")}
+                          </p>
+                          <Field name="reason" label={t("Reason")} isRequired />
+                        </Action>
+                      </>
+                    )}
+                  </>
+                ),
+              "tools",
+            ],
+          ]}
+        />
+      </Card>
+      {switchover.items.length > 0 && (
+        <Card
+          title={t("Triggers, routines, events and accounts")}
+          actions={waitsForItems && <Action label={t("I have done all of these")} confirm={name} run={completeAll} />}
+        >
+          <Table
+            rows={switchover.items}
+            id={(item) => item.name}
+            empty={t("None")}
+            columns={[
+              [t("Item"), (item) => <code>{item.name}</code>],
+              [
+                t("Message"),
+                (item) => (
+                  <>
+                    {item.what}
+                    <small>{item.error}</small>
+                    {item.statement && <Code text={item.statement} />}
+                  </>
+                ),
+                "wide",
+              ],
+              [
+                t("Actions"),
+                (item) =>
+                  item.completedAtMs ? (
+                    <Badge tone="good">{t("Done")}</Badge>
+                  ) : (
+                    isUnderWay && (
+                      <Action
+                        label={t("I have done this")}
+                        run={() => decide(SwitchoverDecision.COMPLETE, { item: item.name })}
+                      >
+                        <p>{item.what}</p>
+                      </Action>
+                    )
+                  ),
+                "tools",
+              ],
+            ]}
+          />
+        </Card>
+      )}
+      <Card title={t("Log")}>
+        <Table
+          rows={switchover.log.toReversed()}
+          id={(_, at) => String(at)}
+          empty={t("No lines so far.")}
+          columns={[
+            [t("Time"), (line) => time(line.atMs), "nowrap"],
+            [t("Message"), (line) => line.text, "wide"],
+          ]}
+        />
+      </Card>
+    </>
+  );
+}

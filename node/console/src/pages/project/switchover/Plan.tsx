@@ -1,0 +1,111 @@
+import { SwitchStepKind, type Project } from "@api/project_pb";
+import { keepPreviousData, useQuery } from "@tanstack/react-query";
+import { useState, type ReactNode } from "react";
+import { Button } from "react-aria-components";
+import { projects } from "../../../api/clients";
+import { count, duration } from "../../../text/format";
+import { label } from "../../../text/labels";
+import { t } from "../../../text/translate";
+import { Action } from "../../../ui/Action";
+import { Check, Field } from "../../../ui/Fields";
+import { Card, Figures } from "../../../ui/Layout";
+import { Loaded } from "../../../ui/Loaded";
+import { Table } from "../../../ui/Table";
+import { rememberExpected } from "./expected";
+
+/** The options of a switchover and its dry run. */
+export function Plan({ project }: { project: Project }): ReactNode {
+  const [setReadOnly, setSetReadOnly] = useState(false);
+  const [isReversed, setReversed] = useState(true);
+  const [moveAccounts, setMoveAccounts] = useState(false);
+  const request = { project: project.id, setReadOnly, moveAccounts };
+  const states = project.steps.map((step) => step.state);
+  const plan = useQuery({
+    queryKey: ["switchover", request, isReversed, project.state, states],
+    queryFn: () => projects.startSwitchover({ ...request, withoutWayBack: isReversed ? "" : "dry run", dryRun: true }),
+    gcTime: 0,
+    // An open dialog stays while the dry run is repeated.
+    placeholderData: keepPreviousData,
+  });
+  const begin = async (withoutWayBack: string, expected: bigint): Promise<void> => {
+    rememberExpected(project.id, (project.switchovers.at(-1)?.number ?? 0) + 1, expected);
+    await projects.startSwitchover({ ...request, withoutWayBack });
+  };
+  return (
+    <Card
+      title={t("Move the applications to the destination")}
+      actions={
+        <Button data-busy={plan.isFetching} onPress={() => void plan.refetch()}>
+          {t("Check again")}
+        </Button>
+      }
+    >
+      <Check
+        label={t("Set the source read-only, instead of waiting until I have stopped the writes")}
+        checked={setReadOnly}
+        onChange={() => setSetReadOnly(!setReadOnly)}
+      />
+      <Check
+        label={t("Synchronize changes back to the source afterwards")}
+        checked={isReversed}
+        onChange={() => setReversed(!isReversed)}
+      />
+      <Check
+        label={t("Create the applications' accounts at the destination")}
+        checked={moveAccounts}
+        onChange={() => setMoveAccounts(!moveAccounts)}
+      />
+      <Loaded from={plan}>
+        {({ missing, estimates, writeStopMs, deferredObjects, switchover }) => (
+          <>
+            {missing.map((line) => (
+              <p key={line} className="notice warn lines">
+                {line}
+              </p>
+            ))}
+            <Figures
+              figures={[
+                [t("Expected write stop"), duration(estimates.length ? writeStopMs : undefined)],
+                [t("Deferred constraints"), count(deferredObjects)],
+              ]}
+            />
+            <Table
+              rows={estimates}
+              id={(_, at) => String(at)}
+              empty={t("No estimate yet.")}
+              columns={[
+                [t("Step"), (part) => label(SwitchStepKind, part.step), "nowrap"],
+                [t("Basis"), (part) => part.basis],
+                [t("Duration"), (part) => duration(part.ms), "number"],
+              ]}
+            />
+            <ul>
+              {switchover?.items.map((item) => (
+                <li key={item.name}>
+                  <code>{item.name}</code> {item.what}
+                </li>
+              ))}
+            </ul>
+            {missing.length === 0 && (
+              <Action
+                primary
+                label={t("Start switchover")}
+                confirm={project.spec?.name}
+                run={(value) => begin(value("reason"), writeStopMs)}
+              >
+                <p>
+                  {setReadOnly
+                    ? t("The source becomes read-only, and the switchover runs to its end without asking again.")
+                    : t("You will be asked to stop the writes at the source. Until then you can cancel.")}
+                </p>
+                {!isReversed && (
+                  <Field name="reason" label={t("Why is no reverse synchronization needed?")} isRequired />
+                )}
+              </Action>
+            )}
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}

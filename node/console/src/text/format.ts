@@ -1,0 +1,50 @@
+/** Numbers, sizes and times for people. What is not known is a dash, never a zero. */
+import { preferences } from "../preferences";
+
+type Amount = number | bigint | undefined;
+export const UNKNOWN = "–";
+
+export function count(value: Amount): string {
+  return value?.toLocaleString(preferences.language, { maximumFractionDigits: 1 }) ?? UNKNOWN;
+}
+
+export function bytes(value: Amount): string {
+  if (value === undefined) return UNKNOWN;
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, Number(value))) / 10));
+  return `${count(Number(value) / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
+export function duration(milliseconds: Amount): string {
+  if (milliseconds === undefined) return UNKNOWN;
+  const ms = Math.max(0, Number(milliseconds));
+  const units: [string, number][] = [
+    ["day", 86_400_000],
+    ["hour", 3_600_000],
+    ["minute", 60_000],
+    ["second", 1000],
+  ];
+  const [unit, size] = units.find(([, size]) => ms >= size) ?? ["millisecond", 1];
+  return (ms / size).toLocaleString(preferences.language, { style: "unit", unit, maximumFractionDigits: 1 });
+}
+
+export function time(milliseconds: bigint): string {
+  return milliseconds
+    ? new Date(Number(milliseconds)).toLocaleString(preferences.language, {
+        dateStyle: "medium",
+        timeStyle: "medium",
+        hour12: false,
+      })
+    : UNKNOWN;
+}
+
+export function objectName(object: { database: string; table: string; part?: string }): string {
+  return [object.database, object.table, object.part].filter(Boolean).join(".");
+}
+
+/** The items of a list that was typed with commas. */
+export function items(list: string): string[] {
+  return list
+    .split(/[,，]/)
+    .map((item) => item.trim())
+    .filter(Boolean);
+}

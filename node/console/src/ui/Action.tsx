@@ -1,0 +1,88 @@
+import { useMutation } from "@tanstack/react-query";
+import { useState, type FormEvent, type ReactNode } from "react";
+import { Button, Dialog, Form, Heading, Modal, ModalOverlay } from "react-aria-components";
+import { problemOf } from "../api/errors";
+import { useMay, type Right } from "../api/identity";
+import { queries } from "../api/queries";
+import { t } from "../text/translate";
+import { ErrorBox } from "./ErrorBox";
+import { Field, valuesOf, type Values } from "./Fields";
+
+interface Props<T> {
+  label: string;
+  run: (values: Values) => Promise<T>;
+  /** Who lacks it does not see the button. */
+  needs?: Right;
+  primary?: boolean;
+  /** For what cannot be undone: the name that must be typed. */
+  confirm?: string;
+  /** Shown in the dialog afterwards. */
+  result?: (answer: T) => ReactNode;
+  /** Fields and explanations. With them the button opens a dialog first. */
+  children?: ReactNode;
+}
+
+/** A button that calls the API. A refusal is shown in a dialog, and what was typed stays. */
+export function Action<T>({ label, run, needs = "write", primary, confirm, result, children }: Props<T>): ReactNode {
+  const [isOpen, setOpen] = useState(false);
+  const [typed, setTyped] = useState("");
+  const call = useMutation({
+    mutationFn: run,
+    gcTime: 0,
+    onSuccess: () => setOpen(result !== undefined),
+    onError: () => setOpen(true),
+    onSettled: () => void queries.invalidateQueries({ queryKey: ["polled"] }),
+  });
+  if (!useMay(needs)) return null;
+  const isConfirmed = confirm === undefined || typed === confirm;
+  const press = (): void => {
+    if (call.isPending) return;
+    call.reset();
+    setTyped("");
+    if (children || confirm !== undefined) setOpen(true);
+    else call.mutate(valuesOf(null));
+  };
+  const submit = (event: FormEvent<HTMLFormElement>): void => {
+    event.preventDefault();
+    event.stopPropagation();
+    if (isConfirmed && !call.isPending) call.mutate(valuesOf(event.currentTarget));
+  };
+  return (
+    <>
+      <Button className={primary ? "primary" : ""} data-busy={call.isPending} onPress={press}>
+        {label}
+      </Button>
+      <ModalOverlay className="overlay" isOpen={isOpen} onOpenChange={setOpen}>
+        <Modal className="modal">
+          <Dialog>
+            <Heading slot="title">{label}</Heading>
+            <Form onSubmit={submit}>
+              {call.isSuccess ? result?.(call.data) : children}
+              {!call.isSuccess && confirm !== undefined && (
+                <Field
+                  label={t("This cannot be undone. Type “{0}” to confirm.", confirm)}
+                  value={typed}
+                  onChange={setTyped}
+                />
+              )}
+              {call.error && <ErrorBox problem={problemOf(call.error)} />}
+              <div className="actions">
+                <Button slot="close">{t("Close")}</Button>
+                {!call.isSuccess && (
+                  <Button
+                    type="submit"
+                    className={confirm === undefined ? "primary" : "danger"}
+                    isDisabled={!isConfirmed}
+                    data-busy={call.isPending}
+                  >
+                    {label}
+                  </Button>
+                )}
+              </div>
+            </Form>
+          </Dialog>
+        </Modal>
+      </ModalOverlay>
+    </>
+  );
+}

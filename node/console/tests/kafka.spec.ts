@@ -1,0 +1,22 @@
+import { expect } from "@playwright/test";
+import { act, button, env, fill, inspect, open, region, row, test } from "./browser";
+
+test("a project to Kafka is made", async ({ page }) => {
+  await page.goto("/new");
+  await act(page.getByRole("main"), "Add data source", { Name: "brokers", Kind: "Kafka", Host: env.BROKERS });
+  await fill(page, { "Project name": "events", Source: "src (MariaDB)", Destination: "brokers (Kafka)" });
+  await expect(page.getByLabel("Verification: compare")).not.toBeChecked();
+  await page.getByRole("link", { name: "Continue" }).click();
+  await page.getByLabel("shop", { exact: true }).check();
+  await page.getByRole("link", { name: "Continue" }).click();
+  await fill(page, { Format: "canal", Topic: "changes" });
+  await page.getByRole("link", { name: "Continue" }).click();
+  await expect(row(region(page, "Preview"), "shop.items")).toContainText("changes");
+  await expect(region(page, "The project as YAML")).toContainText(/kafka:\s+format: canal\s+topic: changes/);
+  await inspect(page, "new-review-kafka");
+  await button(page, "Create and start").click();
+  await expect(row(page, "Incremental synchronization")).toContainText("Caught up");
+  await expect(row(page, "Full migration")).toContainText("100");
+  await open(page, "Settings");
+  await expect(region(page, "The project as YAML")).toContainText("destination: brokers");
+});

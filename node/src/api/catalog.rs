@@ -1,0 +1,34 @@
+//! What a source holds, for choosing objects.
+
+use oms_connector::DataSource;
+use oms_core::{Failure, ObjectType, codes};
+use oms_proto::v1::{CatalogEntry, ListCatalogResponse};
+
+/// The databases of a source, or with a name the tables and views of one.
+pub(super) async fn list(source: &DataSource, database: &str) -> Result<ListCatalogResponse, Failure> {
+    let catalog = source.as_source()?.catalog();
+    let mut listed = ListCatalogResponse::default();
+    if database.is_empty() {
+        listed.databases = catalog.databases().await?;
+        listed
+            .databases
+            .retain(|name| !(source.capabilities().is_system_database)(name));
+        listed.databases.sort();
+        return Ok(listed);
+    }
+    let objects = catalog.objects(&[database.to_owned()]).await?.remove(database);
+    let objects = objects.ok_or_else(|| {
+        let words = format!("database {database:?} does not exist, or the account does not see it");
+        Failure::new(codes::api::NOT_FOUND, words)
+    })?;
+    listed
+        .objects
+        .extend(objects.into_iter().map(|object| CatalogEntry {
+            view: object.object_type == ObjectType::View,
+            name: object.name.table,
+            estimated_rows: object.estimated_rows,
+            estimated_bytes: object.estimated_bytes,
+        }));
+    listed.objects.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(listed)
+}

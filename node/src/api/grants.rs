@@ -1,0 +1,35 @@
+//! The privileges that an account needs.
+
+use oms_connector::{AccountRole, GrantRequest};
+use oms_core::{Failure, codes};
+use oms_proto::v1::{GetGrantsRequest, GetGrantsResponse, Side, Steps};
+
+use crate::CONNECTORS;
+
+pub(super) fn statements(r: GetGrantsRequest) -> Result<GetGrantsResponse, Failure> {
+    let invalid = |words: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+    let role = match r.side() {
+        Side::Source => AccountRole::Source,
+        Side::Destination => AccountRole::Destination,
+        Side::Unspecified | Side::Both => return invalid("side is neither source nor destination"),
+    };
+    if r.account.is_empty() || r.databases.is_empty() {
+        return invalid("name the account and at least one database");
+    }
+    let kind = r.kind();
+    let request = GrantRequest {
+        role,
+        account: r.account,
+        databases: r.databases,
+        steps: r.steps.unwrap_or(Steps {
+            schema: true,
+            full: true,
+            incremental: true,
+            verification: true,
+        }),
+        replicates_ddl: r.replicates_ddl,
+    };
+    CONNECTORS
+        .grants(kind, &request)
+        .map(|statements| GetGrantsResponse { statements })
+}

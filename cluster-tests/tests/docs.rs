@@ -17,7 +17,12 @@ fn files(folder: &Path, ending: &str, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).unwrap().flatten() {
         let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
         if entry.file_type().unwrap().is_dir() {
-            if !name.starts_with('.') && !matches!(name.as_str(), "target" | "corpus" | "artifacts") {
+            if !name.starts_with('.')
+                && !matches!(
+                    name.as_str(),
+                    "target" | "corpus" | "artifacts" | "node_modules" | "test-results"
+                )
+            {
                 files(&path, ending, found);
             }
         } else if name.ends_with(ending) {

@@ -1,0 +1,15 @@
+//! The web console's forms for a message queue.
+
+use crate::{console::browse, kafka_bed::Bed};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_to_kafka_is_made_in_the_browser() {
+    let statements = [
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.items (id INT PRIMARY KEY)",
+        "INSERT INTO shop.items SELECT seq FROM shop.seq_1_to_100",
+    ];
+    let bed = Bed::start(1, &statements).await;
+    let url = format!("http://{}/", bed.node.address());
+    browse("kafka", &url, &[("BROKERS".to_owned(), bed.bootstrap())]);
+}

@@ -140,3 +140,17 @@ async fn a_snapshot_and_the_log_after_it_reach_a_new_member() {
     same_commands(&leader, &learner).await;
     assert_eq!(learner.commands().len(), 30);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_reaches_a_new_member_from_its_first_entry() {
+    let (leader, _) = distant(1, |_| ()).await;
+    leader.raft.initialize_single().await.unwrap();
+    leader.raft.propose(vec![1; 100_000]).await.unwrap();
+    let (learner, info) = distant(2, |_| ()).await;
+    leader.raft.add_learner(2, info, true).await.unwrap();
+    same_commands(&leader, &learner).await;
+    // The leader has survived the answers.
+    leader.raft.propose(vec![2]).await.unwrap();
+    same_commands(&leader, &learner).await;
+    assert_eq!(learner.commands().len(), 2);
+}

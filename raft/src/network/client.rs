@@ -68,6 +68,19 @@ impl PeerNetwork {
         for_openraft(outcome).await
     }
 
+    /// Sends the log's first entry alone, which is the first membership and small. openraft takes no report of progress that
+    /// names no entry, so a [`Transfer`] cannot begin before it.
+    async fn append_first(&self, mut request: pb::AppendRequest, option: &RPCOption) -> RpcResult<Appended> {
+        request.entries.truncate(1);
+        let matched = request.entries.first().and_then(|entry| entry.log_id);
+        Ok(
+            match outcome(self.call(Method::Append, &request, option).await?)? {
+                Appended::Success(_) => Appended::Partial(pb::PartialSuccess { matched }),
+                other => other,
+            },
+        )
+    }
+
     /// Sends entries that may not arrive within openraft's deadline, which is the heartbeat interval whatever their size.
     ///
     /// They travel in a [`Transfer`]. Until it is over, each call is a heartbeat that reports no progress, and openraft calls
@@ -152,6 +165,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
             committed: rpc.leader_commit.as_ref().map(codec::log_id_to),
         };
         let appended = match request.encoded_len() > RaftConfig::SMALL_BYTES {
+            true if request.previous.is_none() => self.append_first(request, &option).await?,
             true => self.append_large(request, &option).await?,
             false => outcome(self.call(Method::Append, &request, &option).await?)?,
         };

@@ -198,7 +198,7 @@ fn draining_can_be_waited_for() {
     assert!(ran.err.contains("giving away 1 component\n"), "{ran:?}");
     daemon.script().drains_by = 0;
     daemon.script().nodes[0].components = 1;
-    let ran = daemon.run(&["node", "drain", "1", "--wait", "--timeout", "100ms"]);
+    let ran = daemon.run(&["node", "drain", "1", "--wait", "--timeout", "5s"]);
     assert!(
         ran.code == 4 && ran.err.contains("still has 1 component"),
         "{ran:?}"

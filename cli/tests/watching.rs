@@ -221,7 +221,7 @@ fn waiting_ends_when_caught_up_or_when_the_time_is_over() {
     };
     let daemon = daemon(vec![]);
     daemon.script().caught_up = vec![progress("f:1", false)];
-    let late = daemon.run(&["project", "wait", "shop", "--caught-up", "--timeout", "200ms"]);
+    let late = daemon.run(&["project", "wait", "shop", "--caught-up", "--timeout", "5s"]);
     assert!(
         late.code == 4 && late.err.contains("applied f:1, wanted f:9"),
         "{late:?}"

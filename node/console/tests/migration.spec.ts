@@ -11,6 +11,8 @@ const confirm = NAME;
 
 test.describe.configure({ mode: "serial" });
 
+// A slow node shows an alert, too.
+const failure = (page: Page) => page.getByRole("alert").filter({ hasText: "OMS-" });
 const main = (page: Page) => page.getByRole("main");
 
 async function enter(page: Page, user: string, view?: string) {
@@ -39,7 +41,7 @@ test("the first user is made, and the first view is small", async ({ page }) => 
   await act(main(page), "Add user", { Name: "ann", "New password": env.CONSOLE_PASSWORD });
   await fill(page, { User: "ann", Password: "a wrong one" });
   await button(page, "Log in").click();
-  await expect(page.getByRole("alert")).toContainText("OMS-API-0012");
+  await expect(failure(page)).toContainText("OMS-API-0012");
   await inspect(page, "login");
   await logIn(page, "ann");
   await act(main(page), "Add user", { Name: "vera", "New password": env.CONSOLE_PASSWORD, Role: "root_viewer" });
@@ -211,9 +213,9 @@ test("a failure shows its cause and its way out", async ({ page }) => {
   await expect(region(page, "Open alerts")).toContainText("Firing");
   await inspect(page, "overview");
   await region(page, "Projects").getByRole("link", { name: NAME }).click();
-  await expect(page.getByRole("alert")).toContainText(/What to do:.*9000/);
+  await expect(failure(page)).toContainText(/What to do:.*9000/);
   await inspect(page, "project-failed");
-  await act(page.getByRole("alert"), "Resume in safe mode", { confirm });
+  await act(failure(page), "Resume in safe mode", { confirm });
   await arrives("SELECT note FROM shop.orders WHERE id = 9000", "new");
 
   // Rows that exist get a NULL, which omsnode cannot know.

@@ -1,6 +1,9 @@
 //! The web console, in Chromium and by plain HTTP. What is done in the browser is in `node/console/tests`.
 
-use std::process::{Command, Stdio};
+use std::{
+    process::{Command, Stdio},
+    time::Duration,
+};
 
 use oms_testbed::{OmsNode, Server, ServerKind, ServerOptions};
 use reqwest::{RequestBuilder, Response};
@@ -192,6 +195,11 @@ async fn a_login_is_a_cookie_that_ends_with_the_logout() {
         ask("http://127.0.0.1:1", "AccessService/GetIdentity").await,
         "OMS-API-0013"
     );
+    let watching =
+        web(call(&address, &own, "ProjectService/WatchProjects", &[]).header("cookie", &cookie)).await;
+    assert_eq!(header(&watching, "oms-code"), "");
     assert_eq!(ask(&own, "AccessService/Logout").await, "");
     assert_eq!(ask(&own, "AccessService/GetIdentity").await, "OMS-API-0012");
+    let streamed = tokio::time::timeout(Duration::from_secs(120), watching.bytes()).await;
+    assert!(String::from_utf8_lossy(&streamed.unwrap().unwrap()).contains("OMS-API-0012"));
 }

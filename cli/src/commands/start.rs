@@ -98,8 +98,8 @@ async fn serve(config: &NodeConfig, join: Option<JoinOptions>, out: &Output) -> 
     })?;
     let address = daemon.address().to_string();
     let console = oms_node::has_console().then(|| console_url(config, daemon.address()));
-    if !out.is_json() {
-        // Standard output has one line, which scripts wait for.
+    // Standard output has one line, which scripts wait for, and a log in JSON must have nothing else.
+    if !out.is_json() && config.telemetry.format == "text" {
         let _ = out.note(&match &console {
             Some(url) => format!("the web console is at {url}"),
             None => "this build has no web console: Node.js was missing when it was made".to_owned(),

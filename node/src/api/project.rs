@@ -366,9 +366,7 @@ impl ProjectService for Projects {
         &self,
         request: Request<ListProjectsRequest>,
     ) -> Result<Response<Self::WatchProjectsStream>, Status> {
-        self.watch_all(request.into_inner())
-            .map(Response::new)
-            .map_err(status)
+        self.watch_all(request).map(Response::new).map_err(status)
     }
 
     async fn start_switchover(

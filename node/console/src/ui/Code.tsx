@@ -8,9 +8,12 @@ export function Code({ text }: { text: string }): ReactNode {
   return (
     <div className="code">
       <pre tabIndex={0}>{text}</pre>
-      <Button onPress={() => void navigator.clipboard.writeText(text).then(() => setCopied(text))}>
-        {copied === text ? t("Copied") : t("Copy")}
-      </Button>
+      {/* Browsers give other pages no clipboard. */}
+      {isSecureContext && (
+        <Button onPress={() => void navigator.clipboard.writeText(text).then(() => setCopied(text))}>
+          {copied === text ? t("Copied") : t("Copy")}
+        </Button>
+      )}
     </div>
   );
 }

@@ -2,18 +2,20 @@
 
 use std::time::Duration;
 
-use futures::{Stream, future::join_all, stream};
+use futures::{Stream, TryStreamExt as _, future::join_all, stream};
 use oms_core::{Failure, codes};
 use oms_proto::v1::{
     CaughtUpProgress, ListProjectsRequest, Project, ProjectSnapshot, ProjectSnapshots, ProjectState,
 };
-use tonic::Status;
+use tonic::{Request, Status};
 
 use super::{Projects, Streaming, find, public};
-use crate::{access::Principal, api::status};
+use crate::{access::Principal, api::status, trust::Opened};
 
 /// How often progress is shown.
 const EVERY: Duration = Duration::from_secs(1);
+/// After how many messages of a stream of all projects its caller is identified again.
+const IDENTIFY_EVERY: u64 = 5;
 /// How often a caller that waits to catch up is checked.
 const CHECK: Duration = Duration::from_millis(200);
 
@@ -51,23 +53,36 @@ impl Projects {
         Ok(Box::pin(stream))
     }
 
+    /// The stream shows projects that do not exist yet, so it must not outlast the caller's rights.
     pub(super) fn watch_all(
         &self,
-        request: ListProjectsRequest,
+        request: Request<ListProjectsRequest>,
     ) -> Result<Streaming<ProjectSnapshots>, Failure> {
-        let first = (self.clone(), Principal::current()?, request, Duration::ZERO);
-        Ok(Box::pin(stream::try_unfold(
-            first,
-            |(projects, caller, request, wait)| async move {
-                tokio::time::sleep(wait).await;
-                let snapshots = caller
-                    .clone()
-                    .calls(projects.snapshots(&request))
-                    .await
-                    .map_err(status)?;
-                Ok(Some((snapshots, (projects, caller, request, EVERY))))
-            },
-        )))
+        let (metadata, extensions, request) = request.into_parts();
+        let call = (
+            self.clone(),
+            metadata.into_headers(),
+            extensions.get::<Opened>().copied(),
+            request,
+        );
+        let next = |(call, mut caller, sent): ((Self, _, Option<Opened>, _), Principal, u64)| async move {
+            let (projects, headers, opened, request) = &call;
+            if sent > 0 {
+                tokio::time::sleep(EVERY).await;
+                if sent.is_multiple_of(IDENTIFY_EVERY) {
+                    caller = projects
+                        .0
+                        .authentication
+                        .identify(headers, opened.as_ref(), false)
+                        .await?;
+                }
+            }
+            let snapshots = caller.clone().calls(projects.snapshots(request)).await?;
+            Ok(Some((snapshots, (call, caller, sent + 1))))
+        };
+        Ok(Box::pin(
+            stream::try_unfold((call, Principal::current()?, 0), next).map_err(status),
+        ))
     }
 
     async fn snapshots(&self, request: &ListProjectsRequest) -> Result<ProjectSnapshots, Failure> {

@@ -27,8 +27,8 @@ export function Review({ spec, edit }: Draft): ReactNode {
   const store = async (starts: boolean): Promise<void> => {
     const { id } = await projects.createProject({ spec });
     forgetDraft();
-    if (starts) await projects.startProject({ project: id });
-    go(`/projects/${id}`);
+    // The project exists now. If it did not start, its page offers that again and shows the refusal.
+    await (starts ? projects.startProject({ project: id }) : Promise.resolve()).finally(() => go(`/projects/${id}`));
   };
   const skip = async (key: string): Promise<void> =>
     edit((spec) => (spec.precheck ??= create(PrecheckOptionsSchema)).skip.push(key));

@@ -50,7 +50,7 @@ async fn history_and_logs_outlive_a_restart_and_influxdb_has_the_samples() {
         "DELETE FROM shop.items WHERE id > 120",
     ];
     sql(&scenario.source, &changes).await;
-    let counts = json!([{ "database": "shop", "table": "items", "imported": 100, "inserts": 30, "updates": 20, "deletes": 10 }]);
+    let counts = json!([{ "database": "shop", "table": "items", "imported": 100, "inserts": 30, "updates": 20, "deletes": 10, "estimated_rows": 0 }]);
     until("the counts", async || {
         (history()["tables"] == counts).then_some(())
     })

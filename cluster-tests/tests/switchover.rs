@@ -11,7 +11,7 @@ use tonic::Status;
 
 const SHOP: [&str; 2] = ["customers", "orders"];
 
-async fn start(node: &OmsNode, request: StartSwitchoverRequest) -> Result<SwitchoverPlan, Status> {
+pub(crate) async fn start(node: &OmsNode, request: StartSwitchoverRequest) -> Result<SwitchoverPlan, Status> {
     let request = StartSwitchoverRequest {
         project: "test".to_owned(),
         ..request
@@ -20,7 +20,7 @@ async fn start(node: &OmsNode, request: StartSwitchoverRequest) -> Result<Switch
     answer.map(tonic::Response::into_inner)
 }
 
-async fn decide(node: &OmsNode, request: DecideSwitchoverRequest) -> Result<Project, Status> {
+pub(crate) async fn decide(node: &OmsNode, request: DecideSwitchoverRequest) -> Result<Project, Status> {
     let request = DecideSwitchoverRequest {
         project: "test".to_owned(),
         ..request
@@ -29,14 +29,14 @@ async fn decide(node: &OmsNode, request: DecideSwitchoverRequest) -> Result<Proj
     answer.map(tonic::Response::into_inner)
 }
 
-fn decision(decision: D) -> DecideSwitchoverRequest {
+pub(crate) fn decision(decision: D) -> DecideSwitchoverRequest {
     DecideSwitchoverRequest {
         decision: decision as i32,
         ..Default::default()
     }
 }
 
-fn confirmation() -> DecideSwitchoverRequest {
+pub(crate) fn confirmation() -> DecideSwitchoverRequest {
     DecideSwitchoverRequest {
         step: K::WritesStopped as i32,
         ..decision(D::Confirm)
@@ -51,12 +51,12 @@ fn skip(step: K, reason: &str) -> DecideSwitchoverRequest {
     }
 }
 
-fn last(project: &Project) -> Option<&Switchover> {
+pub(crate) fn last(project: &Project) -> Option<&Switchover> {
     project.switchovers.last()
 }
 
 /// The first sub-step that is not over.
-fn present(project: &Project) -> Option<&SwitchStep> {
+pub(crate) fn present(project: &Project) -> Option<&SwitchStep> {
     let over = |s: &&SwitchStep| matches!(s.state(), S::Done | S::Skipped);
     last(project)?.steps.iter().find(|s| !over(s))
 }
@@ -66,19 +66,19 @@ fn is_at(project: &Project, kind: K, state: S) -> bool {
 }
 
 /// Waits until the switchover is there; shows it when it does not come.
-async fn wait_at(scenario: &Scenario, kind: K, state: S) -> Project {
+pub(crate) async fn wait_at(scenario: &Scenario, kind: K, state: S) -> Project {
     let what = format!("{} {}", kind.name(), state.name());
     wait(scenario, &what, |p| is_at(p, kind, state)).await
 }
 
-async fn wait_state(scenario: &Scenario, state: SwitchoverState) -> Project {
+pub(crate) async fn wait_state(scenario: &Scenario, state: SwitchoverState) -> Project {
     wait(scenario, state.name(), |p| {
         last(p).is_some_and(|s| s.state() == state)
     })
     .await
 }
 
-async fn wait(scenario: &Scenario, what: &str, so: impl Fn(&Project) -> bool) -> Project {
+pub(crate) async fn wait(scenario: &Scenario, what: &str, so: impl Fn(&Project) -> bool) -> Project {
     match scenario.project.wait(&scenario.node, what, so).await {
         Ok(project) => project,
         Err(error) => {
@@ -180,6 +180,12 @@ async fn switches_over_under_load(destination: ServerKind) {
         .await
         .unwrap();
     wait_at(&scenario, K::WritesStopped, S::NeedsUser).await;
+    let waited = "SELECT COUNT(*) FROM information_schema.table_constraints WHERE constraint_name IN ('positive', 'ordered_by')";
+    assert_eq!(
+        there.query_count(waited).await.unwrap(),
+        2,
+        "they are created before writes stop"
+    );
     // Somebody says so although the bank goes on.
     decide(&scenario.node, confirmation()).await.unwrap();
     bank.more(20).await;
@@ -273,7 +279,7 @@ async fn mariadb_switches_over_to_oceanbase_under_load() {
     Box::pin(switches_over_under_load(ServerKind::SeekDb)).await;
 }
 
-async fn read_only(client: &mut Client) -> u64 {
+pub(crate) async fn read_only(client: &mut Client) -> u64 {
     client.query_count("SELECT @@global.read_only").await.unwrap()
 }
 
@@ -299,6 +305,8 @@ async fn a_switchover_is_gated_cancelled_and_survives_a_kill_at_each_sub_step() 
         set_read_only: true,
         max_lag_seconds: 1,
         without_way_back: "the old server is given up".to_owned(),
+        // The lock would hold up the preparation.
+        verify_at_rest: true,
         ..Default::default()
     };
     start(&scenario.node, request.clone()).await.unwrap();
@@ -351,6 +359,7 @@ async fn a_switchover_is_gated_cancelled_and_survives_a_kill_at_each_sub_step() 
     // Once more, with the node killed as each sub-step begins.
     let request = StartSwitchoverRequest {
         max_lag_seconds: 120,
+        verify_at_rest: false,
         ..request
     };
     start(&scenario.node, request).await.unwrap();

@@ -29,7 +29,7 @@ pub use messages::{
     MessageOrigin, creates_topics, in_common, message_options, message_settings, oversized, publication,
     published, published_tables, published_to_rocketmq, resolved_rocketmq, topic_plan, topics,
 };
-pub use objects::{deferred, label, losses, summary};
+pub use objects::{can_be_prepared, deferred, label, losses, summary};
 pub use record::{facts, position, spec_of, steps_include};
 pub use reverse::{ReverseStart, WantedReverse, named_besides, reverse_record};
 pub use selection::{

@@ -53,6 +53,13 @@ pub struct FullVerification {
     settings: FullVerificationSettings,
 }
 
+/// A run that is complete and reported.
+pub(super) struct Verified {
+    pub(super) tables: Vec<TableResult>,
+    /// One line about it.
+    pub(super) line: String,
+}
+
 impl FullVerification {
     /// Compares the source with the sink.
     pub fn new(source: Arc<dyn Source>, sink: Arc<dyn Sink>, settings: FullVerificationSettings) -> Self {
@@ -86,7 +93,7 @@ impl FullVerification {
     }
 
     /// How tables and definitions differ. Like a row, a definition that differs is read again after the barrier.
-    async fn compare_schemas(&self, context: &Context) -> Result<SchemaFindings, Failure> {
+    pub(super) async fn compare_schemas(&self, context: &Context) -> Result<SchemaFindings, Failure> {
         let first = self.settings.schema.compare().await?;
         let Some(barrier) = self.barrier(context).filter(|_| first.differ()) else {
             return Ok(first);
@@ -116,7 +123,12 @@ impl FullVerification {
         Ok(further.collect())
     }
 
-    async fn plan(&self, context: &Context, found: &SchemaFindings) -> Result<Verification, Failure> {
+    /// Claims the records of the component, and plans the run.
+    pub(super) async fn plan(
+        &self,
+        context: &Context,
+        found: &SchemaFindings,
+    ) -> Result<Verification, Failure> {
         let s = &self.settings;
         let results = Results::at(&*self.sink, &context.id)?;
         let token = ClaimToken {
@@ -171,6 +183,61 @@ impl FullVerification {
             plan.barrier = Some(Arc::new(barrier));
         }
         Ok(plan)
+    }
+
+    /// Runs the plan and reports its result; `None`: it was cancelled.
+    pub(super) async fn verify(
+        &self,
+        context: &Context,
+        plan: Verification,
+        found: &SchemaFindings,
+    ) -> Result<Option<Verified>, Failure> {
+        for remark in &found.remarks {
+            context.log.warn(remark.clone());
+        }
+        let results = plan.results.clone();
+        let equal_before = self.equal_before(&results).await?;
+        context.log.info(format!(
+            "run {} of {}",
+            plan.run,
+            counted(plan.tables.len() + plan.unpaired.len(), "table")
+        ));
+        let verifier = Verifier::new(plan);
+        let ended = tokio::select! {
+            ended = verifier.run(&context.cancel) => ended?,
+            () = follow(context, verifier.progress()) => return Ok(None),
+        };
+        publish(context, &verifier.progress());
+        match ended {
+            Ended::Cancelled => Ok(None),
+            Ended::Completed(summary) => {
+                let run = results.run(self.settings.run).await.map_err(Failure::from)?;
+                let tables = run.tables().await?;
+                let mut line = words(&summary, &tables);
+                let changed: Vec<String> = newly_different(&tables, &equal_before)
+                    .map(|(table, rows)| format!("{table} ({})", counted(rows, "row")))
+                    .collect();
+                if !changed.is_empty() {
+                    let words = format!("equal in the run before, different now: {}", changed.join(", "));
+                    context.log.warn(words.clone());
+                    line.push_str(&format!("; {words}"));
+                }
+                if let Some((first, more)) = found.remarks.split_first() {
+                    line.push_str(&format!("; note on definitions: {first}"));
+                    if !more.is_empty() {
+                        line.push_str(&format!(" (and {} more in the component's log)", more.len()));
+                    }
+                }
+                context
+                    .reporter
+                    .facts(Facts::Verified {
+                        summary,
+                        tables: tables.clone(),
+                    })
+                    .await?;
+                Ok(Some(Verified { tables, line }))
+            }
+        }
     }
 }
 
@@ -290,50 +357,9 @@ impl Behavior for FullVerification {
             found = self.compare_schemas(context) => found?,
             () = context.cancel.cancelled() => return Ok(Completion::Stopped),
         };
-        for remark in &found.remarks {
-            context.log.warn(remark.clone());
-        }
         let plan = self.plan(context, &found).await?;
-        let results = plan.results.clone();
-        let equal_before = self.equal_before(&results).await?;
-        context.log.info(format!(
-            "run {} of {}",
-            plan.run,
-            counted(plan.tables.len() + plan.unpaired.len(), "table")
-        ));
-        let verifier = Verifier::new(plan);
-        let ended = tokio::select! {
-            ended = verifier.run(&context.cancel) => ended?,
-            () = follow(context, verifier.progress()) => return Ok(Completion::Stopped),
-        };
-        publish(context, &verifier.progress());
-        match ended {
-            Ended::Cancelled => Ok(Completion::Stopped),
-            Ended::Completed(summary) => {
-                let run = results.run(self.settings.run).await.map_err(Failure::from)?;
-                let tables = run.tables().await?;
-                let mut line = words(&summary, &tables);
-                let changed: Vec<String> = newly_different(&tables, &equal_before)
-                    .map(|(table, rows)| format!("{table} ({})", counted(rows, "row")))
-                    .collect();
-                if !changed.is_empty() {
-                    let words = format!("equal in the run before, different now: {}", changed.join(", "));
-                    context.log.warn(words.clone());
-                    line.push_str(&format!("; {words}"));
-                }
-                if let Some((first, more)) = found.remarks.split_first() {
-                    line.push_str(&format!("; note on definitions: {first}"));
-                    if !more.is_empty() {
-                        line.push_str(&format!(" (and {} more in the component's log)", more.len()));
-                    }
-                }
-                context
-                    .reporter
-                    .facts(Facts::Verified { summary, tables })
-                    .await?;
-                Ok(Completion::Done(line))
-            }
-        }
+        let verified = self.verify(context, plan, &found).await?;
+        Ok(verified.map_or(Completion::Stopped, |v| Completion::Done(v.line)))
     }
 
     async fn remove(&self, context: &Context) -> Result<(), Failure> {

@@ -2,23 +2,63 @@
 
 use std::sync::Arc;
 
+use oms_connector::{DataSource, SourceOptions};
 use oms_core::Failure;
-use oms_meta::verifies_failed;
-use oms_plan::{mappings, merged, options::verify, server_charsets, steps_include, transformed};
-use oms_proto::v1::{StepKind, VerifyScope};
+use oms_meta::{MetaState, verification_order, verifies_failed};
+use oms_plan::{mappings, merged, options::verify, server_charsets, spec_of, steps_include, transformed};
+use oms_proto::{
+    meta::ProjectRecord,
+    v1::{StepKind, VerifyScope},
+};
 use oms_verify::Scope;
 
 use super::Assignment;
-use crate::{Behavior, FullVerification, FullVerificationSettings};
+use crate::{
+    Behavior, FullVerification, FullVerificationSettings,
+    components::{ContinuousVerification, VerificationOf},
+};
+
+/// What of a verification stays the same while its component runs.
+struct Sides {
+    source: DataSource,
+    destination: DataSource,
+    options: SourceOptions,
+    switches: bool,
+}
 
 impl Assignment<'_> {
     pub(super) fn verification(&self) -> Result<Arc<dyn Behavior>, Failure> {
-        let project = self.project;
+        let switches = self.component.step() == StepKind::TransferAppSwitch;
+        let sides = Sides {
+            source: self.source.clone(),
+            destination: self.destination.clone(),
+            options: SourceOptions {
+                // A switchover proves the rows of the primary.
+                standby: !switches,
+                ..self.source_options(&self.id.to_string())
+            },
+            switches,
+        };
+        if switches && verification_order(self.project).is_some() {
+            let verification_of: VerificationOf =
+                Box::new(move |state, project| sides.verification(state, project));
+            return Ok(Arc::new(ContinuousVerification {
+                metadata: self.metadata(),
+                verification_of,
+                sink: self.destination.sink()?,
+            }));
+        }
+        let state = self.factory.metadata.state()?;
+        Ok(Arc::new(sides.verification(&state, self.project)?))
+    }
+}
+
+impl Sides {
+    fn verification(&self, state: &MetaState, project: &ProjectRecord) -> Result<FullVerification, Failure> {
         // What has settled for a switchover applies nothing: nothing is to be waited for.
-        let at_rest = self.component.step() == StepKind::TransferAppSwitch && project.settle;
+        let at_rest = self.switches && project.settle;
         let stopped = at_rest || verifies_failed(project);
         let synchronized = steps_include(project, StepKind::IncrTransfer) && !stopped;
-        let state = self.factory.metadata.state()?;
         let has_reverse = project
             .public
             .as_ref()
@@ -35,21 +75,13 @@ impl Assignment<'_> {
             tables: mappings(project),
             run,
             scope,
-            options: verify::config(&self.spec, synchronized || has_reverse),
+            options: verify::config(&spec_of(project), synchronized || has_reverse),
             charsets: server_charsets(),
             synchronized,
             unordered: merged(project).iter().map(|(first, _)| first.clone()).collect(),
             schema: self.source.route_to(&self.destination)?.schema_check(project),
         };
-        let source = self
-            .source
-            .as_source()?
-            .source(self.source_options(&self.id.to_string()))?;
-        let (source, _) = transformed(source, project);
-        Ok(Arc::new(FullVerification::new(
-            source,
-            self.destination.sink()?,
-            settings,
-        )))
+        let (source, _) = transformed(self.source.as_source()?.source(self.options.clone())?, project);
+        Ok(FullVerification::new(source, self.destination.sink()?, settings))
     }
 }

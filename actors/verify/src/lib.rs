@@ -8,6 +8,7 @@
 //! * [`Results`] reads back what was found: keys without row values, in records at the destination that every
 //!   node can read;
 //! * [`Inspector`] reads recorded differences again, with values and correction statements.
+//! * [`ChangeTracker`] verifies the rows that change after a verification, so that few are left when writes stop;
 //! * [`Reconciler`] gives the changes that make a destination at rest equal to the source at one moment.
 //!
 //! The crate knows databases only through [`oms_core::SnapshotReader`].
@@ -24,6 +25,7 @@ mod scan;
 mod sides;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod track;
 mod verifier;
 
 pub use compare::{Charsets, Utf8Charsets};
@@ -38,4 +40,5 @@ pub use results::{
     TableResult, TableVerdict,
 };
 pub use sides::{Barrier, Pause, Side, Sides, SourceAndSink, TokioPause};
-pub use verifier::{Ended, Verification, Verifier};
+pub use track::{ChangeLogs, ChangeTracker, TableTraits, Untracked, untracked_beforehand};
+pub use verifier::{Ended, Narrowed, Verification, Verifier};

@@ -6,7 +6,10 @@ use crate::made;
 use std::collections::BTreeMap;
 
 use made::Cluster;
-use oms_meta::{MetaState, SwitchoverOrder, SwitchoverWork, switchover_order};
+use oms_meta::{
+    MetaState, SwitchoverOrder, SwitchoverWork, VerificationWork, prepares_constraints, switchover_order,
+    verification_order,
+};
 use oms_proto::{
     meta::{
         AddObjects, AssignComponent, ChangeProject, ComponentFacts, CreateProject, DecideSwitchover, Desired,
@@ -38,6 +41,34 @@ fn begin(c: &mut Cluster, set_read_only: bool) -> Result<u64, String> {
         set_read_only,
         ..Default::default()
     }))
+}
+
+/// One that verifies before writes stop.
+fn begin_prepared(c: &mut Cluster, wanted: StartSwitchover) -> Result<u64, String> {
+    c.propose(Body::StartSwitchover(StartSwitchover {
+        project: "p".into(),
+        prepares: true,
+        ..wanted
+    }))
+}
+
+/// The verification says that the sub-step `prepared` is done.
+fn prepared(c: &mut Cluster) -> Result<u64, String> {
+    let order = verification_order(&record(c)).expect("nothing is verified");
+    let epoch = c.component("p.full-verification").epoch;
+    c.propose(Body::ReportSwitchover(ReportSwitchover {
+        project: "p".into(),
+        epoch,
+        number: order.number,
+        step: K::Prepared as i32,
+        attempt: order.attempt,
+        outcome: Some(Said::Prepared("equal".into())),
+        ..Default::default()
+    }))
+}
+
+fn work_of_verification(c: &Cluster) -> Option<VerificationWork> {
+    verification_order(&record(c)).map(|order| order.work)
 }
 
 /// One that makes the way back, or leaves it out for this reason.
@@ -337,6 +368,107 @@ fn a_switchover_goes_through_its_sub_steps_in_order() {
     c.change("p", ProjectChange::Release).unwrap();
     c.settle();
     assert_eq!(c.project_state("p"), P::Released);
+}
+
+/// Rounds in which owners begin what is assigned to them, and end nothing.
+fn assigned(c: &mut Cluster) {
+    for _ in 0..4 {
+        c.round();
+    }
+}
+
+#[test]
+fn one_verification_works_from_the_preparation_to_the_write_stop() {
+    let schema = oms_proto::v1::Step {
+        kind: StepKind::StructTransfer as i32,
+        state: StepState::Finished as i32,
+        ..Default::default()
+    };
+    let mut c = changed(&running(), "p", |project| project.steps.insert(1, schema));
+    let wanted = StartSwitchover {
+        set_read_only: true,
+        ask_before_stop: true,
+        prepares_constraints: true,
+        ..Default::default()
+    };
+    begin_prepared(&mut c, wanted).unwrap();
+    c.settle();
+    says(&mut c, Said::Done("close".into())).unwrap();
+    assigned(&mut c);
+    assert_eq!(at(&c), (K::Prepared, S::Running));
+    assert!(prepares_constraints(&record(&c)) && work_of_verification(&c).is_none());
+    assert!(!oms_meta::reads_from_stop(&record(&c)));
+    facts(
+        &mut c,
+        "schema-migration",
+        ComponentState::Completed,
+        ComponentFacts::default(),
+    );
+    assigned(&mut c);
+    assert_eq!(work_of_verification(&c), Some(VerificationWork::Prepare));
+
+    // A difference stops it before anything is stopped.
+    verifies(&mut c, false);
+    assigned(&mut c);
+    assert_eq!(at(&c), (K::Prepared, S::Failed));
+    decide(&mut c, D::Retry, K::Unspecified, "").unwrap();
+    assigned(&mut c);
+    let (epoch, run) = (c.component("p.full-verification").epoch, record(&c).verify_run);
+    prepared(&mut c).unwrap();
+    assigned(&mut c);
+    assert_eq!(
+        (at(&c), work_of_verification(&c)),
+        ((K::WritesStopped, S::NeedsUser), Some(VerificationWork::Follow))
+    );
+
+    decide(&mut c, D::Confirm, K::WritesStopped, "").unwrap();
+    assert!(last(&c).set_read_only && oms_meta::reads_from_stop(&record(&c)));
+    says(&mut c, Said::StoppedAt("5".into())).unwrap();
+    assigned(&mut c);
+    settles(&mut c, "5");
+    says(&mut c, Said::QuietUntil("5".into())).unwrap();
+    assigned(&mut c);
+    assert_eq!(
+        (at(&c), work_of_verification(&c)),
+        ((K::Verified, S::Running), Some(VerificationWork::Conclude))
+    );
+    assert_eq!(
+        (c.component("p.full-verification").epoch, record(&c).verify_run),
+        (epoch, run + 1)
+    );
+}
+
+#[test]
+fn a_preparation_that_loses_a_log_begins_again_twice_and_may_be_skipped() {
+    let mut c = running();
+    begin_prepared(&mut c, StartSwitchover::default()).unwrap();
+    c.settle();
+    says(&mut c, Said::Done("close".into())).unwrap();
+    for attempt in 1..=3 {
+        assigned(&mut c);
+        assert_eq!(
+            (at(&c), last(&c).steps[1].attempt),
+            ((K::Prepared, S::Running), attempt)
+        );
+        let epoch = c.component("p.full-verification").epoch;
+        c.propose(Body::ReportComponent(ReportComponent {
+            project: "p".into(),
+            kind: "full-verification".into(),
+            epoch,
+            state: ComponentState::Failed as i32,
+            error: Some(error("OMS-SWITCH-0009")),
+            ..Default::default()
+        }))
+        .unwrap();
+    }
+    assigned(&mut c);
+    assert_eq!(at(&c), (K::Prepared, S::Failed));
+    decide(&mut c, D::Skip, K::Prepared, "at rest, then").unwrap();
+    assigned(&mut c);
+    assert_eq!(
+        (at(&c), work_of_verification(&c)),
+        ((K::WritesStopped, S::NeedsUser), None)
+    );
 }
 
 #[test]
@@ -844,7 +976,18 @@ impl World {
 
     fn user(&mut self, what: u8) {
         let Some(switchover) = self.switchover() else {
-            let _ = match what % 4 {
+            let _ = match what % 7 {
+                4..=6 => {
+                    let (set_read_only, ask_before_stop) = (what % 7 > 4, what % 7 == 6);
+                    begin_prepared(
+                        &mut self.c,
+                        StartSwitchover {
+                            set_read_only,
+                            ask_before_stop,
+                            ..Default::default()
+                        },
+                    )
+                }
                 0 => begin_with_way_back(&mut self.c, "p", ""),
                 1 => begin_with_way_back(&mut self.c, "p", "nobody goes back"),
                 _ => begin(&mut self.c, what.is_multiple_of(2)),
@@ -882,7 +1025,10 @@ impl World {
                         && v.state() == ComponentState::Running
                         && v.desired() == Desired::Run
                 });
-                if runs {
+                let work = work_of_verification(&self.c);
+                if runs && work == Some(VerificationWork::Prepare) {
+                    let _ = prepared(&mut self.c);
+                } else if runs && work != Some(VerificationWork::Follow) {
                     let verification = VerificationResult {
                         consistent: self.applied == self.log,
                         ..Default::default()
@@ -994,6 +1140,20 @@ proptest! {
 fn without_disturbance_the_model_switches_over() {
     let mut world = World::new();
     begin(&mut world.c, true).unwrap();
+    runs_to_its_end(world);
+    let mut world = World::new();
+    begin_prepared(
+        &mut world.c,
+        StartSwitchover {
+            set_read_only: true,
+            ..Default::default()
+        },
+    )
+    .unwrap();
+    runs_to_its_end(world);
+}
+
+fn runs_to_its_end(mut world: World) {
     for _ in 0..200 {
         for act in [
             Act::Round,

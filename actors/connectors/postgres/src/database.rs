@@ -122,6 +122,11 @@ impl SourceDatabase for PostgresDatabase {
         precheck::loop_test(&self.endpoint, writer, side).await
     }
 
+    async fn single_reader(&self) -> Result<Option<String>, Failure> {
+        let copies_slots = self.session().await?.version >= 120_000;
+        Ok((!copies_slots).then(|| "PostgreSQL before version 12 cannot copy a replication slot".to_owned()))
+    }
+
     async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure> {
         let query = "SELECT count(*) FROM pg_prepared_xacts WHERE database = current_database()";
         let [count] = self.session().await?.texts(query).await?;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{TableName, codes};
+use oms_plan::can_be_prepared;
 use oms_plan::losses;
 use oms_proto::v1::{self, ErrorInfo, ObjectState, SchemaObject};
 
@@ -30,6 +31,7 @@ pub(super) fn is_due(object: &SchemaObject, phase: Phase) -> bool {
     match phase {
         Phase::First => !object.at_switchover && !object.postponed,
         Phase::AfterRows => !object.at_switchover && object.postponed,
+        Phase::BeforeWriteStop => can_be_prepared(object),
         // The source's triggers are only listed, without statements.
         Phase::Switchover => {
             object.at_switchover

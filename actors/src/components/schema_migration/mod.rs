@@ -56,6 +56,8 @@ pub(crate) enum Phase {
     First,
     /// When the rows have been copied.
     AfterRows,
+    /// At a switchover, while changes are still applied.
+    BeforeWriteStop,
     /// When nothing is applied any more and both sides were found equal.
     Switchover,
 }

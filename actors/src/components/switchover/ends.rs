@@ -66,23 +66,36 @@ impl Ends {
         Ok(transformed(source, record).0)
     }
 
-    /// Where the destination's log ends, as its readers would begin there.
-    pub(super) async fn destination_end(&self) -> Result<Position, Failure> {
+    /// The destination as a source of the project's tables, with their names in its log and whether it keeps these in lower case.
+    pub(super) async fn destination_log(
+        &self,
+        reader: &ComponentId,
+    ) -> Result<(Arc<dyn Source>, Vec<TableName>, bool), Failure> {
         let destination = self.destination.as_source()?;
         let folds = destination.catalog().folds_names().await?;
         let stored = |name: TableName| match folds {
             true => TableName::new(name.database.to_lowercase(), name.table.to_lowercase()),
             false => name,
         };
-        let tables = mappings(&self.scope.record)
-            .into_iter()
-            .map(|m| stored(m.destination));
+        let tables = mappings(&self.scope.record).into_iter();
+        let tables: Vec<TableName> = tables.map(|m| stored(m.destination)).collect();
         let log = destination.source(SourceOptions {
-            reader_id: server_id(&self.id.to_string()),
-            tables: CapturedTables::these(tables),
+            // Not the number under which it reads the source, which may be the same server.
+            reader_id: server_id(&format!("{reader}/destination")),
+            tables: CapturedTables::these(tables.iter().cloned()),
+            partial_rows: true,
             ..SourceOptions::default()
         })?;
-        log.current_position().await
+        Ok((log, tables, folds))
+    }
+
+    /// Where the destination's log ends, as its readers would begin there.
+    pub(super) async fn destination_end(&self) -> Result<Position, Failure> {
+        self.destination_log(&self.id).await?.0.current_position().await
+    }
+
+    pub(super) fn verification(&self) -> ComponentId {
+        ComponentId::new(self.id.project().clone(), ComponentKind::FullVerification)
     }
 
     pub(super) fn incr_sync(&self) -> ComponentId {

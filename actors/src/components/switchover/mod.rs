@@ -4,9 +4,11 @@
 //! where this one ended.
 
 mod ends;
+mod logs;
 mod precheck;
 mod quiet;
 mod reverse;
+mod verification;
 
 use std::{sync::atomic::AtomicU32, time::Duration};
 
@@ -20,10 +22,12 @@ use oms_proto::{
     v1::{ErrorInfo, SwitchStepKind, SwitchoverAccount, SwitchoverItem},
 };
 
-use crate::{Behavior, Completion, Context, Metadata};
+use crate::{Behavior, Completion, Context, Metadata, components::plural::counted};
 pub use ends::Ends;
+pub use logs::untracked_plan;
 use reverse::ReverseStep;
 pub use reverse::missing as reverse_missing;
+pub(crate) use verification::{ContinuousVerification, VerificationOf};
 
 /// Between two looks at what is to be done, where nothing changes.
 const LOOK: Duration = Duration::from_secs(2);
@@ -143,7 +147,16 @@ impl Switchover {
                 }
             }
             SwitchoverWork::CreatePrograms => {
-                Report::of(Said::ProgramsCreated, ends.server_objects()?.create().await?)
+                let tables: Vec<_> = ends.scope.all_tables().into_iter().map(|(_, to)| to).collect();
+                let dropped = ends.destination.sink()?.drop_lookup_indexes(&tables).await?;
+                let mut created = ends.server_objects()?.create().await?;
+                if dropped > 0 {
+                    let indexes = counted(dropped, "table");
+                    created.summary.push_str(&format!(
+                        "; the temporary index of {indexes} without a key was dropped"
+                    ));
+                }
+                Report::of(Said::ProgramsCreated, created)
             }
             SwitchoverWork::ActivatePrograms => {
                 let mut activated = ends.server_objects()?.activate().await?;

@@ -9,10 +9,11 @@
 //! | `<run>/differences/<table>` | kind and key of each difference, no row values |
 //! | `<run>/result` | the tables' results, by table; a table is complete when its result is there |
 //! | `runs/done` | the runs' results, by number; a run is complete when its result is there |
+//! | `tracking/<switchover>/tables`, `…/checkpoint` | what [`crate::ChangeTracker`] needs to go on |
 
 mod difference;
 mod journal;
-mod packing;
+pub(crate) mod packing;
 mod recorder;
 mod run;
 mod table_result;

@@ -13,7 +13,7 @@ const RECORD_BYTES: usize = 48 << 10;
 pub(super) const PAGE: u32 = 200;
 
 /// A value as the content of a record.
-pub(super) fn encode<T: Serialize>(value: &T) -> Result<Bytes, VerifyError> {
+pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Bytes, VerifyError> {
     match serde_json::to_vec(value) {
         Ok(bytes) => Ok(bytes.into()),
         Err(_) => Err(VerifyError::Internal("a result cannot be encoded")),
@@ -21,7 +21,7 @@ pub(super) fn encode<T: Serialize>(value: &T) -> Result<Bytes, VerifyError> {
 }
 
 /// The value in a record.
-pub(super) fn decode<T: DeserializeOwned>(record: &Record) -> Result<T, VerifyError> {
+pub(crate) fn decode<T: DeserializeOwned>(record: &Record) -> Result<T, VerifyError> {
     serde_json::from_slice(&record.content).map_err(|e| VerifyError::Damaged {
         list: record.list.clone(),
         number: record.number,
@@ -30,7 +30,7 @@ pub(super) fn decode<T: DeserializeOwned>(record: &Record) -> Result<T, VerifyEr
 }
 
 /// A sequence of values as contents of records of bounded size (but for a single long value).
-pub(super) fn pack<T: Serialize>(values: &[T]) -> Result<Vec<Bytes>, VerifyError> {
+pub(crate) fn pack<T: Serialize>(values: &[T]) -> Result<Vec<Bytes>, VerifyError> {
     let mut packed = Vec::new();
     let mut open: Vec<u8> = Vec::new();
     for value in values {
@@ -50,7 +50,7 @@ pub(super) fn pack<T: Serialize>(values: &[T]) -> Result<Vec<Bytes>, VerifyError
 }
 
 /// The value of one record; `None` when it is not there.
-pub(super) async fn one<T: DeserializeOwned>(
+pub(crate) async fn one<T: DeserializeOwned>(
     reader: &dyn RecordReader,
     list: &str,
     number: u64,
@@ -60,7 +60,7 @@ pub(super) async fn one<T: DeserializeOwned>(
 }
 
 /// All values of a list from a number on, with their numbers.
-pub(super) async fn all<T: DeserializeOwned>(
+pub(crate) async fn all<T: DeserializeOwned>(
     reader: &dyn RecordReader,
     list: &str,
     mut from: u64,

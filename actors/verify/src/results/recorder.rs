@@ -15,6 +15,8 @@ use crate::{Scope, VerifyError};
 
 /// Records that are written in one transaction: some hundred KiB.
 pub(super) const TOGETHER: usize = 8;
+/// The same of the results of tables, which are small.
+const RESULTS_TOGETHER: usize = 500;
 
 /// Writes the results of a run, under the claim of its component.
 #[derive(Clone, Debug)]
@@ -141,6 +143,22 @@ impl Recorder {
         put(writer, &[result]).await?;
         for what in ["journal", "candidates"] {
             remove_all(writer, &table_list(run, what, table)).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends tables of which nothing had to be read.
+    pub(crate) async fn end_equal_tables(&self, tables: &[(usize, TableResult)]) -> Result<(), VerifyError> {
+        for part in tables.chunks(RESULTS_TOGETHER) {
+            let record = |(table, result): &(usize, TableResult)| {
+                Ok(Record {
+                    list: list(self.run.number, "result"),
+                    number: *table as u64,
+                    content: encode(result)?,
+                })
+            };
+            let records = part.iter().map(record).collect::<Result<Vec<_>, VerifyError>>()?;
+            self.writer.put(&records).await.map_err(VerifyError::Records)?;
         }
         Ok(())
     }

@@ -41,7 +41,7 @@ pub(super) struct Manifest {
 /// Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Results {
-    pub(super) records: Arc<dyn RecordReader>,
+    pub(crate) records: Arc<dyn RecordReader>,
 }
 
 impl Results {

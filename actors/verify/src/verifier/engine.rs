@@ -159,7 +159,7 @@ pub(super) async fn run(
     let ended: Vec<TableResult> = recorder.results().tables().await?;
     let pace = Arc::new(Pace::new(plan.options.pacing, progress.clone()));
     let (sender, receiver) = mpsc::channel(chosen.len().max(1));
-    let mut slots = Vec::new();
+    let (mut slots, mut equal) = (Vec::new(), Vec::new());
     for (number, table) in chosen.into_iter().enumerate() {
         let (source, destination) = table.names();
         let estimate = match &table {
@@ -180,6 +180,15 @@ pub(super) async fn run(
                 let names = (source, destination);
                 refuse(&recorder, number, &cell, names, VerifyError::Database(copy)).await?;
             }
+            Chosen::Pair(_, Some(keys)) if keys.is_empty() && !plan.misdefined.contains_key(&source) => {
+                let result = TableResult {
+                    verdict: TableVerdict::Consistent,
+                    rows: plan.narrowed.get(&source).map_or(0, |n| n.rows),
+                    ..TableResult::unfinished(source, destination)
+                };
+                cell.end(result.clone());
+                equal.push((number, result));
+            }
             Chosen::Pair(pair, recorded) => slots.push(Slot {
                 opening: Arc::new(Opening {
                     number,
@@ -194,6 +203,7 @@ pub(super) async fn run(
             }),
         }
     }
+    recorder.end_equal_tables(&equal).await?;
     let open = slots.len();
     let queue = Arc::new(Queue {
         tables: Mutex::new(slots),
@@ -375,7 +385,10 @@ impl Chosen {
 
 /// Begins or takes up the run, and chooses the tables of its scope.
 async fn begin(plan: &Verification) -> Result<(Recorder, Vec<Chosen>), VerifyError> {
-    let all = plan.tables.iter().map(|pair| Chosen::Pair(pair.clone(), None));
+    let all = plan.tables.iter().map(|pair| {
+        let narrowed = plan.narrowed.get(&pair.source.name);
+        Chosen::Pair(pair.clone(), narrowed.map(|n| n.keys.clone()))
+    });
     let refused = plan
         .unpaired
         .iter()

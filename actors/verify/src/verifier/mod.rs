@@ -12,8 +12,8 @@ use oms_core::{Failure, RecordWriter, TableName, TablePair};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Barrier, Charsets, Pause, Results, RunSummary, Scope, Sides, TableResult, TableVerdict, TokioPause,
-    Utf8Charsets, VerifyError, VerifyOptions, VerifyProgress,
+    Barrier, Charsets, DifferenceKey, Pause, Results, RunSummary, Scope, Sides, TableResult, TableVerdict,
+    TokioPause, Utf8Charsets, VerifyError, VerifyOptions, VerifyProgress,
 };
 
 /// What to verify, and how.
@@ -34,6 +34,8 @@ pub struct Verification {
     pub unpaired: Vec<(TableName, TableName, Arc<Failure>)>,
     /// Tables whose definitions differ, by their names at the source. Their rows are compared, and they are reported as failed.
     pub misdefined: BTreeMap<TableName, Arc<Failure>>,
+    /// Tables that are known to be equal but for some rows, by their names at the source. Only for [`Scope::All`].
+    pub narrowed: BTreeMap<TableName, Narrowed>,
     /// Settings.
     pub options: VerifyOptions,
     /// The databases.
@@ -46,6 +48,15 @@ pub struct Verification {
     pub barrier: Option<Arc<dyn Barrier>>,
     /// Waits between rounds.
     pub pause: Arc<dyn Pause>,
+}
+
+/// What is left to compare of a table.
+#[derive(Clone, Debug, Default)]
+pub struct Narrowed {
+    /// The rows that may differ.
+    pub keys: Vec<DifferenceKey>,
+    /// How many rows were compared before.
+    pub rows: u64,
 }
 
 impl Verification {
@@ -65,6 +76,7 @@ impl Verification {
             tables,
             unpaired: Vec::new(),
             misdefined: BTreeMap::new(),
+            narrowed: BTreeMap::new(),
             options: VerifyOptions::default(),
             sides,
             charsets: Arc::new(Utf8Charsets),

@@ -156,7 +156,8 @@ impl TableRun {
         } = state;
         if inner.mode == Mode::Recorded {
             let recorded = self.recorded.clone().unwrap_or_default();
-            inner.rows = recorded.len() as u64;
+            let before = self.plan.narrowed.get(&self.rule.pair.source.name);
+            inner.rows = before.map_or(0, |n| n.rows).max(recorded.len() as u64);
             self.add_candidates(&mut inner, recorded);
             return Ok(Cursor::exhausted());
         }

@@ -5,7 +5,7 @@ use clap::{
     builder::{PossibleValue, PossibleValuesParser, TypedValueParser as _},
 };
 use oms_proto::v1::{
-    DecideSwitchoverRequest, GetProjectRequest, Project, ProjectRequest, ProjectState,
+    ChangeVerification, DecideSwitchoverRequest, GetProjectRequest, Project, ProjectRequest, ProjectState,
     StartSwitchoverRequest, SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverDecision,
     SwitchoverPlan, SwitchoverState,
 };
@@ -33,6 +33,12 @@ pub(crate) enum SwitchoverCommand {
         /// Set the source read-only instead of waiting for a confirmation that writes have stopped; a cancellation undoes it
         #[arg(long)]
         set_read_only: bool,
+        /// With --set-read-only: wait for `confirm NAME writes-stopped` before the source is set read-only
+        #[arg(long, requires = "set_read_only")]
+        ask_before_stop: bool,
+        /// Compare all rows while writes are stopped, instead of beforehand. Also finds writes that were kept out of the logs
+        #[arg(long)]
+        verify_at_rest: bool,
         /// How long the destination may take to have what is in the source's log now
         #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..=86_400))]
         max_lag: u32,
@@ -106,8 +112,9 @@ pub(crate) enum SwitchoverCommand {
 }
 
 /// The sub-steps by their names on the command line, in their order.
-const SUB_STEPS: [&str; 7] = [
+const SUB_STEPS: [&str; 8] = [
     "precheck",
+    "prepared",
     "writes-stopped",
     "drained",
     "verified",
@@ -142,6 +149,8 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
         C::Start {
             name,
             set_read_only,
+            ask_before_stop,
+            verify_at_rest,
             max_lag,
             without_way_back,
             move_accounts,
@@ -156,6 +165,8 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
                 dry_run,
                 without_way_back: without_way_back.unwrap_or_default(),
                 move_accounts,
+                verify_at_rest,
+                ask_before_stop,
             };
             return start(context, request, watch.then_some(timeout)).await;
         }
@@ -242,7 +253,7 @@ fn print_plan(context: &Context, plan: &SwitchoverPlan) -> Result<(), CliError> 
         let ms = estimate.map(|e| e.ms).filter(|ms| *ms > 0);
         table.row([
             shown(step.kind()),
-            if step.kind() == SwitchStepKind::Precheck {
+            if matches!(step.kind(), SwitchStepKind::Precheck | SwitchStepKind::Prepared) {
                 "allowed".to_owned()
             } else {
                 "stopped".to_owned()
@@ -252,6 +263,7 @@ fn print_plan(context: &Context, plan: &SwitchoverPlan) -> Result<(), CliError> 
         ]);
     }
     context.out.table(&table)?;
+    print_untracked(context, plan.change_verification.as_ref())?;
     context.out.line(&format!(
         "writes would be stopped for about {}, and for the time that people take; {} would be created",
         duration_ms(plan.write_stop_ms),
@@ -265,6 +277,37 @@ fn print_plan(context: &Context, plan: &SwitchoverPlan) -> Result<(), CliError> 
         }
         Ok(())
     }
+}
+
+/// The tables that make the write stop longer, and rows that will fail it.
+fn print_untracked(context: &Context, known: Option<&ChangeVerification>) -> Result<(), CliError> {
+    let Some(known) = known else { return Ok(()) };
+    if !known.untracked.is_empty() {
+        let mut table = Table::new(&["COMPARED IN THE WRITE STOP", "ROWS", "WHY"]);
+        for untracked in &known.untracked {
+            table.row([
+                untracked.table.clone(),
+                untracked.estimated_rows.to_string(),
+                untracked.reason.clone(),
+            ]);
+        }
+        context.out.table(&table)?;
+    }
+    let more = known
+        .untracked_tables
+        .saturating_sub(known.untracked.len() as u64);
+    if more > 0 {
+        context
+            .out
+            .line(&format!("and {}", amount(more, "smaller table")))?;
+    }
+    if known.differing_rows > 0 {
+        let rows = amount(known.differing_rows, "row");
+        context.out.line(&format!(
+            "differing since the verification: {rows}; `verified` will fail unless that is corrected"
+        ))?;
+    }
+    Ok(())
 }
 
 fn present(switchover: &Switchover) -> Option<&SwitchStep> {
@@ -306,6 +349,9 @@ fn wants(name: &str, switchover: &Switchover, step: &SwitchStep) -> String {
         false => format!("'{}'", name.replace('\'', r"'\''")),
     };
     match (step.state(), step.kind()) {
+        (SwitchStepState::NeedsUser, SwitchStepKind::WritesStopped) if switchover.set_read_only => {
+            format!(": `omsnode project switchover confirm {name} writes-stopped` sets the source read-only")
+        }
         (SwitchStepState::NeedsUser, SwitchStepKind::WritesStopped) => format!(
             ": stop everything that writes to the source, then `omsnode project switchover confirm {name} writes-stopped`"
         ),
@@ -378,6 +424,7 @@ fn print(context: &Context, name: &str, switchover: &Switchover) -> Result<(), C
         ]);
     }
     context.out.table(&table)?;
+    print_untracked(context, switchover.change_verification.as_ref())?;
     if !switchover.items.is_empty() {
         let mut table = Table::new(&["ITEM", "COMPLETED", "WHAT"]);
         for item in &switchover.items {
@@ -490,10 +537,13 @@ mod tests {
 
     #[test]
     fn every_sub_step_has_a_name() {
-        let names: Vec<String> = SwitchStepKind::NAMES
+        let mut names: Vec<String> = SwitchStepKind::NAMES
             .iter()
             .map(|n| shown(SwitchStepKind::from_name(n).unwrap_or_default()))
             .collect();
-        assert_eq!(names, SUB_STEPS);
+        let mut listed = SUB_STEPS;
+        names.sort();
+        listed.sort_unstable();
+        assert_eq!(names, listed);
     }
 }

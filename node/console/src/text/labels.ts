@@ -45,6 +45,7 @@ const LABELS: Record<string, [Text, Tone?]> = {
   FULL_VERIFIER: ["Verification"],
   TRANSFER_APP_SWITCH: ["Switchover"],
   PRECHECK: ["Precheck"],
+  PREPARED: ["Verify under load"],
   WRITES_STOPPED: ["Stop writes at the source"],
   DRAINED: ["Apply the last changes"],
   VERIFIED: ["Verify at rest"],

@@ -1,14 +1,14 @@
 //! Switchovers.
 
-use oms_actors::{Ends, reverse_missing, sub_step};
-use oms_core::Failure;
+use oms_actors::{Ends, reverse_missing, sub_step, untracked_plan};
+use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, planned_switchover, switchover_missing};
-use oms_plan::deferred;
+use oms_plan::{can_be_prepared, deferred, spec_of};
 use oms_proto::{
     meta::{DecideSwitchover, ProjectRecord, StartSwitchover, WantedWayBack},
     v1::{
-        DecideSwitchoverRequest, Project, StartSwitchoverRequest, StepKind, SwitchStepKind,
-        SwitchoverEstimate, SwitchoverPlan,
+        ChangeVerification, DecideSwitchoverRequest, Project, StartSwitchoverRequest, StepKind,
+        SwitchStepKind, SwitchoverEstimate, SwitchoverPlan,
     },
 };
 
@@ -16,8 +16,12 @@ use super::{Projects, find, public};
 
 /// What a restart of incremental synchronization takes.
 const RESTART_MS: u64 = 1_000;
+/// What it takes to verify the rows that changed last.
+const LAST_KEYS_MS: u64 = 200;
 /// From this feature level on, a switchover raises counters and moves routines.
 const MOVES_PROGRAMS: u32 = 7;
+/// From this one on, it verifies before writes stop.
+const PREPARES: u32 = 7;
 
 impl Projects {
     pub(super) async fn begin_switchover(
@@ -28,7 +32,18 @@ impl Projects {
         let record = find(&state, &request.project)?;
         let project = public(record)?;
         let id = project.id.clone();
+        if request.ask_before_stop && !request.set_read_only {
+            let words = "`ask_before_stop` needs `set_read_only`: without it the switchover asks in any case";
+            return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+        }
+        // Replicated DDL expects the constraints to be missing, and a reverse project stops at the DDL that creates them.
+        let takes_ddl = !spec_of(record).replicates_ddl()
+            && !spec_of(record).follows_columns()
+            && state.way_back(&project).is_none();
         let wanted = StartSwitchover {
+            prepares: state.feature_level() >= PREPARES && !request.verify_at_rest,
+            prepares_constraints: takes_ddl && record.objects.iter().any(can_be_prepared),
+            ask_before_stop: request.ask_before_stop,
             project: id.clone(),
             set_read_only: request.set_read_only,
             max_lag_seconds: request.max_lag_seconds,
@@ -59,7 +74,15 @@ impl Projects {
                         .map(|m| format!("for reverse replication: {m}")),
                 );
             }
-            return Ok(self.planned(record, &project, &wanted, missing).await);
+            let mut untracked = None;
+            if can_begin && wanted.prepares {
+                let ends = Ends::of(&*self.0.wiring, &state, record)?;
+                match untracked_plan(&ends, self.0.metadata.now_ms()).await {
+                    Ok(known) => untracked = Some(known),
+                    Err(failure) => missing.push(failure.text()),
+                }
+            }
+            return Ok(self.planned(record, &project, &wanted, missing, untracked).await);
         }
         self.0
             .metadata
@@ -74,13 +97,14 @@ impl Projects {
         })
     }
 
-    /// What it would do and how long writes would be stopped.
+    /// What it would do and how long writes would be stopped. `untracked` comes with the estimated rows of all tables.
     async fn planned(
         &self,
         record: &ProjectRecord,
         project: &Project,
         wanted: &StartSwitchover,
         missing: Vec<String>,
+        untracked: Option<(ChangeVerification, u64)>,
     ) -> SwitchoverPlan {
         let deferred_objects = deferred(&record.objects) as u64;
         let mut estimates = Vec::new();
@@ -108,23 +132,42 @@ impl Projects {
             .map(|s| s.finished_at_ms.saturating_sub(s.started_at_ms))
             .and_then(|ms| u64::try_from(ms).ok())
             .filter(|ms| *ms > 0);
-        match took {
-            Some(ms) => add(
+        match (took, &untracked) {
+            (_, Some((known, _))) if known.untracked_tables == 0 => add(
+                SwitchStepKind::Verified,
+                LAST_KEYS_MS,
+                "the rows that changed last; the others are verified beforehand".to_owned(),
+            ),
+            (Some(ms), Some((known, rows))) => add(
+                SwitchStepKind::Verified,
+                LAST_KEYS_MS.saturating_add(ms.saturating_mul(known.untracked_rows.max(1)) / (*rows).max(1)),
+                "the share of the last verification for the tables that may be compared completely"
+                    .to_owned(),
+            ),
+            (Some(ms), None) => add(
                 SwitchStepKind::Verified,
                 ms,
                 "what the last verification took".to_owned(),
             ),
-            None => add(
+            (None, _) => add(
                 SwitchStepKind::Verified,
                 0,
                 "not known: the project was never verified".to_owned(),
             ),
         }
-        if deferred_objects > 0 {
+        let prepares = wanted.prepares && wanted.prepares_constraints;
+        let later: Vec<_> = record
+            .objects
+            .iter()
+            .filter(|o| !(prepares && can_be_prepared(o)))
+            .cloned()
+            .collect();
+        let later = deferred(&later);
+        if later > 0 {
             add(
                 SwitchStepKind::Objects,
                 0,
-                format!("not known: {deferred_objects} foreign keys and checks would be created"),
+                format!("not known: {later} foreign keys and checks would be created"),
             );
         }
         if wanted.way_back.as_ref().is_some_and(|w| w.left_out.is_empty()) {
@@ -140,6 +183,7 @@ impl Projects {
             write_stop_ms: estimates.iter().map(|e| e.ms).sum(),
             estimates,
             deferred_objects,
+            change_verification: untracked.map(|(known, _)| known),
         }
     }
 

@@ -12,6 +12,7 @@ use oms_types::{ComponentKind, codes};
 use super::{
     end_own, fails, is_quiet, note,
     order::{activation_waits, has_schema, items_are_complete, objects_are_made, programs_wait},
+    prepared::{VerificationWork, begins_again, constraints_wait, is_following, verification_order},
     present, present_mut, shown, step_mut, under_way, under_way_mut, worker,
 };
 use crate::{
@@ -53,6 +54,13 @@ fn due(record: &ProjectRecord, now: i64) -> Option<Move> {
     use SwitchStepState as S;
     match (step.kind(), step.state()) {
         (_, S::Waiting) => Some(Move::Begin),
+        (K::Prepared, S::Running) if constraints_wait(record, switchover) => {
+            failed_component(record)?.error.clone().map(Move::Fail)
+        }
+        (K::Prepared, S::Running) if begins_again(record, step.attempt) => Some(Move::Begin),
+        // While all is well it does not end, and reports that the sub-step is done.
+        (K::Prepared, S::Running) => verified(worker(record, ComponentKind::FullVerification)?, now)
+            .filter(|next| matches!(next, Move::Fail(_))),
         (K::Drained, S::Running) => {
             let at = settled(record)?;
             is_quiet(switchover, step).then(|| Move::Done(format!("everything up to {at} is applied")))
@@ -113,9 +121,11 @@ fn verified(component: &ComponentRecord, now: i64) -> Option<Move> {
 
 /// What works for the present sub-step and has failed.
 pub(crate) fn failed_component(record: &ProjectRecord) -> Option<&ComponentRecord> {
-    let step = present(under_way(record.public.as_ref()?)?)?;
+    let switchover = under_way(record.public.as_ref()?)?;
+    let step = present(switchover)?;
     let kind = match step.kind() {
-        SwitchStepKind::Verified => ComponentKind::FullVerification,
+        SwitchStepKind::Prepared if constraints_wait(record, switchover) => ComponentKind::SchemaMigration,
+        SwitchStepKind::Prepared | SwitchStepKind::Verified => ComponentKind::FullVerification,
         SwitchStepKind::Objects => ComponentKind::SchemaMigration,
         _ => return None,
     };
@@ -147,13 +157,21 @@ pub(crate) fn next_switch(
         Some(SwitchStepKind::Objects) if has_schema(record) && !objects_are_made(record) => {
             needed.push(ComponentKind::SchemaMigration);
         }
-        _ => {}
+        Some(SwitchStepKind::Prepared) if constraints_wait(record, switchover) => {
+            needed.push(ComponentKind::SchemaMigration);
+        }
+        _ => {
+            let verifies = verification_order(record).is_some_and(|o| o.work != VerificationWork::Conclude);
+            if verifies && switchover.state() == SwitchoverState::Running {
+                needed.push(ComponentKind::FullVerification);
+            }
+        }
     }
     (command, needed)
 }
 
 /// A component that worked for a step works for the switchover next, from the beginning.
-fn renew(record: &mut ProjectRecord, kind: ComponentKind, now: i64) {
+pub(super) fn renew(record: &mut ProjectRecord, kind: ComponentKind, now: i64) {
     for component in record.components.iter_mut().filter(|c| c.kind == kind.as_str()) {
         component.set_state(ComponentState::Stopped);
         component.set_desired(Desired::Stop);
@@ -171,12 +189,16 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
     let Some(switchover) = under_way_mut(record) else {
         return;
     };
+    let stops_by_itself = switchover.set_read_only && !switchover.ask_before_stop;
     let (set_read_only, stop) = (switchover.set_read_only, switchover.stop_position.clone());
+    let prepares_constraints = switchover.prepares_constraints;
     let Some(step) = present_mut(switchover) else {
         return;
     };
     let kind = step.kind();
-    let asks = kind == SwitchStepKind::WritesStopped && !set_read_only;
+    // Who retries has been asked before.
+    let goes_on = stops_by_itself || set_read_only && step.attempt > 0;
+    let asks = kind == SwitchStepKind::WritesStopped && !goes_on;
     step.set_state(if asks {
         SwitchStepState::NeedsUser
     } else {
@@ -193,10 +215,18 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
         SwitchStepKind::Drained if !(record.settle && record.settle_behind == stop) => {
             restart(record, now, true, &stop);
         }
-        SwitchStepKind::Verified => {
+        SwitchStepKind::Prepared | SwitchStepKind::Verified => {
             record.verify_run = record.verify_run.saturating_add(1);
             record.set_verify_scope(VerifyScope::All);
-            renew(record, ComponentKind::FullVerification, now);
+            if kind == SwitchStepKind::Prepared || !is_following(record) {
+                renew(record, ComponentKind::FullVerification, now);
+            }
+            if kind == SwitchStepKind::Prepared
+                && prepares_constraints
+                && (first || !objects_are_made(record))
+            {
+                renew(record, ComponentKind::SchemaMigration, now);
+            }
         }
         SwitchStepKind::Objects => {
             let failed = worker(record, ComponentKind::SchemaMigration)

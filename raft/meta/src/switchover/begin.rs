@@ -109,6 +109,9 @@ pub fn planned_switchover(wanted: &StartSwitchover) -> Switchover {
         ..Default::default()
     };
     let mut steps = ORDER.map(waiting).to_vec();
+    if wanted.prepares {
+        steps.insert(1, waiting(SwitchStepKind::Prepared));
+    }
     if let Some(way_back) = &wanted.way_back {
         let mut step = waiting(SwitchStepKind::WayBack);
         if !way_back.left_out.is_empty() {
@@ -123,6 +126,8 @@ pub fn planned_switchover(wanted: &StartSwitchover) -> Switchover {
         set_read_only: wanted.set_read_only,
         moves_programs: wanted.moves_programs,
         move_accounts: wanted.move_accounts,
+        ask_before_stop: wanted.ask_before_stop,
+        prepares_constraints: wanted.prepares && wanted.prepares_constraints,
         max_lag_seconds: match wanted.max_lag_seconds {
             0 => DEFAULT_MAX_LAG_SECONDS,
             n => n,

@@ -81,6 +81,8 @@ fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> Outco
         return refuse(codes::api::INVALID_ARGUMENT, "only writes-stopped is confirmed");
     }
     use SwitchStepState as S;
+    let was_asked =
+        switchover.set_read_only && present(switchover).is_some_and(|s| s.state() == S::NeedsUser);
     match present_mut(switchover) {
         Some(step) if step.kind() == kind && matches!(step.state(), S::NeedsUser | S::Failed) => {
             step.set_state(S::Running);
@@ -94,6 +96,14 @@ fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> Outco
             ));
         }
         None => return wrong("all sub-steps are over"),
+    }
+    if was_asked {
+        note(
+            switchover,
+            now,
+            "the user confirmed that the source is to be set read-only",
+        );
+        return Ok(0);
     }
     // Whoever confirms has stopped the writers in another way.
     switchover.set_read_only = false;
@@ -205,6 +215,9 @@ fn skip(record: &mut ProjectRecord, now: i64, request: &DecideSwitchoverRequest)
     }
     if kind == SwitchStepKind::WritesStopped {
         switchover.writes_stopped_at_ms = now;
+    }
+    if kind == SwitchStepKind::Prepared {
+        switchover.change_verification = None;
     }
     if !unchecked {
         end_workers(record);

@@ -4,6 +4,7 @@ mod advance;
 mod begin;
 mod decide;
 mod order;
+mod prepared;
 mod report;
 
 use oms_proto::{
@@ -17,6 +18,7 @@ use oms_types::ComponentKind;
 
 pub use begin::{DEFAULT_MAX_LAG_SECONDS, planned_switchover, switchover_missing};
 pub use order::{SwitchoverOrder, SwitchoverWork, switchover_order};
+pub use prepared::{VerificationOrder, VerificationWork, prepares_constraints, verification_order};
 pub use report::MAX_PROGRAM_ITEMS;
 
 pub(crate) use advance::{failed_component, next_switch};
@@ -31,7 +33,7 @@ const MAX_TEXT: usize = 500;
 /// Sub-steps that may be skipped in one switchover.
 const MAX_SKIPS: usize = 50;
 
-/// The sub-steps in their order, but the way back, which is the last and not part of all.
+/// The sub-steps that every switchover has, in their order.
 const ORDER: [SwitchStepKind; 6] = [
     SwitchStepKind::Precheck,
     SwitchStepKind::WritesStopped,
@@ -148,9 +150,16 @@ fn fails(step: &mut SwitchStep, error: ErrorInfo) {
     step.error = Some(error);
 }
 
-/// Whether a switchover of the project may still read the source's log from its stop position.
+/// Whether a switchover of the project may still read the source's log from its stop position. Until writes are to stop it may
+/// take hours, and whatever a record says is applied lies before a stop position that is read later.
 pub fn reads_from_stop(record: &ProjectRecord) -> bool {
-    record.public.as_ref().and_then(under_way).is_some()
+    let before_stop = |step: &SwitchStep| match step.kind() {
+        SwitchStepKind::Prepared => true,
+        SwitchStepKind::WritesStopped => step.state() == SwitchStepState::NeedsUser,
+        _ => false,
+    };
+    let switchover = record.public.as_ref().and_then(under_way);
+    switchover.is_some_and(|s| !present(s).is_some_and(before_stop))
 }
 
 /// A Store that was removed during a switchover has left its replication slot for the last look at the log. Removing it once

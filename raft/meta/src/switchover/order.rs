@@ -77,7 +77,7 @@ pub fn switchover_order(record: &ProjectRecord) -> Option<SwitchoverOrder> {
         })
     };
     let work = match step.kind() {
-        SwitchStepKind::Unspecified | SwitchStepKind::Verified => None,
+        SwitchStepKind::Unspecified | SwitchStepKind::Prepared | SwitchStepKind::Verified => None,
         SwitchStepKind::Precheck => runs.then_some(SwitchoverWork::Precheck),
         SwitchStepKind::WritesStopped => runs.then_some(SwitchoverWork::StopWrites {
             set_read_only: switchover.set_read_only,

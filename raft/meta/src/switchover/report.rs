@@ -7,8 +7,12 @@ use oms_proto::{
 use oms_types::{ComponentKind, codes};
 
 use super::{
-    MAX_TEXT, advance::note_end, decide::canceled, end_workers, fails, note, present, present_mut, shown,
-    step_mut, under_way_mut,
+    MAX_TEXT,
+    advance::{note_end, renew},
+    decide::canceled,
+    end_workers, fails, note,
+    prepared::verifies_changes,
+    present, present_mut, shown, step_mut, under_way_mut,
 };
 use crate::{
     changes::restart,
@@ -23,7 +27,11 @@ pub const MAX_PROGRAM_ITEMS: usize = 5_000;
 
 impl MetaState {
     pub(crate) fn report_switchover(&mut self, now: i64, c: &ReportSwitchover) -> Outcome {
-        let record = self.owned(&c.project, ComponentKind::Switchover, c.epoch)?;
+        let reporter = match c.outcome {
+            Some(Said::ChangeVerification(_) | Said::Prepared(_)) => ComponentKind::FullVerification,
+            _ => ComponentKind::Switchover,
+        };
+        let record = self.owned(&c.project, reporter, c.epoch)?;
         let Some(switchover) = under_way_mut(record).filter(|s| s.number == c.number) else {
             return refuse(codes::api::CONFLICT, "this switchover is over");
         };
@@ -36,6 +44,13 @@ impl MetaState {
             }
             note(switchover, now, format!("undone: {words}"));
             canceled(record, now);
+            return bump(record, now);
+        }
+        if let Said::ChangeVerification(known) = said {
+            if !verifies_changes(switchover) {
+                return refuse(codes::api::CONFLICT, "all rows are compared at rest");
+            }
+            switchover.change_verification = Some(known.clone());
             return bump(record, now);
         }
         let is_present = switchover.state() == SwitchoverState::Running
@@ -76,7 +91,8 @@ impl MetaState {
                 }
                 over(switchover, now, kind, words);
             }
-            (Said::Done(words), kind @ SwitchStepKind::WayBack) => over(switchover, now, kind, words),
+            (Said::Done(words), kind @ SwitchStepKind::WayBack)
+            | (Said::Prepared(words), kind @ SwitchStepKind::Prepared) => over(switchover, now, kind, words),
             (Said::Before(before), SwitchStepKind::WritesStopped) => {
                 // The first is how it really was.
                 if switchover.source_writes.is_none() {
@@ -185,7 +201,10 @@ fn back(record: &mut ProjectRecord, now: i64, error: &ErrorInfo) {
     switchover.drained_position.clear();
     for step in &mut switchover.steps {
         // The way back may have been left out from the start.
-        if matches!(step.kind(), SwitchStepKind::Precheck | SwitchStepKind::WayBack) {
+        if matches!(
+            step.kind(),
+            SwitchStepKind::Precheck | SwitchStepKind::Prepared | SwitchStepKind::WayBack
+        ) {
             continue;
         }
         step.finished_at_ms = 0;
@@ -199,7 +218,12 @@ fn back(record: &mut ProjectRecord, now: i64, error: &ErrorInfo) {
             step.set_state(SwitchStepState::Waiting);
         }
     }
+    let follows = verifies_changes(switchover);
     end_workers(record);
+    if follows {
+        // It may have ended; it goes on from its checkpoint.
+        renew(record, ComponentKind::FullVerification, now);
+    }
     if record.settle {
         restart(record, now, false, "");
     }

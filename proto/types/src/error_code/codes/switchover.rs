@@ -35,4 +35,9 @@ area! {
         "The rows of an XA transaction move when it commits. One that commits after synchronization has ended never arrives.",
         "Commit them or roll them back at the source (`XA RECOVER` lists them), then `omsnode project switchover retry`. If they change \
          no table of the project, skip `forward-stopped` by name.";
+    CHANGES_NOT_TRACKED = "OMS-SWITCH-0009", StopAndAsk, "the changes during the verification could not be tracked",
+        "A switchover verifies all rows before writes stop, and reads the logs of both ends to know which rows change afterwards. One \
+         of them could not be read on, also when the verification was begun again.",
+        "Remove the cause in the message and `omsnode project switchover retry`. Or cancel, and start with `--verify-at-rest`: all rows \
+         are then compared while writes are stopped.";
 }

@@ -19,6 +19,7 @@ import { Card, Figures } from "../../../ui/Layout";
 import { Badge, Status } from "../../../ui/Status";
 import { Table } from "../../../ui/Table";
 import { expectedMs } from "./expected";
+import { Untracked } from "./Untracked";
 
 function writeStopMs(switchover: Switchover, nowMs: bigint): bigint | undefined {
   if (switchover.state === SwitchoverState.DONE) return switchover.writeStopMs;
@@ -94,7 +95,7 @@ export function Checklist({
                     {state === SwitchStepState.NEEDS_USER && step === SwitchStepKind.WRITES_STOPPED && (
                       <Action
                         primary
-                        label={t("Writes have stopped")}
+                        label={switchover.setReadOnly ? t("Set the source read-only") : t("Writes have stopped")}
                         confirm={name}
                         run={() => decide(SwitchoverDecision.CONFIRM, { step })}
                       >
@@ -126,6 +127,7 @@ export function Checklist({
             ],
           ]}
         />
+        {isUnderWay && <Untracked known={switchover.changeVerification} />}
       </Card>
       {switchover.items.length > 0 && (
         <Card

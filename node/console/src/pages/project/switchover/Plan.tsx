@@ -12,13 +12,17 @@ import { Card, Figures } from "../../../ui/Layout";
 import { Loaded } from "../../../ui/Loaded";
 import { Table } from "../../../ui/Table";
 import { rememberExpected } from "./expected";
+import { Untracked } from "./Untracked";
 
 /** The options of a switchover and its dry run. */
 export function Plan({ project }: { project: Project }): ReactNode {
   const [setReadOnly, setSetReadOnly] = useState(false);
   const [isReversed, setReversed] = useState(true);
   const [moveAccounts, setMoveAccounts] = useState(false);
-  const request = { project: project.id, setReadOnly, moveAccounts };
+  const [verifyAtRest, setVerifyAtRest] = useState(false);
+  const [asks, setAsks] = useState(false);
+  const askBeforeStop = setReadOnly && asks;
+  const request = { project: project.id, setReadOnly, askBeforeStop, moveAccounts, verifyAtRest };
   const states = project.steps.map((step) => step.state);
   const plan = useQuery({
     queryKey: ["switchover", request, isReversed, project.state, states],
@@ -45,6 +49,14 @@ export function Plan({ project }: { project: Project }): ReactNode {
         checked={setReadOnly}
         onChange={() => setSetReadOnly(!setReadOnly)}
       />
+      {setReadOnly && (
+        <Check label={t("Ask me before the source is set read-only")} checked={asks} onChange={() => setAsks(!asks)} />
+      )}
+      <Check
+        label={t("Compare all rows while writes are stopped, instead of beforehand")}
+        checked={verifyAtRest}
+        onChange={() => setVerifyAtRest(!verifyAtRest)}
+      />
       <Check
         label={t("Synchronize changes back to the source afterwards")}
         checked={isReversed}
@@ -56,7 +68,7 @@ export function Plan({ project }: { project: Project }): ReactNode {
         onChange={() => setMoveAccounts(!moveAccounts)}
       />
       <Loaded from={plan}>
-        {({ missing, estimates, writeStopMs, deferredObjects, switchover }) => (
+        {({ missing, estimates, writeStopMs, deferredObjects, switchover, changeVerification }) => (
           <>
             {missing.map((line) => (
               <p key={line} className="notice warn lines">
@@ -79,6 +91,7 @@ export function Plan({ project }: { project: Project }): ReactNode {
                 [t("Duration"), (part) => duration(part.ms), "number"],
               ]}
             />
+            <Untracked known={changeVerification} />
             <ul>
               {switchover?.items.map((item) => (
                 <li key={item.name}>
@@ -94,7 +107,7 @@ export function Plan({ project }: { project: Project }): ReactNode {
                 run={(value) => begin(value("reason"), writeStopMs)}
               >
                 <p>
-                  {setReadOnly
+                  {setReadOnly && !asks
                     ? t("The source becomes read-only, and the switchover runs to its end without asking again.")
                     : t("You will be asked to stop the writes at the source. Until then you can cancel.")}
                 </p>

@@ -1,0 +1,153 @@
+//! The logs from which a switchover learns which rows change after they were verified.
+
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
+
+use oms_connector::SourceOptions;
+use oms_core::{
+    Failure, META_DATABASE, PrecheckPlan, PrecheckStatus, PrecheckSteps, TableName, TablePair, codes,
+};
+use oms_plan::{
+    captured_tables, mappings, merged, options::incremental::applies_partial_rows, server_charsets,
+    server_id, spec_of, transformed, transforms,
+};
+use oms_proto::{
+    meta::ProjectRecord,
+    v1::{ChangeVerification, UntrackedTable},
+};
+use oms_verify::{ChangeLogs, TableTraits, untracked_beforehand};
+
+use super::Ends;
+use crate::load_pairs_each;
+
+/// Tables that are named.
+const NAMED: usize = 50;
+/// The prechecks that tell whether a log holds all changes, and may be read.
+const OF_LOG: [&str; 2] = ["DB_INCR_LOG", "DB_ACCOUNT_INCR_READ_PRIVILEGE"];
+
+/// The logs of both ends. Unlike the project, their readers leave out nobody's writes.
+pub(super) async fn change_logs(ends: &Ends) -> Result<ChangeLogs, Failure> {
+    let (record, reader) = (&ends.scope.record, ends.verification());
+    let source = ends.source.as_source()?.source(SourceOptions {
+        reader_id: server_id(&reader.to_string()),
+        project: Some(reader.project().clone()),
+        tables: captured_tables(record),
+        partial_rows: applies_partial_rows(&spec_of(record)),
+        ..SourceOptions::default()
+    })?;
+    let (destination, _, folds_names) = ends.destination_log(&reader).await?;
+    Ok(ChangeLogs {
+        source: transformed(source, record).0,
+        destination,
+        polled: [&ends.source, &ends.destination].map(|end| end.capabilities().net_changes),
+        folds_names,
+        traits: traits(record),
+    })
+}
+
+fn traits(record: &ProjectRecord) -> BTreeMap<TableName, TableTraits> {
+    let mut all: BTreeMap<TableName, TableTraits> = BTreeMap::new();
+    for (table, shape) in transforms(&spec_of(record), &record.selection) {
+        let traits = all.entry(table).or_default();
+        (traits.filtered, traits.leaves_out_changes) = (!shape.is_plain(), !shape.changes.is_all());
+    }
+    for (first, members) in merged(record).iter() {
+        let leaves_out = members
+            .iter()
+            .any(|m| all.get(m).is_some_and(|t| t.leaves_out_changes));
+        let traits = all.entry(first.clone()).or_default();
+        (traits.members, traits.leaves_out_changes) = (members.to_vec(), leaves_out);
+    }
+    all
+}
+
+/// Why the logs would not tell all changes; `None`: they do.
+pub(super) async fn unusable(ends: &Ends, now_ms: i64) -> Result<Option<String>, Failure> {
+    if let Some(why) = ends.source.as_source()?.single_reader().await? {
+        return Ok(Some(why));
+    }
+    let kind = ends.destination.capabilities();
+    if kind.needs_slot {
+        return Ok(Some(format!(
+            "{} keeps no changes for the project to read",
+            kind.product
+        )));
+    }
+    let (_, tables, _) = ends.destination_log(&ends.verification()).await?;
+    let plan = PrecheckPlan {
+        tables: tables.into_iter().map(|table| (table.clone(), table)).collect(),
+        views: Vec::new(),
+        steps: PrecheckSteps {
+            schema: false,
+            full: false,
+            incr: true,
+            follows_ddl: false,
+        },
+        meta_database: META_DATABASE.to_owned(),
+        now_us: now_ms.saturating_mul(1_000),
+        merges: false,
+        locks_keyless_tables: false,
+        needs_old_rows: Vec::new(),
+        seen: Arc::new(Ok),
+    };
+    let items = ends.destination.as_source()?.precheck(&plan).await;
+    let of_log: Vec<_> = items.iter().filter(|item| OF_LOG.contains(&item.key)).collect();
+    let fails =
+        |status: PrecheckStatus| matches!(status, PrecheckStatus::Failed | PrecheckStatus::NotChecked);
+    // Keys are in every row image.
+    let failed = of_log
+        .iter()
+        .find(|item| fails(item.status) && item.code != Some(codes::src::ROW_IMAGE));
+    let why = match failed {
+        Some(item) => item.message.as_str(),
+        None if of_log.is_empty() => "its prechecks could not be run",
+        None => return Ok(None),
+    };
+    Ok(Some(format!(
+        "the destination's log would not show the writes of others; as a source: {why}"
+    )))
+}
+
+/// Tables with their estimated rows and a reason, as the API shows them.
+pub(super) fn shown(mut tables: Vec<(TableName, u64, String)>) -> ChangeVerification {
+    tables.sort_by_key(|(_, rows, _)| Reverse(*rows));
+    let named = |(table, estimated_rows, reason): &(TableName, u64, String)| UntrackedTable {
+        table: table.to_string(),
+        reason: reason.clone(),
+        estimated_rows: *estimated_rows,
+    };
+    ChangeVerification {
+        untracked: tables.iter().take(NAMED).map(named).collect(),
+        untracked_tables: tables.len() as u64,
+        untracked_rows: tables.iter().map(|(_, rows, _)| rows).sum(),
+        differing_rows: 0,
+    }
+}
+
+/// All tables, for one reason.
+pub(super) fn all_untracked(tables: &[TablePair], why: &str) -> ChangeVerification {
+    let listed = tables
+        .iter()
+        .map(|p| (p.source.name.clone(), p.source.estimated_rows, why.to_owned()));
+    shown(listed.collect())
+}
+
+/// The tables that a switchover would compare completely while writes are stopped, and the estimated rows of all tables.
+pub async fn untracked_plan(ends: &Ends, now_ms: i64) -> Result<(ChangeVerification, u64), Failure> {
+    let (source, sink) = (ends.reads()?, ends.destination.sink()?);
+    let pairs = load_pairs_each(&*source, &*sink, &mappings(&ends.scope.record)).await?;
+    let pairs: Vec<TablePair> = pairs.into_iter().filter_map(|(_, pair)| pair.ok()).collect();
+    let rows = pairs.iter().map(|pair| pair.source.estimated_rows).sum();
+    if let Some(why) = unusable(ends, now_ms).await? {
+        return Ok((all_untracked(&pairs, &why), rows));
+    }
+    let (traits, logs_cascades) = (traits(&ends.scope.record), source.logs_cascades().await?);
+    Ok((
+        shown(untracked_beforehand(
+            &pairs,
+            &traits,
+            logs_cascades,
+            &server_charsets(),
+        )),
+        rows,
+    ))
+}

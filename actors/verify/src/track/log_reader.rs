@@ -1,0 +1,289 @@
+//! Reading the log of one side for the keys that it changes.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use oms_core::{
+    Capture, DecodeProgress, Failure, LogDecoder, LogEvent, LoggedDdl, Position, Row, RowBuilder, RowChange,
+    Source, TableMap, TableName, TableSchema, Value,
+};
+
+use super::{
+    TableTraits, Untracked,
+    changed_keys::{Changed, ChangedKeys},
+    table::Cascades,
+};
+use crate::{Side, compare::TableRule};
+
+/// Bytes of a record's rows that are decoded together.
+const PART: usize = 1 << 20;
+
+/// A table as the decoder numbers it.
+struct Decoded {
+    /// Its place among the tracked tables.
+    place: usize,
+    schema: Arc<TableSchema>,
+    /// The names by which DDL can mean it.
+    names: Vec<TableName>,
+}
+
+/// A connection to the log.
+struct Open {
+    capture: Box<dyn Capture>,
+    decoder: Box<dyn LogDecoder>,
+}
+
+/// The log of one side, and how far it was read.
+pub(super) struct LogReader {
+    side: Side,
+    log: Arc<dyn Source>,
+    /// Its changes are found by comparing snapshots, which begins with each connection.
+    polled: bool,
+    tables: Vec<Decoded>,
+    pub(super) cascades: Cascades,
+    /// The keys of all transactions up to here are noted.
+    pub(super) position: Position,
+    open: Option<Open>,
+}
+
+impl LogReader {
+    /// A reader for these tables, by their places and the names that the log has for them.
+    pub(super) async fn new(
+        side: Side,
+        (log, polled): (Arc<dyn Source>, bool),
+        tables: Vec<(usize, TableName)>,
+        traits: &BTreeMap<TableName, TableTraits>,
+        position: Position,
+    ) -> Result<Self, Failure> {
+        let (places, names): (Vec<usize>, Vec<TableName>) = tables.into_iter().unzip();
+        let schemas = log.load_tables(&names).await?.into_iter().map(Arc::new);
+        let tables: Vec<(usize, Arc<TableSchema>)> = places.into_iter().zip(schemas).collect();
+        let cascades = match log.logs_cascades().await? {
+            true => Cascades::default(),
+            false => Cascades::of(&tables, traits),
+        };
+        let decoded = |(place, schema): (usize, Arc<TableSchema>)| {
+            let mut names = traits
+                .get(&schema.name)
+                .map(|t| t.members.clone())
+                .unwrap_or_default();
+            names.push(schema.name.clone());
+            Decoded { place, schema, names }
+        };
+        Ok(Self {
+            side,
+            log,
+            polled,
+            tables: tables.into_iter().map(decoded).collect(),
+            cascades,
+            position,
+            open: None,
+        })
+    }
+
+    /// The places of the tables that the log defines otherwise than they are compared.
+    pub(super) fn redefined(&self, rules: &[Option<TableRule>]) -> Vec<usize> {
+        let differs = |table: &&Decoded| {
+            let compared = rules
+                .get(table.place)
+                .and_then(Option::as_ref)
+                .map(|rule| match self.side {
+                    Side::Source => &rule.pair.source,
+                    Side::Destination => &rule.pair.destination,
+                });
+            compared.is_none_or(|schema| schema.columns != table.schema.columns)
+        };
+        self.tables
+            .iter()
+            .filter(differs)
+            .map(|table| table.place)
+            .collect()
+    }
+
+    /// Connects, where that does not read anything yet.
+    pub(super) async fn connect(&mut self) -> Result<(), Failure> {
+        if self.open.is_none() && !self.polled {
+            self.open = Some(self.opened().await?);
+        }
+        Ok(())
+    }
+
+    async fn opened(&mut self) -> Result<Open, Failure> {
+        let map = TableMap::new(self.tables.iter().map(|t| t.schema.clone()).collect());
+        Ok(Open {
+            decoder: self.log.decoder(Arc::new(map), &self.position)?,
+            capture: self.log.open_capture(&self.position).await?,
+        })
+    }
+
+    /// Notes the keys of all that was committed before the call. Cancel safe.
+    pub(super) async fn read(
+        &mut self,
+        rules: &[Option<TableRule>],
+        keys: &mut ChangedKeys,
+        round: u64,
+    ) -> Result<(), Failure> {
+        let end = self.log.current_position().await?;
+        // A connection of its own, which ends with this call: a polled source would pause before its next cycle.
+        let mut cycle = None;
+        let mut events = Vec::new();
+        while !self.tables.is_empty() && self.position.partial_cmp(&end).is_none_or(|order| order.is_lt()) {
+            self.connect().await?;
+            if self.polled && cycle.is_none() {
+                cycle = Some(self.opened().await?);
+            }
+            let Some(open) = cycle.as_mut().or(self.open.as_mut()) else {
+                break;
+            };
+            let record = open.capture.next().await?;
+            let ddl = loop {
+                let progress = open.decoder.decode_part(&record, &mut events, PART)?;
+                let mut ddl = None;
+                for event in events.drain(..) {
+                    match event {
+                        LogEvent::Row(change) => {
+                            let table = self.tables.get(change.table as usize);
+                            if let Some(table) = table {
+                                note_cascades(&self.cascades, table.place, &change, keys);
+                                let rule = rules.get(table.place).and_then(Option::as_ref);
+                                note_keys(self.side, table, rule, &change, keys, round);
+                            }
+                        }
+                        LogEvent::Ddl(statement) => ddl = ddl.or(Some(statement)),
+                        _ => {}
+                    }
+                }
+                if ddl.is_some() || progress == DecodeProgress::Done {
+                    break ddl;
+                }
+            };
+            if let Some(ddl) = ddl {
+                // Its transaction is read again by a decoder that does not know these tables.
+                (cycle, self.open) = (None, None);
+                self.give_up(&ddl, keys);
+            } else if let Some(position) = record.position {
+                open.capture.confirm(&position);
+                self.position = position;
+            }
+        }
+        Ok(())
+    }
+
+    /// Stops decoding the tables that a statement may be about: those that it names, or all if it names none.
+    fn give_up(&mut self, ddl: &LoggedDdl, keys: &mut ChangedKeys) {
+        let text = ddl.statement.to_lowercase();
+        let is_named = |table: &Decoded| {
+            let named =
+                |name: &TableName| ddl.context.truncated.contains(name) || may_name(&text, &name.table);
+            table.names.iter().any(named)
+        };
+        let drops_database = ["database", "schema"].iter().any(|word| may_name(&text, word));
+        let all = !ddl.context.exact || drops_database || !self.tables.iter().any(is_named);
+        self.tables.retain(|table| {
+            let lost = all || is_named(table);
+            if lost {
+                keys.untrack(table.place, &Untracked::Ddl);
+            }
+            !lost
+        });
+    }
+}
+
+/// Whether a statement in lower case may hold the identifier. One with quotes in it is written otherwise, and always may.
+fn may_name(text: &str, name: &str) -> bool {
+    let name = name.to_lowercase();
+    // A digit before it may be the version of a comment, as in `/*!50100t`.
+    let goes_on = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let stands_alone = |at: usize| {
+        let before = text.get(..at).and_then(|t| t.chars().next_back());
+        let after = text.get(at + name.len()..).and_then(|t| t.chars().next());
+        !before.is_some_and(|c| goes_on(c) && !c.is_ascii_digit()) && !after.is_some_and(goes_on)
+    };
+    name.contains(['`', '"']) || text.match_indices(&name).any(|(at, _)| stands_alone(at))
+}
+
+fn note_cascades(cascades: &Cascades, parent: usize, change: &RowChange, keys: &mut ChangedKeys) {
+    let Some(before) = change.before.as_ref().filter(|_| change.cascades) else {
+        return;
+    };
+    for child in cascades.children(parent) {
+        let acts = change.after.as_ref().map_or(child.on_delete, |after| {
+            let changed =
+                |c: &usize| !matches!(after.get(*c), Value::Absent) && before.cell(*c) != after.cell(*c);
+            child.on_update_of.iter().any(changed)
+        });
+        if acts {
+            keys.untrack(child.table, &Untracked::Cascade);
+        }
+    }
+}
+
+fn note_keys(
+    side: Side,
+    table: &Decoded,
+    rule: Option<&TableRule>,
+    change: &RowChange,
+    keys: &mut ChangedKeys,
+    round: u64,
+) {
+    if !keys.is_tracked(table.place) {
+        return;
+    }
+    let Some((rule, key_rule)) = rule.and_then(|r| Some((r, r.key.as_ref()?))) else {
+        return keys.untrack(table.place, &Untracked::NoKey);
+    };
+    let columns = || key_rule.columns.iter().map(|c| c.index(side));
+    // An after image may leave out what did not change.
+    let key_of = |row: &Row| {
+        let mut key = RowBuilder::new();
+        key.begin(u16::try_from(key_rule.columns.len()).ok()?);
+        for column in columns() {
+            let has = |row: &&Row| !matches!(row.get(column), Value::Absent);
+            key.push_cell(
+                [Some(row), change.before.as_ref()]
+                    .into_iter()
+                    .flatten()
+                    .find(has)?
+                    .cell(column),
+            );
+        }
+        key.finish().ok()
+    };
+    for row in [&change.before, &change.after].into_iter().flatten() {
+        let key = key_of(row).filter(|key| !key.iter().any(|value| value.is_null()));
+        let Some(key) = key else {
+            return keys.untrack(table.place, &Untracked::KeyNotLogged);
+        };
+        let identity = key_rule.identity(side, &key, rule.charsets.as_ref());
+        keys.note(
+            table.place,
+            identity,
+            Changed {
+                side,
+                key,
+                round,
+                misses: 0,
+            },
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::may_name;
+
+    #[test]
+    fn a_statement_names_whole_identifiers() {
+        for text in [
+            "alter table t add c int",
+            "truncate `shop`.`t`",
+            "drop table a,t",
+            "truncate /*!50100t*/",
+        ] {
+            assert!(may_name(text, "T"), "{text}");
+        }
+        for text in ["alter table t2 add c int", "alter table cat add c int"] {
+            assert!(!may_name(text, "t"), "{text}");
+        }
+        assert!(may_name("truncate `a``b`", "a`b"));
+    }
+}

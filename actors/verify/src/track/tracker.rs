@@ -1,0 +1,542 @@
+//! Rounds of reading both logs and comparing what they changed.
+
+use std::{
+    collections::{BTreeMap, HashMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use oms_core::{Failure, Position, Source, TableName, TablePair};
+use tokio::time::Instant;
+
+use super::{
+    TableTraits, Untracked,
+    changed_keys::{Changed, ChangedKeys, TableKeys},
+    checkpoint::{Checkpoint, Defined, Entry, Store},
+    compare::compare,
+    log_reader::LogReader,
+    table::rule_of,
+};
+use crate::{
+    DifferenceKey, Pacing, Side, Verification, VerifyError,
+    compare::TableRule,
+    scan::{Fetch, Pace, Readers},
+};
+
+/// Rounds whose positions are remembered while incremental synchronization has not reached them.
+const MOST_MARKS: usize = 1_024;
+/// Keys in a checkpoint.
+const MOST_SAVED: usize = 10_000;
+/// Rows that may differ before their tables are given up.
+const MOST_DIFFERING: usize = MOST_SAVED / 2;
+/// How often a checkpoint is saved when nothing changes.
+const SAVE_EVERY: Duration = Duration::from_secs(10);
+
+/// The logs of both sides. They must give every change of the tables, whoever made it.
+#[derive(Clone, Debug)]
+pub struct ChangeLogs {
+    /// The source, as the project sees it.
+    pub source: Arc<dyn Source>,
+    /// The destination, as a source.
+    pub destination: Arc<dyn Source>,
+    /// Whether source and destination find changes by comparing snapshots.
+    pub polled: [bool; 2],
+    /// The destination's log has names in lower case.
+    pub folds_names: bool,
+    /// Of the tables that do not move as they are, by their names at the source.
+    pub traits: BTreeMap<TableName, TableTraits>,
+}
+
+/// How far both logs were read in a round.
+#[derive(Clone)]
+struct Mark {
+    round: u64,
+    positions: [Position; 2],
+}
+
+/// Keeps a verification true while both sides are written.
+///
+/// From its beginning on it notes every key that either log changes, and forgets it when the rows are found equal afterwards. So
+/// a table that a later verification finds equal can differ only in the keys that are left, unless it is [`Untracked`].
+///
+/// All calls are cancel safe. After an error the tracker must be dropped; the next one goes on from its checkpoint. A log that
+/// cannot be read on is no error: all tables are untracked then.
+pub struct ChangeTracker {
+    plan: Verification,
+    store: Store,
+    first_run: u32,
+    defined: Vec<Defined>,
+    /// By place; `None` of tables that are defined otherwise now.
+    rules: Vec<Option<TableRule>>,
+    keys: ChangedKeys,
+    /// Of source and destination; none when a log could not be read on.
+    logs: Vec<LogReader>,
+    lost: Option<String>,
+    readers: Option<Readers>,
+    round: u64,
+    marks: VecDeque<Mark>,
+    /// The last mark whose keys were all compared.
+    compared: Option<Mark>,
+    saved: (u64, Instant),
+    /// The round up to which a checkpoint is waited for.
+    awaited: u64,
+}
+
+fn defined(rule: &TableRule) -> Defined {
+    Defined {
+        source: rule.pair.source.name.clone(),
+        destination: rule.pair.destination.name.clone(),
+        fingerprint: rule.fingerprint(),
+    }
+}
+
+fn store(plan: &Verification, number: u32) -> Store {
+    Store {
+        reader: plan.results.records.clone(),
+        writer: plan.recorder.clone(),
+        number,
+    }
+}
+
+impl ChangeTracker {
+    /// Begins to track the plan's tables at the ends of both logs. The plan's run must not have begun. `number` tells this tracking
+    /// from earlier ones, which are forgotten.
+    pub async fn begin(plan: &Verification, logs: &ChangeLogs, number: u32) -> Result<Self, Failure> {
+        let rules = plan.tables.iter().filter_map(|pair| rule_of(plan, pair));
+        let tables: Vec<Defined> = rules.map(|rule| defined(&rule)).collect();
+        store(plan, number).begin(&tables).await?;
+        let ends = futures::try_join!(logs.source.start_position(), logs.destination.start_position());
+        let (positions, failure) = match ends {
+            Ok((source, destination)) => (Some([source, destination]), None),
+            Err(failure) => (None, Some(failure)),
+        };
+        let checkpoint = Checkpoint {
+            first_run: plan.run,
+            positions,
+            entries: Vec::new(),
+        };
+        let mut tracker = Self::open(plan, logs, number, tables, checkpoint, failure).await?;
+        tracker.save().await?;
+        Ok(tracker)
+    }
+
+    /// Goes on where an earlier owner ended; `None`: tracking has not begun under this number.
+    pub async fn resume(
+        plan: &Verification,
+        logs: &ChangeLogs,
+        number: u32,
+    ) -> Result<Option<Self>, Failure> {
+        let Some((tables, checkpoint)) = store(plan, number).load().await? else {
+            return Ok(None);
+        };
+        Self::open(plan, logs, number, tables, checkpoint, None)
+            .await
+            .map(Some)
+    }
+
+    async fn open(
+        plan: &Verification,
+        logs: &ChangeLogs,
+        number: u32,
+        tables: Vec<Defined>,
+        checkpoint: Checkpoint,
+        failure: Option<Failure>,
+    ) -> Result<Self, Failure> {
+        let pairs: HashMap<&TableName, &TablePair> =
+            plan.tables.iter().map(|p| (&p.source.name, p)).collect();
+        let rule =
+            |table: &Defined| rule_of(plan, pairs.get(&table.source)?).filter(|r| defined(r) == *table);
+        let mut tracker = Self {
+            plan: plan.clone(),
+            store: store(plan, number),
+            first_run: checkpoint.first_run,
+            rules: tables.iter().map(rule).collect(),
+            keys: ChangedKeys::new(tables.len()),
+            defined: tables,
+            logs: Vec::new(),
+            lost: None,
+            readers: None,
+            round: 0,
+            marks: VecDeque::new(),
+            compared: checkpoint
+                .positions
+                .clone()
+                .map(|positions| Mark { round: 0, positions }),
+            saved: (0, Instant::now()),
+            awaited: 0,
+        };
+        for entry in checkpoint.entries {
+            match entry {
+                Entry::Untracked(place, why) => tracker.keys.untrack(place, &why),
+                Entry::Key(place, key) => tracker.note(place, key),
+            }
+        }
+        for (place, (table, rule)) in tracker.defined.iter().zip(&tracker.rules).enumerate() {
+            if rule.is_none() {
+                tracker.keys.untrack(place, &Untracked::Ddl);
+            } else if logs
+                .traits
+                .get(&table.source)
+                .is_some_and(|t| t.leaves_out_changes)
+            {
+                tracker.keys.untrack(place, &Untracked::ChangesLeftOut);
+            }
+        }
+        match (checkpoint.positions, failure) {
+            (_, Some(failure)) => tracker.lose(failure).await?,
+            (None, None) => tracker.untrack_all("a log could not be read on".to_owned()),
+            (Some(positions), None) => {
+                if let Err(failure) = tracker.open_logs(logs, positions).await {
+                    tracker.lose(failure).await?;
+                }
+            }
+        }
+        Ok(tracker)
+    }
+
+    async fn open_logs(
+        &mut self,
+        logs: &ChangeLogs,
+        [at_source, at_destination]: [Position; 2],
+    ) -> Result<(), Failure> {
+        let redefined: Vec<bool> = self
+            .keys
+            .iter()
+            .map(|(_, t)| t.untracked == Some(Untracked::Ddl))
+            .collect();
+        let named = |name: &dyn Fn(&Defined) -> TableName| {
+            let tables = self.defined.iter().zip(&redefined).enumerate();
+            let kept = tables.filter(|(_, (_, redefined))| !**redefined);
+            kept.map(|(place, (table, _))| (place, name(table)))
+                .collect::<Vec<_>>()
+        };
+        let of_source = named(&|t| t.source.clone());
+        let of_destination = named(&|t| match logs.folds_names {
+            true => TableName::new(
+                t.destination.database.to_lowercase(),
+                t.destination.table.to_lowercase(),
+            ),
+            false => t.destination.clone(),
+        });
+        let (none, [source_polled, destination_polled]) = (BTreeMap::new(), logs.polled);
+        let (source, destination) = futures::try_join!(
+            LogReader::new(
+                Side::Source,
+                (logs.source.clone(), source_polled),
+                of_source,
+                &logs.traits,
+                at_source
+            ),
+            LogReader::new(
+                Side::Destination,
+                (logs.destination.clone(), destination_polled),
+                of_destination,
+                &none,
+                at_destination
+            ),
+        )?;
+        self.logs = vec![source, destination];
+        for log in &mut self.logs {
+            for place in log.redefined(&self.rules) {
+                self.keys.untrack(place, &Untracked::Ddl);
+            }
+            for place in &log.cascades.unseen {
+                self.keys.untrack(*place, &Untracked::Cascade);
+            }
+            log.connect().await?;
+        }
+        self.untrack_children();
+        Ok(())
+    }
+
+    /// Rows of an untracked table change unseen, and so may those that its foreign keys act on.
+    fn untrack_children(&mut self) {
+        let untracked = self.keys.iter().filter(|(_, t)| t.untracked.is_some());
+        let mut parents: Vec<usize> = untracked.map(|(place, _)| place).collect();
+        while let Some(parent) = parents.pop() {
+            for child in self.logs.iter().flat_map(|log| log.cascades.children(parent)) {
+                if self.keys.is_tracked(child.table) {
+                    self.keys.untrack(child.table, &Untracked::Cascade);
+                    parents.push(child.table);
+                }
+            }
+        }
+    }
+
+    fn untrack_all(&mut self, why: String) {
+        let reason = Untracked::Log(why.clone());
+        for place in 0..self.defined.len() {
+            self.keys.untrack(place, &reason);
+        }
+        self.logs.clear();
+        self.compared = None;
+        self.lost = Some(why);
+    }
+
+    /// Gives all tables up for a failure that will not pass.
+    async fn lose(&mut self, failure: Failure) -> Result<(), Failure> {
+        if failure.is_transient() {
+            return Err(failure);
+        }
+        self.untrack_all(format!("a log cannot be read: {failure}"));
+        self.save().await
+    }
+
+    fn note(&mut self, place: usize, key: DifferenceKey) {
+        let rule = self.rules.get(place).and_then(Option::as_ref);
+        match (
+            key,
+            rule.and_then(|r| Some((r.key.as_ref()?, r.charsets.as_ref()))),
+        ) {
+            (DifferenceKey::Key { side, key }, Some((rule, charsets))) => {
+                let identity = rule.identity(side, &key, charsets);
+                self.keys.note(
+                    place,
+                    identity,
+                    Changed {
+                        side,
+                        key,
+                        round: self.round,
+                        misses: 0,
+                    },
+                );
+            }
+            _ => self.keys.untrack(place, &Untracked::NoKey),
+        }
+    }
+
+    /// Takes rows that a verification could not judge for changed ones.
+    pub fn suspect(&mut self, table: &TableName, keys: Vec<DifferenceKey>) {
+        if let Some(place) = self.defined.iter().position(|t| t.source == *table) {
+            for key in keys {
+                self.note(place, key);
+            }
+        }
+    }
+
+    /// Notes the keys of all that was committed at either side before the call.
+    pub async fn read_logs(&mut self) -> Result<(), Failure> {
+        self.round += 1;
+        let mut read = Ok(());
+        for log in &mut self.logs {
+            read = log.read(&self.rules, &mut self.keys, self.round).await;
+            if read.is_err() {
+                break;
+            }
+        }
+        if let Err(failure) = read {
+            return self.lose(failure).await;
+        }
+        self.untrack_children();
+        if let [source, destination] = self.logs.as_slice() {
+            self.marks.truncate(MOST_MARKS - 1);
+            self.marks.push_back(Mark {
+                round: self.round,
+                positions: [source.position.clone(), destination.position.clone()],
+            });
+        }
+        Ok(())
+    }
+
+    /// Compares the keys of earlier rounds whose changes are applied, as far as `applied` tells.
+    pub async fn compare_applied(&mut self, applied: &Position) -> Result<(), Failure> {
+        let passed = |mark: &Mark| {
+            let [at_source, _] = &mark.positions;
+            mark.round < self.round && applied >= at_source
+        };
+        let Some(mark) = self.marks.iter().rev().find(|mark| passed(mark)).cloned() else {
+            return Ok(());
+        };
+        self.compare_through(mark.round).await?;
+        self.marks.retain(|later| later.round > mark.round);
+        self.compared = Some(mark);
+        if self.differing().iter().map(|(_, rows)| rows).sum::<usize>() > MOST_DIFFERING {
+            let fullest = self
+                .keys
+                .iter()
+                .max_by_key(|(_, t)| t.keys.values().filter(|c| c.differs()).count());
+            if let Some((place, _)) = fullest {
+                self.keys.untrack(place, &Untracked::TooManyDifferences);
+            }
+        }
+        if self.saved.0 < self.awaited || self.saved.1.elapsed() > SAVE_EVERY {
+            self.save().await?;
+        }
+        Ok(())
+    }
+
+    /// Reads both logs to their ends and compares all keys that are left; tells how many these were.
+    pub async fn conclude(&mut self) -> Result<usize, Failure> {
+        self.read_logs().await?;
+        self.compare_through(self.round).await
+    }
+
+    async fn compare_through(&mut self, round: u64) -> Result<usize, Failure> {
+        let due = |(place, table): (usize, &TableKeys)| {
+            let keys = table.keys.iter().filter(|(_, changed)| changed.round <= round);
+            (
+                place,
+                keys.map(|(i, c)| (i.clone(), c.clone())).collect::<Vec<_>>(),
+            )
+        };
+        let due: Vec<_> = self
+            .keys
+            .iter()
+            .map(due)
+            .filter(|(_, keys)| !keys.is_empty())
+            .collect();
+        if due.is_empty() {
+            return Ok(0);
+        }
+        // Servers commit in the order of their logs: after this commit, all that the destination's log has shown is visible.
+        self.save().await?;
+        let mut readers = match self.readers.take() {
+            Some(readers) => readers,
+            None => Readers::open(self.plan.sides.as_ref()).await?,
+        };
+        for (place, keys) in &due {
+            match self.compare_table(&mut readers, *place, keys).await {
+                Ok(()) => {}
+                Err(error) if error.ends_run() => return Err(error.into()),
+                // Most likely DDL that is still to come in the log. The verification at rest will tell.
+                Err(_) => {
+                    self.keys.untrack(*place, &Untracked::Ddl);
+                    readers = Readers::open(self.plan.sides.as_ref()).await?;
+                }
+            }
+        }
+        self.readers = Some(readers);
+        self.untrack_children();
+        Ok(due.iter().map(|(_, keys)| keys.len()).sum())
+    }
+
+    async fn compare_table(
+        &mut self,
+        readers: &mut Readers,
+        place: usize,
+        keys: &[(Vec<u8>, Changed)],
+    ) -> Result<(), VerifyError> {
+        let rule = self.rules.get(place).and_then(Option::as_ref);
+        let Some((rule, key)) = rule.and_then(|r| Some((r, r.key.as_ref()?))) else {
+            return Err(VerifyError::Internal("keys of a table without a key"));
+        };
+        let (options, pace) = (&self.plan.options, Pace::new(Pacing::default(), Arc::default()));
+        let fetch = Fetch {
+            rule,
+            key,
+            pace: &pace,
+            batch_bytes: options.batch_bytes(),
+            with_rows: false,
+        };
+        for part in keys.chunks(options.lookup_keys.max(1)) {
+            let compared = compare(fetch, readers, part, options.ignore_destination_only).await?;
+            for ((identity, changed), outcome) in part.iter().zip(compared) {
+                self.keys.compared(place, identity, outcome.equal);
+                // Once: two keys that find each other's rows would otherwise never count as different.
+                for (side, stray) in outcome.strays {
+                    if changed.misses > 0 || self.keys.holds(place, &stray.identity) {
+                        continue;
+                    }
+                    let stray_changed = Changed {
+                        side,
+                        key: stray.key,
+                        round: changed.round,
+                        misses: 0,
+                    };
+                    self.keys.note(place, stray.identity, stray_changed);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Saves what holds as of the last mark whose keys were compared; nothing while too many of them are left.
+    async fn save(&mut self) -> Result<(), Failure> {
+        let round = self.compared.as_ref().map_or(self.round, |mark| mark.round);
+        let (mut entries, mut keys) = (Vec::new(), Vec::new());
+        for (place, table) in self.keys.iter().filter(|_| self.lost.is_none()) {
+            entries.extend(table.untracked.clone().map(|why| Entry::Untracked(place, why)));
+            // Those of later rounds are found in the logs again.
+            let left = table.keys.values().filter(|changed| changed.round <= round);
+            keys.extend(left.map(|changed| Entry::Key(place, changed.difference_key())));
+        }
+        if keys.len() > MOST_SAVED {
+            return Ok(());
+        }
+        entries.append(&mut keys);
+        let checkpoint = Checkpoint {
+            first_run: self.first_run,
+            positions: self.compared.as_ref().map(|mark| mark.positions.clone()),
+            entries,
+        };
+        self.store.save(&checkpoint).await?;
+        self.saved = (round, Instant::now());
+        Ok(())
+    }
+
+    /// From now on [`ChangeTracker::has_caught_up`] speaks of everything that is committed or suspected by now.
+    pub fn await_present(&mut self) {
+        self.awaited = self.round + 1;
+    }
+
+    /// Whether all keys up to [`ChangeTracker::await_present`] are equal, proven to differ or changed again, and that is saved.
+    pub fn has_caught_up(&self) -> bool {
+        let open = |changed: &Changed| changed.round <= self.awaited && !changed.differs();
+        self.saved.0 >= self.awaited && !self.keys.iter().any(|(_, t)| t.keys.values().any(open))
+    }
+
+    /// The first run that began after tracking did: its results and those of later ones stay true.
+    pub fn first_run(&self) -> u32 {
+        self.first_run
+    }
+
+    /// Why nothing is tracked any more, if so.
+    pub fn lost(&self) -> Option<&str> {
+        self.lost.as_deref()
+    }
+
+    /// The tables that have to be compared completely again, with their estimated rows.
+    pub fn untracked(&self) -> Vec<(&TableName, u64, &Untracked)> {
+        let rows: HashMap<&TableName, u64> = self
+            .plan
+            .tables
+            .iter()
+            .map(|p| (&p.source.name, p.source.estimated_rows))
+            .collect();
+        let tables = self.defined.iter().zip(self.keys.iter());
+        let untracked = tables.filter_map(|(table, (_, keys))| {
+            let estimate = rows.get(&table.source).copied().unwrap_or_default();
+            Some((&table.source, estimate, keys.untracked.as_ref()?))
+        });
+        untracked.collect()
+    }
+
+    /// The tables with rows that keep differing though no log shows a change of them, and how many these are.
+    pub fn differing(&self) -> Vec<(&TableName, usize)> {
+        let tables = self.defined.iter().zip(self.keys.iter());
+        let counted =
+            tables.map(|(t, (_, keys))| (&t.source, keys.keys.values().filter(|c| c.differs()).count()));
+        counted.filter(|(_, rows)| *rows > 0).collect()
+    }
+
+    /// Of the plan's tables that are tracked and defined as they were: the keys that are left.
+    pub fn left(&self, plan: &Verification) -> BTreeMap<TableName, Vec<DifferenceKey>> {
+        let tracked = self
+            .defined
+            .iter()
+            .zip(self.keys.iter())
+            .filter(|(_, (_, keys))| keys.untracked.is_none());
+        let tracked: HashMap<_, _> = tracked
+            .map(|(table, (_, keys))| (&table.source, (table, keys)))
+            .collect();
+        let left = plan.tables.iter().filter_map(|pair| {
+            let (table, keys) = tracked.get(&pair.source.name)?;
+            rule_of(plan, pair).filter(|rule| defined(rule) == **table)?;
+            Some((
+                table.source.clone(),
+                keys.keys.values().map(Changed::difference_key).collect(),
+            ))
+        });
+        left.collect()
+    }
+}

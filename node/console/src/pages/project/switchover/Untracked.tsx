@@ -1,0 +1,31 @@
+import type { ChangeVerification } from "@api/project_pb";
+import type { ReactNode } from "react";
+import { count } from "../../../text/format";
+import { t } from "../../../text/translate";
+import { Table } from "../../../ui/Table";
+
+/** The tables that make the write stop longer, and rows that will fail it. */
+export function Untracked({ known }: { known: ChangeVerification | undefined }): ReactNode {
+  if (!known) return null;
+  return (
+    <>
+      {known.differingRows > 0n && (
+        <p className="notice warn" role="status">
+          {t("Rows that differ since the verification")}: {count(known.differingRows)}
+        </p>
+      )}
+      {known.untracked.length > 0 && (
+        <Table
+          rows={known.untracked}
+          id={(table) => table.table}
+          empty={t("None")}
+          columns={[
+            [t("Compared in the write stop"), (table) => <code>{table.table}</code>],
+            [t("Rows"), (table) => count(table.estimatedRows), "number"],
+            [t("Reason"), (table) => table.reason, "wide"],
+          ]}
+        />
+      )}
+    </>
+  );
+}

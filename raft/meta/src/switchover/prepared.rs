@@ -1,0 +1,93 @@
+//! The sub-step `prepared`, and the verification that goes on from there until writes have stopped.
+
+use oms_proto::{
+    meta::{Desired, ProjectRecord},
+    v1::{ComponentState, SwitchStepKind, SwitchStepState, Switchover},
+};
+use oms_types::{ComponentKind, codes};
+
+use super::{order::objects_are_made, present, under_way, worker};
+use crate::component::is_live;
+
+/// Attempts of the sub-step that are made without the user when a log cannot be read on.
+const OWN_ATTEMPTS: u32 = 3;
+
+/// What the verification of a prepared switchover is to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VerificationWork {
+    /// Verify all rows under load, and the changed ones meanwhile.
+    Prepare,
+    /// Verify the rows that change.
+    Follow,
+    /// Verify what is left, and end.
+    Conclude,
+}
+
+/// That work, and what a report about it must name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VerificationOrder {
+    /// The switchover's number.
+    pub number: u32,
+    /// The attempt of the present sub-step.
+    pub attempt: u32,
+    /// What to do.
+    pub work: VerificationWork,
+}
+
+/// What the verification is to do now. `None`: nothing, or to compare all rows at rest as in any other verification.
+pub fn verification_order(record: &ProjectRecord) -> Option<VerificationOrder> {
+    let switchover = under_way(record.public.as_ref()?).filter(|s| verifies_changes(s))?;
+    let step = present(switchover)?;
+    let runs = step.state() == SwitchStepState::Running;
+    let work = match step.kind() {
+        SwitchStepKind::Prepared if runs && !constraints_wait(record, switchover) => {
+            VerificationWork::Prepare
+        }
+        SwitchStepKind::WritesStopped | SwitchStepKind::Drained => VerificationWork::Follow,
+        SwitchStepKind::Verified if step.state() == SwitchStepState::Waiting => VerificationWork::Follow,
+        SwitchStepKind::Verified => VerificationWork::Conclude,
+        _ => return None,
+    };
+    Some(VerificationOrder {
+        number: switchover.number,
+        attempt: step.attempt,
+        work,
+    })
+}
+
+/// Whether a schema migration that works for the project's switchover does so before writes stop.
+pub fn prepares_constraints(record: &ProjectRecord) -> bool {
+    let step = record.public.as_ref().and_then(under_way).and_then(present);
+    step.is_some_and(|s| s.kind() == SwitchStepKind::Prepared)
+}
+
+/// Whether it has the sub-step, and the user has not skipped it.
+pub(super) fn verifies_changes(switchover: &Switchover) -> bool {
+    let mut steps = switchover.steps.iter();
+    steps.any(|s| s.kind() == SwitchStepKind::Prepared && s.state() != SwitchStepState::Skipped)
+}
+
+/// Constraints come first: their DDL would make the verification give up on their tables.
+pub(super) fn constraints_wait(record: &ProjectRecord, switchover: &Switchover) -> bool {
+    switchover.prepares_constraints && !objects_are_made(record)
+}
+
+/// Whether the verification is at work, so that it ends without a restart.
+pub(super) fn is_following(record: &ProjectRecord) -> bool {
+    let verifies = record
+        .public
+        .as_ref()
+        .and_then(under_way)
+        .is_some_and(verifies_changes);
+    verifies
+        && worker(record, ComponentKind::FullVerification)
+            .is_some_and(|c| is_live(c) && c.desired() == Desired::Run)
+}
+
+/// Whether the verification has lost its place in a log, and simply begins again.
+pub(super) fn begins_again(record: &ProjectRecord, attempt: u32) -> bool {
+    let failed =
+        worker(record, ComponentKind::FullVerification).filter(|c| c.state() == ComponentState::Failed);
+    let error = failed.and_then(|c| c.error.as_ref());
+    attempt < OWN_ATTEMPTS && error.is_some_and(|e| e.code == codes::switchover::CHANGES_NOT_TRACKED.as_str())
+}

@@ -11,6 +11,8 @@ use oms_proto::v1::SchemaObject;
 pub struct SinkSettings {
     /// A reverse project may run at the same time: a destination whose loop prevention is a journal keeps it.
     pub bidirectional: bool,
+    /// Tables without a key may get an index by which changed rows are found ([`Sink::drop_lookup_indexes`]).
+    pub lookup_indexes: bool,
 }
 
 /// A database as a destination.

@@ -66,6 +66,12 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
         None
     }
 
+    /// Drops the indexes that appliers have added to these tables to find rows without a key, and tells how many there were. An
+    /// applier adds one again when it needs it. Idempotent; tables that do not exist have none.
+    async fn drop_lookup_indexes(&self, _tables: &[TableName]) -> Result<usize, Failure> {
+        Ok(0)
+    }
+
     /// Removes everything that the sink keeps for a component. Idempotent.
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure>;
 

@@ -13,6 +13,9 @@ use oms_publish::TopicSink;
 
 use super::Assignment;
 
+/// From this feature level on, a switchover and a release drop the indexes that appliers add.
+const DROPS_LOOKUP_INDEXES: u32 = 7;
+
 impl Assignment<'_> {
     /// The destination's tables, or the topics for the tables of `source`.
     pub(super) fn sink(&self, source: &Arc<dyn Source>) -> Result<Arc<dyn Sink>, Failure> {
@@ -20,6 +23,9 @@ impl Assignment<'_> {
         let Some(options) = message_options(spec) else {
             let settings = SinkSettings {
                 bidirectional: spec.is_bidirectional(),
+                // An older node would leave the index behind.
+                lookup_indexes: !spec.incremental.is_some_and(|i| i.scan_keyless_tables)
+                    && self.factory.metadata.state()?.feature_level() >= DROPS_LOOKUP_INDEXES,
             };
             return Ok(self.destination.as_destination()?.sink(settings));
         };

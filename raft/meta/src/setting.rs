@@ -56,6 +56,10 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
         SettingEffect::Restarts(ComponentKind::IncrSync),
     ),
     (
+        "incremental.scan_keyless_tables",
+        SettingEffect::Restarts(ComponentKind::IncrSync),
+    ),
+    (
         "incremental.caught_up_seconds",
         SettingEffect::Restarts(ComponentKind::IncrSync),
     ),

@@ -41,6 +41,14 @@ impl OceanBaseSink {
         }
     }
 
+    /// The same, whose lanes add an index to a table without a key before they update or delete its rows, if so wanted.
+    #[must_use]
+    pub fn with_lookup_indexes(self, wanted: bool) -> Self {
+        Self {
+            inner: self.inner.with_lookup_indexes(wanted),
+        }
+    }
+
     /// The hidden tables, which must not be migrated.
     pub fn meta(&self) -> &MetaTables {
         self.inner.meta()
@@ -75,6 +83,10 @@ impl Sink for OceanBaseSink {
 
     fn pressure_gauge(&self) -> Option<Box<dyn PressureGauge>> {
         self.inner.pressure_gauge()
+    }
+
+    async fn drop_lookup_indexes(&self, tables: &[TableName]) -> Result<usize, Failure> {
+        self.inner.drop_lookup_indexes(tables).await
     }
 
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure> {

@@ -21,6 +21,8 @@ impl IncrSync {
         if plan.changes.is_empty() {
             return Ok(false);
         }
+        let tables: Vec<_> = plan.changes.iter().map(|change| change.table.clone()).collect();
+        self.sink.drop_lookup_indexes(&tables).await?;
         let claim = self.claim(context, Arc::default()).await?.claim;
         let mut definer = claim.definer(&plan.settings).await?;
         let databases: Vec<&str> = plan

@@ -248,7 +248,10 @@ mod tests {
                 "incremental.lost_changes" => "reconcile",
                 "precheck.skip" => "DB_TIME_SYNC,DB_INCR_LOG",
                 "schema.charsets" | "schema.collations" => r#"[{"from":"a","to":"b"}]"#,
-                "schema.omit_views" | "schema.omit_foreign_keys" | "full.lock_keyless_tables" => "true",
+                "schema.omit_views"
+                | "schema.omit_foreign_keys"
+                | "full.lock_keyless_tables"
+                | "incremental.scan_keyless_tables" => "true",
                 _ => "7",
             };
             let (spec, changes, _) =

@@ -181,7 +181,9 @@ impl ProjectNames {
     /// Whether a statement may define, change or remove a table or a database of whatever name, or make a trigger,
     /// by which tools fill tables. Temporary tables do not count.
     pub(crate) fn may_define_tables(tokens: &[Token]) -> bool {
-        let Some(first) = tokens.first() else { return false };
+        let Some(first) = tokens.first().filter(|_| !is_lookup_index(tokens)) else {
+            return false;
+        };
         let verbs = [
             "CREATE", "ALTER", "DROP", "RENAME", "TRUNCATE", "START", "COMMIT", "ROLLBACK",
         ];
@@ -224,6 +226,9 @@ impl ProjectNames {
     /// Judges a statement executed with a default database. What is not known to be harmless counts as a
     /// change of a definition.
     pub(crate) fn judge(&self, database: &str, tokens: &[Token]) -> Meaning {
+        if is_lookup_index(tokens) {
+            return Meaning::Other;
+        }
         Judge {
             names: self,
             database,
@@ -231,6 +236,12 @@ impl ProjectNames {
         }
         .judge()
     }
+}
+
+/// Whether it is a statement by which a project that writes to this server adds or drops its temporary index.
+fn is_lookup_index(tokens: &[Token]) -> bool {
+    matches!(tokens, [verb, index, name, ..]
+        if verb.is_any(&["CREATE", "DROP"]) && index.is("INDEX") && name.name() == Some(crate::sink::LOOKUP_INDEX))
 }
 
 /// MariaDB logs a long ALTER as two statements, which begin with what they are.

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_core::{Applier, Failure, LaneState, Row, RowOp};
+use oms_core::{Applier, Failure, LaneState, Row, RowOp, codes};
 
 use super::{
     batch::{self, Change, Step},
     block, cascade, collision,
     fence::{Fence, Opening},
     journal::Journal,
+    lookup_index::Indexer,
     packet::{Expect, Origin, Packet, RecordEncoder},
     plan::{Plans, TablePlan},
+    repeats,
     resolver::Resolver,
     session::{Session, impossible},
     statement::{self, InsertKind},
@@ -48,6 +50,10 @@ pub(crate) struct MysqlApplier {
     resolver: Option<Resolver>,
     /// Notes what is written.
     journal: Option<Journal>,
+    /// Adds indexes to tables without a key.
+    indexer: Option<Indexer>,
+    /// The open transaction has changed rows.
+    has_written: bool,
 }
 
 /// By what an update and a delete find their row.
@@ -66,6 +72,7 @@ impl MysqlApplier {
         plans: Arc<Plans>,
         resolver: Option<Resolver>,
         journal: Option<Journal>,
+        indexer: Option<Indexer>,
     ) -> Self {
         let blocks = session.dialect().executes_blocks(&session.server);
         Self {
@@ -78,14 +85,45 @@ impl MysqlApplier {
             streamed: false,
             resolver,
             journal,
+            indexer,
+            has_written: false,
         }
+    }
+
+    /// Sees to it that these changes find their rows by an index. `begins`: they are the first of their transaction.
+    async fn index_for(&mut self, ops: &[RowOp], begins: bool) -> Result<(), Failure> {
+        let Some(indexer) = &mut self.indexer else {
+            return Ok(());
+        };
+        if begins {
+            indexer.begin();
+        }
+        let wanted = indexer.wanted(&self.plans, ops).await?;
+        let Some(first) = wanted.first() else {
+            return Ok(());
+        };
+        if !begins {
+            // The DDL would wait for this transaction.
+            self.session.run(b"ROLLBACK").await?;
+        }
+        for plan in &wanted {
+            indexer.add(plan).await?;
+        }
+        if begins {
+            return Ok(());
+        }
+        let words = format!(
+            "{} has no key and needed an index; its transaction is applied again",
+            first.name
+        );
+        Err(Failure::new(codes::dst::TRANSIENT, words))
     }
 
     async fn begin_with(&mut self, streamed: bool) -> Result<(), Failure> {
         self.leave(Stage::Idle)?;
         self.bound(streamed).await?;
         self.fence.begin(&mut self.session).await?;
-        self.stage = Stage::Open;
+        (self.stage, self.has_written) = (Stage::Open, false);
         Ok(())
     }
 
@@ -224,10 +262,11 @@ pub(super) async fn add_all(
 ) -> Result<(), Failure> {
     for table in batch::plan(ops, plans)? {
         let plan = plans.get(table.table)?;
-        for step in table.steps {
+        for (step, count) in repeats::counted(plan, table.steps) {
             let (before, after) = collision::around(plan, &step)?;
             collision::add(session, packet, plan, before).await?;
             match matching {
+                _ if count > 1 => execute_repeated(session, packet, plan, step, count).await?,
                 Matching::Key => execute_step(session, packet, plan, step).await?,
                 Matching::WholeRow => execute_guarded(session, packet, plan, step).await?,
             }
@@ -294,7 +333,32 @@ async fn execute_step(
     }
 }
 
-/// The same, but a row is changed and deleted only if it is as it was before.
+/// A change of several equal rows of a table without a key.
+async fn execute_repeated(
+    session: &mut Session,
+    packet: &mut impl RecordEncoder,
+    plan: &TablePlan,
+    step: Step,
+    count: u64,
+) -> Result<(), Failure> {
+    let (made, what, at) = match step {
+        Step::Update {
+            at, before, after, ..
+        } => (statement::update(plan, &before, &after)?, "update", at),
+        Step::DeleteIdentical { at, before } => (statement::delete_identical(plan, &before)?, "delete", at),
+        _ => return Err(impossible("a step that cannot be repeated")),
+    };
+    packet
+        .add(
+            session,
+            made.for_rows(count),
+            Expect::Rows(count),
+            origin(plan, what, at, at),
+        )
+        .await
+}
+
+/// As [`execute_step`], but a row is changed and deleted only if it is as it was before.
 async fn execute_guarded(
     session: &mut Session,
     packet: &mut impl RecordEncoder,
@@ -455,6 +519,8 @@ impl Applier for MysqlApplier {
             return self.write(ops).await;
         }
         self.leave(Stage::Idle)?;
+        self.index_for(ops, true).await?;
+        self.has_written = true;
         self.bound(false).await?;
         let opening = self.fence.opening(&self.session);
         execute(&mut self.session, &self.plans, ops, Some(opening), Matching::Key).await?;
@@ -465,6 +531,7 @@ impl Applier for MysqlApplier {
 
     async fn try_at_once(&mut self, ops: &[RowOp], state: &LaneState) -> Result<bool, Failure> {
         self.leave(Stage::Idle)?;
+        self.index_for(ops, true).await?;
         let committed = match self.block(ops, state).await? {
             Some(sql) => self.run_block(&sql).await?,
             None => false,
@@ -475,6 +542,8 @@ impl Applier for MysqlApplier {
 
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         self.leave(Stage::Open)?;
+        let begins = !std::mem::replace(&mut self.has_written, true);
+        self.index_for(ops, begins).await?;
         self.write_within(ops).await?;
         self.stage = Stage::Open;
         Ok(())

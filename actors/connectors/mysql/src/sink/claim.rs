@@ -18,6 +18,7 @@ use super::{
     fence::{self, COMPONENT_ROW, FIRST_WRITER, Fence, Holder},
     journal::{self, Journal},
     locker::Locker,
+    lookup_index::Indexer,
     plan::Plans,
     receipt,
     record::MysqlRecordWriter,
@@ -275,6 +276,7 @@ impl Claim for MysqlClaim {
             self.plans.clone(),
             resolver,
             journal,
+            Indexer::new(&self.shared, &self.server),
         )))
     }
 

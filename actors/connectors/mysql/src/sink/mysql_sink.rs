@@ -13,7 +13,7 @@ use super::{
     dialect::{Dialect, MysqlDialect},
     fence,
     gauge::MysqlGauge,
-    literal,
+    literal, lookup_index,
     meta::MetaTables,
     record::MysqlRecordReader,
     session::{Session, Shared},
@@ -47,6 +47,7 @@ impl MysqlSink {
                 dialect,
                 meta,
                 journals: false,
+                lookup_indexes: None,
             }),
         }
     }
@@ -58,6 +59,17 @@ impl MysqlSink {
         Self {
             shared: Arc::new(Shared {
                 journals: true,
+                ..(*self.shared).clone()
+            }),
+        }
+    }
+
+    /// The same, whose lanes add an index to a table without a key before they update or delete its rows, if so wanted.
+    #[must_use]
+    pub fn with_lookup_indexes(self, wanted: bool) -> Self {
+        Self {
+            shared: Arc::new(Shared {
+                lookup_indexes: wanted.then(Arc::default),
                 ..(*self.shared).clone()
             }),
         }
@@ -202,6 +214,10 @@ impl Sink for MysqlSink {
 
     fn pressure_gauge(&self) -> Option<Box<dyn PressureGauge>> {
         Some(Box::new(MysqlGauge::new(self.shared.clone())))
+    }
+
+    async fn drop_lookup_indexes(&self, tables: &[TableName]) -> Result<usize, Failure> {
+        lookup_index::drop_all(&mut Session::open(&self.shared).await?, tables).await
     }
 
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure> {

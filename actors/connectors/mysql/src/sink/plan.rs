@@ -12,6 +12,7 @@ use super::{
     collision::{self, CoarseKey},
     dialect::Dialect,
     literal, load,
+    lookup_index::LookupIndex,
 };
 use crate::connection::ServerInfo;
 
@@ -50,6 +51,8 @@ pub(crate) struct TablePlan {
     pub(crate) load: Option<Vec<u8>>,
     /// How many rows are inserted at once, where that is exact.
     pub(crate) bulk: Option<BulkInsert>,
+    /// Of a table without a key.
+    pub(crate) lookup: LookupIndex,
 }
 
 /// A written column.
@@ -165,6 +168,7 @@ impl TablePlan {
             listed_key: pair.key.is_some() && key_plans().all(ColumnPlan::is_listed),
             bulk: load.as_ref().and_then(|_| BulkInsert::new(&target, &columns)),
             load,
+            lookup: LookupIndex::default(),
             target,
             columns,
             key: pair.key.clone(),

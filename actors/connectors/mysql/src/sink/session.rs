@@ -9,6 +9,7 @@ use oms_core::{ErrorCode, Failure, codes};
 use super::{
     connection::Connection,
     dialect::{Dialect, SessionFacts},
+    lookup_index::Refusals,
     meta::MetaTables,
     statement::Statement,
 };
@@ -27,6 +28,8 @@ pub(crate) struct Shared {
     pub(crate) meta: MetaTables,
     /// Whether lanes note what they write.
     pub(crate) journals: bool,
+    /// `Some`: lanes add indexes to tables without a key.
+    pub(crate) lookup_indexes: Option<Refusals>,
 }
 
 /// The strict mode of [`connection::connect`] and the same without strictness.

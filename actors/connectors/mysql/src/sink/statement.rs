@@ -5,6 +5,7 @@ use oms_core::{ColumnType, Failure, Row, Value, codes};
 
 use super::{
     batch::Change,
+    literal,
     plan::{ColumnPlan, TablePlan},
     value::{self, Unfit},
 };
@@ -32,7 +33,19 @@ pub(crate) struct Statement {
     pub(crate) values: Vec<Bytes>,
 }
 
+/// How the statement for one row of a table without a key ends.
+const ONE_ROW: &[u8] = b" LIMIT 1";
+
 impl Statement {
+    /// The statement for one row of a table without a key, for so many equal rows.
+    pub(crate) fn for_rows(mut self, count: u64) -> Self {
+        if count > 1 && self.sql.ends_with(ONE_ROW) {
+            self.sql.pop();
+            literal::unsigned(&mut self.sql, count);
+        }
+        self
+    }
+
     /// Whether it cannot be sent together with others.
     pub(crate) fn is_alone(&self) -> bool {
         self.relaxed || !self.tail.is_empty() || !self.values.is_empty()
@@ -242,11 +255,27 @@ pub(crate) fn condition(sql: &mut Vec<u8>, plan: &TablePlan, before: &Row) -> Re
         }
     } else {
         for column in &plan.columns {
+            let value = before.get(column.source);
+            // Texts are compared by their bytes, which no index finds.
+            if plan.lookup.exists() && is_short_text(column, value) {
+                and(sql);
+                value::equals(sql, column, value).map_err(|e| unfit(plan, column, e))?;
+            }
             and(sql);
-            value::identical(sql, column, before.get(column.source)).map_err(|e| unfit(plan, column, e))?;
+            value::identical(sql, column, value).map_err(|e| unfit(plan, column, e))?;
         }
     }
     Ok(())
+}
+
+/// Whether it is a text that is worth being sent twice.
+fn is_short_text(column: &ColumnPlan, value: Value<'_>) -> bool {
+    const MOST_BYTES: usize = 16 << 10;
+    let is_text = matches!(
+        column.to,
+        ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. }
+    );
+    is_text && matches!(value, Value::Text(text) if text.len() <= MOST_BYTES)
 }
 
 /// A condition that holds for a row that is like this one in every column that is written.
@@ -342,7 +371,7 @@ pub(crate) fn delete_identical(plan: &TablePlan, before: &Row) -> Result<Stateme
     sql.extend_from_slice(&plan.target);
     sql.extend_from_slice(b" WHERE ");
     condition(&mut sql, plan, before)?;
-    sql.extend_from_slice(b" LIMIT 1");
+    sql.extend_from_slice(ONE_ROW);
     Ok(Statement {
         sql,
         relaxed: false,
@@ -412,7 +441,7 @@ fn set(
     sql.extend_from_slice(b" WHERE ");
     condition(&mut sql, plan, before)?;
     if plan.key.is_none() {
-        sql.extend_from_slice(b" LIMIT 1");
+        sql.extend_from_slice(ONE_ROW);
     }
     let tail = if appends.is_empty() {
         Vec::new()

@@ -16,19 +16,38 @@ use super::{
 };
 
 impl Follower {
+    /// The tables that a statement is about, at the source and at the destination.
+    fn concerned(&self, entry: &DdlEntry) -> Vec<(TableName, TableName)> {
+        let concerned = self.judge_entry(entry).concerned;
+        let state = self.state.lock();
+        let nothing = TakenNames::default();
+        let selection = state.selection(&self.parts.selection, &nothing);
+        let named = concerned.into_iter();
+        named
+            .filter_map(|from| selection.destination(&from).map(|to| (from, to)))
+            .collect()
+    }
+
+    /// An index that the source does not have could make the statement fail, or be adopted by a foreign key.
+    async fn drop_lookup_indexes(&self, entry: &DdlEntry) -> Result<(), Failure> {
+        let statement = DdlStatement::parse(without_phase(&entry.statement), &entry.context);
+        let empties = |kind| {
+            matches!(
+                kind,
+                DefinitionKind::TruncateTable | DefinitionKind::TruncatePartition
+            )
+        };
+        if entry.begun || statement.is_ok_and(|s| empties(kind(&s))) {
+            return Ok(());
+        }
+        let tables: Vec<TableName> = self.concerned(entry).into_iter().map(|(_, to)| to).collect();
+        self.parts.sink.drop_lookup_indexes(&tables).await.map(drop)
+    }
+
     /// Tells of the steps that are left and closes the entry.
     async fn announce(&self, mut entry: DdlEntry) -> Result<(), Failure> {
         let claim = self.claim.lock().clone();
-        let concerned = self.judge_entry(&entry).concerned;
-        let tables = {
-            let state = self.state.lock();
-            let nothing = TakenNames::default();
-            let selection = state.selection(&self.parts.selection, &nothing);
-            let named = concerned.into_iter();
-            named
-                .filter_map(|from| selection.destination(&from).map(|to| (from, to)))
-                .collect()
-        };
+        let tables = self.concerned(&entry);
         let statement = DdlStatement::parse(without_phase(&entry.statement), &entry.context);
         let mut announcement = Announcement {
             number: (entry.number, 0),
@@ -56,6 +75,7 @@ impl Follower {
             // That a statement is under way is not noted: whether it was told is known to the destination.
             return self.announce(entry).await;
         }
+        self.drop_lookup_indexes(&entry).await?;
         let settings = self.judge.destination.session_statements();
         let claim = self.claim.lock().clone();
         // Under the component's lock from here on: whether a step ran is asked when no former owner's can run any more.

@@ -60,8 +60,10 @@ precheck:
   skip: [DB_TIME_SYNC]
 
 schema:
-  # Build non-unique indexes after the rows were copied: faster for large tables.
+  # Build non-unique indexes after the rows were copied, or with their tables. With neither, they are built after the rows
+  # where tables have 50,000 rows or more on average.
   postpone_indexes: true
+  indexes_with_tables: false
   # Leave foreign keys or views out.
   omit_foreign_keys: false
   omit_views: false
@@ -122,6 +124,8 @@ incremental:
   lost_changes: stop
   # Note at OceanBase what is written there, so that changes can come back while the project runs (`reverse_of`).
   both_ways: false
+  # Add no temporary index to large tables without a key at the destination; each UPDATE and DELETE then scans its table.
+  scan_keyless_tables: false
 
 verify:
   concurrency: normal

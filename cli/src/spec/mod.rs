@@ -92,6 +92,7 @@ pub fn parse_spec(bytes: &[u8], name: &str) -> Result<ProjectSpec, SpecError> {
     } else {
         parse_yaml(text, name, shape)
     }?;
+    let fields = selections::with_explicit_index_step(fields);
     serde_path_to_error::deserialize(selections::with_implied_verification(fields))
         .map_err(|error| mistake(name, None, error.path().to_string(), &error.inner().to_string()))
 }

@@ -45,3 +45,13 @@ pub(super) fn with_implied_verification(mut spec: Value) -> Value {
     }
     spec
 }
+
+/// `postpone_indexes: false` says more than its absence, which leaves the choice to the node.
+pub(super) fn with_explicit_index_step(mut spec: Value) -> Value {
+    if let Some(schema) = spec.get_mut("schema").and_then(Value::as_object_mut)
+        && schema.get("postpone_indexes") == Some(&Value::Bool(false))
+    {
+        schema.entry("indexes_with_tables").or_insert(Value::Bool(true));
+    }
+    spec
+}

@@ -170,6 +170,10 @@ fn other_spellings_read_like_the_usual_one() {
             "schema: {postpone_indexes: true}",
         ),
         (
+            "schema: {postpone_indexes: false}",
+            "schema: {indexes_with_tables: true}",
+        ),
+        (
             "full: {chunk_rows: 10_000, workers: '5'}",
             "full: {chunk_rows: 10000, workers: 5}",
         ),

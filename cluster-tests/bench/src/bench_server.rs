@@ -38,6 +38,11 @@ impl BenchServer {
             .set("max_allowed_packet", "256M")
     }
 
+    /// The same with the cache that a server has when nobody has set it up, and without a sync at commit, as during many migrations.
+    pub fn with_small_cache(options: ServerOptions) -> ServerOptions {
+        options.durable(false).set("innodb_buffer_pool_size", "128M")
+    }
+
     /// What a server of any kind is set to: [`BenchServer::options`], or the settings of the testbed for seekdb with
     /// more memory.
     pub fn options_of(kind: ServerKind, role: Role, rows: u64) -> ServerOptions {

@@ -48,6 +48,8 @@ smoke! {
     full_import "full-import" 8_000;
     incr_sync "incr-sync" 4_000;
     verify "verify" 4_000;
+    switchover "switchover" 4_000;
+    keyless "keyless" 1_200;
     oceanbase_source "oceanbase-source" 4_000;
     memory "memory" 50;
     idle "idle" 6;

@@ -139,6 +139,10 @@ pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {
     if LossyConversions::try_from(schema.lossy).is_err() {
         problems.push("schema.lossy: allow or stop".to_owned());
     }
+    if schema.postpone_indexes && schema.indexes_with_tables {
+        problems
+            .push("schema.indexes_with_tables: contradicts `postpone_indexes`; say one of them".to_owned());
+    }
     for (field, moment) in [("foreign_keys", schema.foreign_keys), ("checks", schema.checks)] {
         if ConstraintMoment::try_from(moment).is_err() {
             problems.push(format!("schema.{field}: schema or switchover"));

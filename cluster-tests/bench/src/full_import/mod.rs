@@ -1,11 +1,15 @@
 //! How fast the rows of a database come to another server.
 
 mod replay;
+mod sysbench;
 
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use anyhow::{Context, ensure};
-use oms_proto::v1::{ProjectRequest, ProjectSpec, ProjectState, ReleaseProjectRequest, StepKind, Steps};
+use oms_proto::v1::{
+    ProjectRequest, ProjectSpec, ProjectState, ReleaseProjectRequest, SchemaOptions, StepKind, Steps,
+};
 
 use self::replay::{Replay, Texts};
 use super::{
@@ -52,7 +56,7 @@ impl Peer {
 /// the step of full import by itself, as the project tells it; the peers' times hold the making of empty tables too. The
 /// limit sends texts that lie ready, over four connections: LOAD DATA LOCAL INFILE, and for seekdb INSERTs of 1,000
 /// rows. Each peer is tried once, and the fastest takes part in the rounds.
-/// Every turn's outcome is compared with the source.
+/// Every turn's outcome is compared with the source. A further case has secondary indexes and a small cache, and times the whole project.
 pub async fn full_import(
     options: &BenchOptions,
     progress: &mut dyn FnMut(String),
@@ -62,6 +66,12 @@ pub async fn full_import(
         ("MariaDB to OceanBase", ServerKind::SeekDb),
     ];
     let mut results = Vec::new();
+    if options.wants(sysbench::CASE) {
+        results.push(Box::pin(sysbench::measure(options, progress)).await?);
+    }
+    if !cases.iter().any(|(name, _)| options.wants(name)) {
+        return Ok(results);
+    }
     let folder = tempfile::tempdir()?;
     let source = BenchServer::start(ServerKind::MariaDb, Role::Source, options.rows, progress).await?;
     fill(&source, options.rows).await?;
@@ -92,20 +102,26 @@ pub async fn full_import(
             node: OmsNode::start(&folder.path().join(texts.name()).join("node")).await?,
             source: &source,
             destination,
-            replay,
             content: &content,
             folder: folder.path().join("dump"),
         };
-        results.push(case.contest(name, options.rounds, progress).await?);
+        results.push(case.contest(name, &replay, options.rounds, progress).await?);
     }
     Ok(results)
+}
+
+/// What a project took.
+struct Seconds {
+    /// Its step of full import.
+    import: f64,
+    /// From its creation to its end.
+    whole: f64,
 }
 
 struct Case<'a> {
     node: OmsNode,
     source: &'a Server,
     destination: Server,
-    replay: Replay,
     content: &'a Content,
     folder: PathBuf,
 }
@@ -114,12 +130,13 @@ impl Case<'_> {
     async fn contest(
         &self,
         case: &str,
+        replay: &Replay,
         rounds: usize,
         progress: &mut dyn FnMut(String),
     ) -> anyhow::Result<BenchResult> {
         self.node.register("src", self.source).await?;
         self.node.register("dst", &self.destination).await?;
-        let limit = self.replay.texts().name();
+        let limit = replay.texts().name();
         let peer = self.best_peer(case, progress).await?;
         let (mut figures, mut used) = (Figures::new(), Vec::new());
         for turn in Contest::new(&[OURS, PEER, limit], rounds).turns() {
@@ -133,11 +150,14 @@ impl Case<'_> {
                 (OURS, self.node.pid().context("the node has ended")?),
             ])?;
             let (seconds, tools) = match turn.name {
-                OURS => (self.ours(&format!("bulk{}", turn.round)).await?, Vec::new()),
+                OURS => (
+                    self.ours(&format!("bulk{}", turn.round), None).await?.import,
+                    Vec::new(),
+                ),
                 PEER => self.peer(peer).await?,
                 _ => {
                     empty_tables(&self.destination).await?;
-                    let sent = self.replay.run(&self.destination, CONNECTIONS);
+                    let sent = replay.run(&self.destination, CONNECTIONS);
                     (sent.await?, Vec::new())
                 }
             };
@@ -205,8 +225,8 @@ impl Case<'_> {
         Ok(client.close().await?)
     }
 
-    /// A project of its own, released afterwards; the seconds of its full import.
-    async fn ours(&self, name: &str) -> anyhow::Result<f64> {
+    /// A project of its own, released afterwards.
+    async fn ours(&self, name: &str, schema: Option<SchemaOptions>) -> anyhow::Result<Seconds> {
         let project = ProjectClient {
             name: name.to_owned(),
         };
@@ -216,9 +236,11 @@ impl Case<'_> {
                 full: true,
                 ..Default::default()
             }),
+            schema,
             ..project.spec(&[DATABASE])
         };
         let mut projects = self.node.projects().await?;
+        let begun = Instant::now();
         self.node.launch(spec).await?;
         let request = ProjectRequest {
             project: name.to_owned(),
@@ -226,6 +248,7 @@ impl Case<'_> {
         let done = project
             .wait(&self.node, "the end", |p| p.state() == ProjectState::Finished)
             .await?;
+        let whole = begun.elapsed().as_secs_f64();
         let step = done.steps.iter().find(|s| s.kind() == StepKind::FullTransfer);
         let step = step.context("a project with full import has that step")?;
         let release = ReleaseProjectRequest {
@@ -237,7 +260,10 @@ impl Case<'_> {
             .wait(&self.node, "the release", |p| p.state() == ProjectState::Released)
             .await?;
         projects.delete_project(request).await?;
-        Ok((step.finished_at_ms - step.started_at_ms) as f64 / 1e3)
+        Ok(Seconds {
+            import: (step.finished_at_ms - step.started_at_ms) as f64 / 1e3,
+            whole,
+        })
     }
 
     async fn mydumper(&self, threads: usize) -> anyhow::Result<(f64, Vec<ProcessUse>)> {

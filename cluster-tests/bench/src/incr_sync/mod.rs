@@ -9,18 +9,20 @@ use anyhow::Context;
 
 use self::bare::Bare;
 use self::kept::Kept;
-use self::replica::Replica;
+use self::replica::{Replica, SERIAL};
 use self::target::{NODE, Target};
 use super::{
     BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures, Meter, ProcessUse, Tool,
 };
 use oms_testbed::Sysbench;
-use oms_testbed::{Role, Server, ServerKind};
+use oms_testbed::{Role, Server, ServerKind, ServerOptions};
 
 const PEER: &str = "MariaDB replication";
 const DATABASE: &str = "drained";
 const TABLES: [&str; 4] = ["sbtest1", "sbtest2", "sbtest3", "sbtest4"];
 const TABLE_ROWS: u32 = 50_000;
+/// The same where the cache is small.
+const LARGE_TABLE_ROWS: u32 = 200_000;
 /// Row changes in one transaction of `oltp_write_only`.
 const CHANGES: u64 = 4;
 
@@ -30,18 +32,28 @@ struct Workload {
     name: &'static str,
     distribution: &'static str,
     goal: f64,
+    /// Tables that exceed a cache of 128 MB, no sync at commit, MariaDB alone, and serial replication as the peer.
+    small_cache: bool,
 }
 
-const WORKLOADS: [Workload; 2] = [
+const WORKLOADS: [Workload; 3] = [
     Workload {
         name: "oltp_write_only",
         distribution: "uniform",
         goal: 1.5,
+        small_cache: false,
     },
     Workload {
         name: "hot rows",
         distribution: "pareto",
         goal: 1.0,
+        small_cache: false,
+    },
+    Workload {
+        name: "128 MB cache",
+        distribution: "uniform",
+        goal: 2.0,
+        small_cache: true,
     },
 ];
 
@@ -87,6 +99,21 @@ const DESTINATIONS: [Destination; 3] = [
 ];
 
 impl Workload {
+    /// Rows of each table; fewer in a bench that is only tried.
+    fn table_rows(&self, changes: u64) -> u32 {
+        match self.small_cache {
+            true => u32::try_from(changes).map_or(LARGE_TABLE_ROWS, |rows| rows.clamp(1, LARGE_TABLE_ROWS)),
+            false => TABLE_ROWS,
+        }
+    }
+
+    fn settings(&self, options: ServerOptions) -> ServerOptions {
+        match self.small_cache {
+            true => BenchServer::with_small_cache(options),
+            false => options,
+        }
+    }
+
     fn case(&self, destination: &Destination) -> String {
         format!("{} to {}", self.name, destination.name)
     }
@@ -100,7 +127,8 @@ impl Workload {
 /// The peer is MariaDB's own replication on a server with the settings of the MariaDB destination, in the best of several modes,
 /// which are tried before the rounds. The limit are the same changes as ready statements: the columns that a thousand
 /// transactions changed, in the order of the key, over two connections, without regard to the source's transactions.
-/// All destinations take their turns in the same rounds, beside one replica.
+/// All destinations take their turns in the same rounds, beside one replica. A third workload has tables that exceed the cache, and serial
+/// replication as its peer.
 pub async fn incr_sync(
     options: &BenchOptions,
     progress: &mut dyn FnMut(String),
@@ -109,6 +137,7 @@ pub async fn incr_sync(
     for workload in WORKLOADS {
         let mut wanted = DESTINATIONS.to_vec();
         wanted.retain(|destination| options.wants(&workload.case(destination)));
+        wanted.retain(|destination| !workload.small_cache || destination.kind == ServerKind::MariaDb);
         if !wanted.is_empty() {
             progress(format!("{}:", workload.name));
             results.extend(Box::pin(measure(workload, wanted, options, progress)).await?);
@@ -124,18 +153,19 @@ async fn measure(
     progress: &mut dyn FnMut(String),
 ) -> anyhow::Result<Vec<BenchResult>> {
     let source = BenchServer::start(ServerKind::MariaDb, Role::Source, options.rows, progress).await?;
-    let mut replica = Replica::start(options.rows, progress).await?;
+    let mut replica = Replica::start(workload, options.rows, progress).await?;
     replica.follow(&source).await?;
-    Sysbench::prepare(&source, DATABASE, TABLES.len().try_into()?, TABLE_ROWS).await?;
+    let table_rows = workload.table_rows(options.rows);
+    Sysbench::prepare(&source, DATABASE, TABLES.len().try_into()?, table_rows).await?;
     replica.catch_up().await?;
     let (mut names, mut targets) = (vec![PEER], Vec::new());
     for destination in destinations {
         names.extend([destination.ours, destination.limit]);
-        targets.push(Target::start(destination, &source, options.rows, progress).await?);
+        targets.push(Target::start(workload, destination, &source, options.rows, progress).await?);
     }
 
     let first = next_log(&source).await?;
-    load(&source, workload.distribution, options.rows).await?;
+    load(&source, workload.distribution, table_rows, options.rows).await?;
     let wanted = Content::of(&source, DATABASE, &TABLES).await?;
     let received = replica.receive().await?;
     let bare = Bare::read(&source.data_folder(), &first).await?;
@@ -146,7 +176,10 @@ async fn measure(
         target.used.clear();
         progress(format!("not counted: {} {seconds:.2} s", target.destination.ours));
     }
-    let mode = replica.best_mode(&received, progress).await?;
+    let mode = match workload.small_cache {
+        true => SERIAL,
+        false => replica.best_mode(&received, progress).await?,
+    };
 
     let mut figures = Figures::new();
     for turn in Contest::new(&names, options.rounds).turns() {
@@ -198,7 +231,7 @@ async fn next_log(source: &Server) -> anyhow::Result<String> {
     logs.into_iter().flatten().next().context("no log")
 }
 
-async fn load(source: &Server, distribution: &str, rows: u64) -> anyhow::Result<()> {
+async fn load(source: &Server, distribution: &str, table_rows: u32, rows: u64) -> anyhow::Result<()> {
     let threads = 4;
     let arguments = [
         "oltp_write_only".to_owned(),
@@ -209,7 +242,7 @@ async fn load(source: &Server, distribution: &str, rows: u64) -> anyhow::Result<
         format!("--mysql-password={}", source.password()),
         format!("--mysql-db={DATABASE}"),
         format!("--tables={}", TABLES.len()),
-        format!("--table-size={TABLE_ROWS}"),
+        format!("--table-size={table_rows}"),
         format!("--rand-type={distribution}"),
         format!("--threads={threads}"),
         format!("--events={}", (rows / CHANGES).max(1)),

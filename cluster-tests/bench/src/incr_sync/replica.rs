@@ -4,18 +4,21 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 
-use super::{BenchServer, Content, Kept, Meter, ProcessUse};
+use super::{BenchServer, Content, Kept, Meter, ProcessUse, Workload};
 use oms_testbed::{Role, Server, ServerKind};
 
 /// Threads and mode of parallel replication.
 pub(super) type Mode = (u32, &'static str);
+
+/// As a replica is until somebody sets it up.
+pub(super) const SERIAL: Mode = (0, "optimistic");
 
 const MODES: [Mode; 5] = [
     (8, "optimistic"),
     (4, "optimistic"),
     (8, "conservative"),
     (4, "conservative"),
-    (0, "optimistic"),
+    SERIAL,
 ];
 /// How long applying a backlog may take.
 const PATIENCE: Duration = Duration::from_secs(280);
@@ -32,9 +35,14 @@ pub(super) struct Replica {
 }
 
 impl Replica {
-    pub(super) async fn start(rows: u64, progress: &mut dyn FnMut(String)) -> anyhow::Result<Self> {
+    pub(super) async fn start(
+        workload: Workload,
+        rows: u64,
+        progress: &mut dyn FnMut(String),
+    ) -> anyhow::Result<Self> {
         // Its relay log stays when it is restarted.
-        let options = BenchServer::options(Role::Destination, rows)
+        let options = workload
+            .settings(BenchServer::options(Role::Destination, rows))
             .set("relay_log", "relay")
             .set("relay_log_recovery", "0")
             .flag("skip_slave_start");

@@ -7,7 +7,7 @@ use oms_proto::v1::{ComponentState, ListComponentsRequest, ProjectSpec, ProjectS
 use tempfile::TempDir;
 use tokio::time::sleep;
 
-use super::{Bare, BenchServer, Content, DATABASE, Destination, Kept, Meter, ProcessUse, TABLES};
+use super::{Bare, BenchServer, Content, DATABASE, Destination, Kept, Meter, ProcessUse, TABLES, Workload};
 use oms_testbed::{OmsNode, ProjectClient};
 use oms_testbed::{Role, Server, ServerKind};
 
@@ -31,13 +31,15 @@ pub(super) struct Target {
 impl Target {
     /// Moves what the source has now; every turn begins there.
     pub(super) async fn start(
+        workload: Workload,
         destination: Destination,
         source: &Server,
         rows: u64,
         progress: &mut dyn FnMut(String),
     ) -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
-        let mut options = BenchServer::options_of(destination.kind, Role::Destination, rows);
+        let mut options =
+            workload.settings(BenchServer::options_of(destination.kind, Role::Destination, rows));
         for (name, value) in destination.settings {
             options = options.set(name, value);
         }

@@ -1,11 +1,11 @@
 //! Validation and creation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use oms_actors::{precheck_items, shared_topics};
 use oms_connector::DataSource;
 use oms_core::{Capabilities, CatalogObject, ComponentKind, Failure, LoopPrevention, TableName, codes};
-use oms_meta::{MetaCommand, MetaState, switched_over};
+use oms_meta::{MetaCommand, MetaState, has_step, switched_over};
 use oms_plan::{
     Resolved, ReverseStart, WantedReverse, add_message_section, check_against, check_ends,
     check_expression_level, check_spec, databases, effective_spec, named_besides, published,
@@ -13,13 +13,18 @@ use oms_plan::{
 };
 use oms_proto::{
     meta::{CreateProject, ProjectRecord, SelectedObject},
-    v1::{Project, ProjectSpec, ValidateProjectResponse},
+    v1::{Project, ProjectSpec, StepKind, ValidateProjectResponse},
 };
 use oms_transform::Shape;
 use oms_types::ProjectId;
 
 use super::{Projects, find};
 use crate::{CONNECTORS, access::Principal};
+
+/// Where tables have so many rows on average, indexes are built after the rows.
+const LARGE_ROWS: u64 = 50_000;
+/// The feature level of `schema.indexes_with_tables`.
+const CHOOSES_INDEX_STEP: u32 = 7;
 
 impl Projects {
     pub(super) async fn validate(
@@ -32,14 +37,15 @@ impl Projects {
         check_spec(spec, &capabilities(&state, &spec.source))?;
         check_expression_level(&spec.databases, state.feature_level())?;
         let (source, destination) = self.ends(&state, spec)?;
-        let effective_spec = Some(effective_spec(spec, source.capabilities()));
         if offline {
             return Ok(ValidateProjectResponse {
-                effective_spec,
+                effective_spec: Some(effective_spec(spec, source.capabilities())),
                 ..Default::default()
             });
         }
-        let selection = Selecting::of(spec, &source).await?.resolved.selected;
+        let (selecting, mut spec) = (Selecting::of(spec, &source).await?, spec.clone());
+        selecting.choose_index_step(&mut spec, state.feature_level());
+        let (spec, selection) = (&spec, selecting.resolved.selected);
         check_transforms(spec, &source, &selection).await?;
         let views = selection.iter().filter(|o| o.view).count() as u64;
         let now_us = self.0.metadata.now_ms().saturating_mul(1_000);
@@ -51,7 +57,7 @@ impl Projects {
             databases: databases(spec).len() as u64,
             tables: selection.len() as u64 - views,
             views,
-            effective_spec,
+            effective_spec: Some(effective_spec(spec, source.capabilities())),
         })
     }
 
@@ -67,7 +73,9 @@ impl Projects {
             ));
         }
         let (source, destination) = self.ends(&state, &spec)?;
-        let selection = Selecting::of(&spec, &source).await?.resolved.selected;
+        let selecting = Selecting::of(&spec, &source).await?;
+        selecting.choose_index_step(&mut spec, state.feature_level());
+        let selection = selecting.resolved.selected;
         check_transforms(&spec, &source, &selection).await?;
         spec.source.clone_from(&source.record.name);
         spec.destination.clone_from(&destination.record.name);
@@ -301,5 +309,28 @@ impl Selecting {
         let existing = source.as_source()?.catalog().objects(&databases(spec)).await?;
         let resolved = resolve(spec, &existing)?;
         Ok(Self { resolved, existing })
+    }
+
+    /// Postpones indexes where the spec leaves that open and tables are large. For small ones a statement more costs more than it saves.
+    pub(super) fn choose_index_step(&self, spec: &mut ProjectSpec, feature_level: u32) {
+        if let Some(schema) = spec.schema.as_mut().filter(|s| s.indexes_with_tables) {
+            // Older nodes do not know it, and do so in any case.
+            schema.indexes_with_tables = feature_level >= CHOOSES_INDEX_STEP;
+            return;
+        }
+        let copies = has_step(spec, StepKind::StructTransfer) && has_step(spec, StepKind::FullTransfer);
+        let selected = self.resolved.selected.iter().filter(|o| !o.view);
+        let selected: BTreeSet<TableName> = selected
+            .filter_map(|o| o.source.as_ref().map(table_name))
+            .collect();
+        let tables = self
+            .existing
+            .values()
+            .flatten()
+            .filter(|o| selected.contains(&o.name));
+        let rows = tables.fold(0u64, |sum, table| sum.saturating_add(table.estimated_rows));
+        if copies && !spec.publishes() && rows / (selected.len() as u64).max(1) >= LARGE_ROWS {
+            spec.schema.get_or_insert_default().postpone_indexes = true;
+        }
     }
 }

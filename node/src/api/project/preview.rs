@@ -19,14 +19,16 @@ impl Projects {
     /// not after them.
     pub(super) async fn preview(&self, spec: ProjectSpec) -> Result<Streaming<PreviewItem>, Failure> {
         let state = self.0.visible().await?;
-        let spec = self.completed(&state, spec, false).await?.spec;
+        let mut spec = self.completed(&state, spec, false).await?.spec;
         check_spec(&spec, &capabilities(&state, &spec.source))?;
         if spec.publishes() {
             let items = self.preview_messages(&state, &spec).await?;
             return Ok(stream::iter(items.into_iter().map(Ok)).boxed());
         }
         let (source, destination) = self.ends(&state, &spec)?;
-        let Selecting { resolved, existing } = Selecting::of(&spec, &source).await?;
+        let selecting = Selecting::of(&spec, &source).await?;
+        selecting.choose_index_step(&mut spec, state.feature_level());
+        let Selecting { resolved, existing } = selecting;
         let shapes = check_transforms(&spec, &source, &resolved.selected).await?;
         let listed = transforms(&spec, &resolved.selected);
         let steps = spec.steps.unwrap_or_default();

@@ -1,0 +1,73 @@
+//! A migration as a user meets it: secondary indexes, a small cache, and the time of the whole project.
+
+use anyhow::Context;
+use oms_proto::v1::SchemaOptions;
+use oms_testbed::{OmsNode, Role, ServerKind, Sysbench};
+
+use super::{Case, DATABASE, OURS, PEER, PEER_GOAL};
+use crate::{BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures};
+
+pub(super) const CASE: &str = "sysbench's tables, 128 MB cache";
+const TABLES: [&str; 4] = ["sbtest1", "sbtest2", "sbtest3", "sbtest4"];
+const WITH_TABLES: &str = "omsnode with `indexes_with_tables`";
+
+/// Four tables, with 800,000 rows where the other cases have 5 million.
+pub(super) async fn measure(
+    options: &BenchOptions,
+    progress: &mut dyn FnMut(String),
+) -> anyhow::Result<BenchResult> {
+    let settings = |role| BenchServer::with_small_cache(BenchServer::options(role, options.rows));
+    let source = BenchServer::start_with(ServerKind::MariaDb, settings(Role::Source), progress).await?;
+    let destination =
+        BenchServer::start_with(ServerKind::MariaDb, settings(Role::Destination), progress).await?;
+    let table_rows = u32::try_from(options.rows / 25)?.max(1);
+    Sysbench::prepare(&source, DATABASE, TABLES.len().try_into()?, table_rows).await?;
+    let content = Content::of(&source, DATABASE, &TABLES).await?;
+    let folder = tempfile::tempdir()?;
+    let case = Case {
+        node: OmsNode::start(&folder.path().join("node")).await?,
+        source: &source,
+        destination,
+        content: &content,
+        folder: folder.path().join("dump"),
+    };
+    case.node.register("src", &source).await?;
+    case.node.register("dst", &case.destination).await?;
+    let peer = case.best_peer(CASE, progress).await?;
+    let mut figures = Figures::new();
+    for (number, turn) in Contest::new(&[OURS, PEER, WITH_TABLES], options.rounds)
+        .turns()
+        .enumerate()
+    {
+        case.clear().await?;
+        let (seconds, of_import) = if turn.name == PEER {
+            (case.peer(peer).await?.0, String::new())
+        } else {
+            let schema = (turn.name == WITH_TABLES).then(|| SchemaOptions {
+                indexes_with_tables: true,
+                ..Default::default()
+            });
+            let took = case.ours(&format!("bulk{number}"), schema).await?;
+            (took.whole, format!(", {:.2} s of them for rows", took.import))
+        };
+        progress(format!(
+            "{CASE}, round {}: {}: {seconds:.2} s{of_import}",
+            turn.round, turn.name
+        ));
+        figures.record(turn, content.rows() as f64 / seconds);
+        content.ensure_at(&case.destination).await.context(turn.name)?;
+    }
+    let ours = figures.spread(OURS).context("no rounds")?;
+    let mut result = BenchResult::new(
+        "full-import",
+        CASE,
+        "rows/s",
+        Better::Higher,
+        ours,
+        options.rounds,
+    )
+    .against(&figures, OURS, PEER, Some(PEER_GOAL))
+    .within(&figures, OURS, WITH_TABLES, None);
+    result.peer_name = Some(peer.name());
+    Ok(result)
+}

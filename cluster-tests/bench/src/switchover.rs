@@ -1,0 +1,196 @@
+//! How long a switchover stops writes.
+
+use anyhow::{Context, bail, ensure};
+use oms_proto::v1::{
+    DecideSwitchoverRequest, Project, ProjectRequest, ProjectSpec, StartSwitchoverRequest, StepKind,
+    StepState, Steps, SwitchStepKind, SwitchStepState, Switchover, SwitchoverDecision, SwitchoverState,
+};
+use oms_testbed::{OmsNode, ProjectClient, Role, Server, ServerKind, Sysbench, SysbenchLoad};
+
+use super::{BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures};
+
+const TABLES: [&str; 4] = ["sbtest1", "sbtest2", "sbtest3", "sbtest4"];
+const LARGE: &str = "large";
+const SMALL: &str = "a tenth of the rows";
+/// Transactions a second, until writes stop.
+const RATE: u32 = 200;
+const MOST_MS: f64 = 2_000.0;
+const MOST_GROWTH: f64 = 1.5;
+
+/// sysbench's tables are moved from MariaDB, and switched over with reverse replication while `oltp_write_only` runs. The load ends
+/// when the switchover asks for it. Measured is the write stop as the switchover tells it. Every turn ends with a comparison of all rows.
+pub async fn switchover(
+    options: &BenchOptions,
+    progress: &mut dyn FnMut(String),
+) -> anyhow::Result<Vec<BenchResult>> {
+    let cases = [
+        ("MariaDB to MariaDB", ServerKind::MariaDb, false),
+        ("MariaDB to OceanBase", ServerKind::SeekDb, false),
+        ("compared at rest, to MariaDB", ServerKind::MariaDb, true),
+    ];
+    let source = BenchServer::start(ServerKind::MariaDb, Role::Source, options.rows, progress).await?;
+    allow_all(&source).await?;
+    let table_rows = u32::try_from(options.rows / TABLES.len() as u64)?;
+    let sizes = [
+        (LARGE, "large", table_rows),
+        (SMALL, "small", (table_rows / 10).max(1)),
+    ];
+    for (_, database, rows) in sizes {
+        Sysbench::prepare(&source, database, TABLES.len().try_into()?, rows).await?;
+    }
+    let mut results = Vec::new();
+    for (name, kind, at_rest) in cases.into_iter().filter(|(name, ..)| options.wants(name)) {
+        let settings = match kind {
+            ServerKind::SeekDb => BenchServer::options_of(kind, Role::Destination, options.rows),
+            // It needs a log, which the reverse project reads.
+            _ => BenchServer::options(Role::Source, options.rows).durable(true),
+        };
+        let destination = BenchServer::start_with(kind, settings, progress).await?;
+        allow_all(&destination).await?;
+        let folder = tempfile::tempdir()?;
+        let node = OmsNode::start(&folder.path().join("node")).await?;
+        node.register("src", &source).await?;
+        node.register("dst", &destination).await?;
+        let case = Case {
+            node,
+            source: &source,
+            destination,
+            at_rest,
+        };
+        let mut figures = Figures::new();
+        for turn in Contest::new(&[LARGE, SMALL], options.rounds).turns() {
+            let (_, database, rows) = sizes
+                .iter()
+                .find(|(name, ..)| *name == turn.name)
+                .context("no such size")?;
+            let done = Box::pin(case.turn(database, *rows)).await?;
+            let took = done
+                .steps
+                .iter()
+                .map(|s| format!("{} {}", s.kind().name(), s.finished_at_ms - s.started_at_ms));
+            let took = took.collect::<Vec<_>>().join(", ");
+            progress(format!(
+                "{name}, round {}: {}: {} ms ({took})",
+                turn.round, turn.name, done.write_stop_ms
+            ));
+            figures.record(turn, done.write_stop_ms as f64);
+        }
+        let ours = figures.spread(LARGE).context("no rounds")?;
+        let result = BenchResult::new("switchover", name, "ms", Better::Lower, ours, options.rounds);
+        results.push(match at_rest {
+            true => result.against(&figures, LARGE, SMALL, None),
+            false => result
+                .against(&figures, LARGE, SMALL, Some(MOST_GROWTH))
+                .bounded(MOST_MS),
+        });
+    }
+    Ok(results)
+}
+
+/// Both ends are read and written.
+async fn allow_all(server: &Server) -> anyhow::Result<()> {
+    let mut client = server.client().await?;
+    client
+        .query_drop(&format!(
+            "GRANT ALL PRIVILEGES ON *.* TO '{}'@'%'",
+            server.oms_user()
+        ))
+        .await?;
+    Ok(client.close().await?)
+}
+
+struct Case<'a> {
+    node: OmsNode,
+    source: &'a Server,
+    destination: Server,
+    at_rest: bool,
+}
+
+impl Case<'_> {
+    async fn turn(&self, database: &str, rows: u32) -> anyhow::Result<Switchover> {
+        let project = ProjectClient {
+            name: database.to_owned(),
+        };
+        let steps = Steps {
+            schema: true,
+            full: true,
+            incremental: true,
+            verification: false,
+        };
+        self.node
+            .launch(ProjectSpec {
+                steps: Some(steps),
+                ..project.spec(&[database])
+            })
+            .await?;
+        project
+            .wait_step(&self.node, StepKind::IncrTransfer, &[StepState::Monitoring])
+            .await?;
+        let load = Sysbench::run(
+            self.source,
+            SysbenchLoad::WriteOnly,
+            database,
+            (TABLES.len().try_into()?, rows),
+            2,
+            RATE,
+        )?;
+        let mut projects = self.node.projects().await?;
+        let request = StartSwitchoverRequest {
+            project: project.name.clone(),
+            verify_at_rest: self.at_rest,
+            ..Default::default()
+        };
+        projects.start_switchover(request).await?;
+        self.until_it_rests(&project).await?;
+        load.stop().await?;
+        let confirmation = DecideSwitchoverRequest {
+            project: project.name.clone(),
+            decision: SwitchoverDecision::Confirm as i32,
+            step: SwitchStepKind::WritesStopped as i32,
+            ..Default::default()
+        };
+        projects.decide_switchover(confirmation).await?;
+        let done = self.until_it_rests(&project).await?;
+        ensure!(
+            done.state() == SwitchoverState::Done,
+            "the switchover waits: {done:#?}"
+        );
+        Content::of(self.source, database, &TABLES)
+            .await?
+            .ensure_at(&self.destination)
+            .await?;
+        for name in [format!("{database} (reverse)"), project.name] {
+            let project = ProjectClient { name: name.clone() };
+            project.release(&self.node).await?.context("releasing")?;
+            project.wait_released(&self.node).await?;
+            projects.delete_project(ProjectRequest { project: name }).await?;
+        }
+        let mut client = self.destination.client().await?;
+        client.query_drop(&format!("DROP DATABASE {database}")).await?;
+        client.close().await?;
+        Ok(done)
+    }
+
+    /// Until the switchover is done or asks for something.
+    async fn until_it_rests(&self, project: &ProjectClient) -> anyhow::Result<Switchover> {
+        let rests = |p: &Project| {
+            p.switchovers.last().is_some_and(|s| {
+                let waits = s
+                    .steps
+                    .iter()
+                    .any(|s| matches!(s.state(), SwitchStepState::NeedsUser | SwitchStepState::Failed));
+                waits || s.state() == SwitchoverState::Done
+            })
+        };
+        let switchover = project
+            .wait(&self.node, "the switchover", rests)
+            .await?
+            .switchovers
+            .pop();
+        let switchover = switchover.context("no switchover")?;
+        if let Some(error) = switchover.steps.iter().find_map(|s| s.error.as_ref()) {
+            bail!("the switchover failed: {} {}", error.code, error.message);
+        }
+        Ok(switchover)
+    }
+}

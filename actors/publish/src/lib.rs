@@ -8,6 +8,7 @@
 mod claim_check;
 mod composer;
 mod example;
+pub mod journal;
 mod note_records;
 mod publication;
 mod receipt_note;

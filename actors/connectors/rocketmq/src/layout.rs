@@ -4,9 +4,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use oms_core::{Failure, codes};
+use oms_publish::journal::{Book, note_entry};
 use parking_lot::Mutex;
 
-use crate::{claim::note_entry, cluster::Cluster, journal::Book, route::Queue};
+use crate::{cluster::Cluster, route::Queue};
 
 /// What names of notes begin with that hold a topic's queues. No topic's name has a slash.
 const QUEUES: &str = "partitions/queues/";

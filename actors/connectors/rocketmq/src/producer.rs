@@ -6,12 +6,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use oms_core::{ComponentId, Failure, LaneId, LaneState, Message, MessageProducer, codes};
+use oms_publish::journal::{Book, Stamp, lane_entry, note_entry};
 use tokio::sync::RwLock;
 
 use crate::{
-    claim::{lane_entry, note_entry},
     cluster::Cluster,
-    journal::{Book, Stamp},
     layout::Layouts,
     message::{Outgoing, Properties, size_in_batch},
     route::Queue,

@@ -11,14 +11,15 @@ use bytes::Bytes;
 use oms_core::{
     ApplyCheckpoint, ClaimToken, ComponentId, Failure, MessageClaim, MessageSink, TopicPlan, codes,
 };
+use oms_publish::journal::{Book, checkpoint, notes};
 use parking_lot::Mutex;
 use tokio::sync::RwLock;
 
 use crate::{
     RocketmqSettings,
-    claim::{self, RocketmqClaim},
+    claim::RocketmqClaim,
     cluster::Cluster,
-    journal::{Book, find, topic_of},
+    journal::{find, topic_of},
     layout::Layouts,
     producer::Post,
 };
@@ -186,8 +187,8 @@ impl MessageSink for RocketmqSink {
             Failure::new(codes::dst::TRANSIENT, what)
         })?;
         self.seen.lock().insert(component.clone());
-        let book = Arc::new(Book::claim(self.cluster.clone(), journal, kept, token.epoch).await?);
-        self.layouts.load(&claim::notes(&book.entries().await)?)?;
+        let book = Arc::new(Book::claim(Arc::new(journal), kept, token.epoch).await?);
+        self.layouts.load(&notes(&book.entries().await)?)?;
         let post = Post {
             cluster: self.cluster.clone(),
             book: book.clone(),
@@ -201,7 +202,7 @@ impl MessageSink for RocketmqSink {
 
     async fn applied(&self, component: &ComponentId) -> Result<Option<ApplyCheckpoint>, Failure> {
         match find(&self.cluster, component).await? {
-            Some((_, kept)) => claim::checkpoint(&kept.entries),
+            Some((_, kept)) => checkpoint(&kept.entries),
             None => Ok(None),
         }
     }
@@ -210,7 +211,7 @@ impl MessageSink for RocketmqSink {
         let Some((_, kept)) = find(&self.cluster, component).await? else {
             return Ok(BTreeMap::new());
         };
-        let notes = claim::notes(&kept.entries)?;
+        let notes = notes(&kept.entries)?;
         self.layouts.adopt(&notes)?;
         Ok(notes)
     }

@@ -15,9 +15,11 @@ pub(super) const NOWHERE: i64 = -1;
 
 /// Who writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Stamp {
-    pub(crate) epoch: Epoch,
-    pub(crate) number: ClaimNumber,
+pub struct Stamp {
+    /// The owner's epoch.
+    pub epoch: Epoch,
+    /// The number of its claim.
+    pub number: ClaimNumber,
 }
 
 impl fmt::Display for Stamp {

@@ -5,14 +5,12 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use oms_core::{ClaimNumber, ComponentId, Epoch, Failure, codes};
+use oms_core::{ClaimNumber, Epoch, Failure, codes};
 use tokio::sync::Mutex;
 
-use super::record::{Entries, NOWHERE, Record, Stamp, apply, fold, whole};
-use crate::{
-    cluster::Cluster,
-    message::{Outgoing, Properties, StoredMessage},
-    route::Queue,
+use super::{
+    Partition,
+    record::{Entries, NOWHERE, Record, Stamp, apply, fold, whole},
 };
 
 /// Changes of so many bytes may follow a complete state, or as many as that has itself.
@@ -28,118 +26,81 @@ const LATEST: i64 = 32;
 /// How often somebody else may claim between our reading and our writing.
 const TRIES: u32 = 8;
 
-/// The topic of a component.
-pub(crate) fn topic_of(component: &ComponentId) -> String {
-    format!("omsnode_{}", component.to_string().replace('.', "_"))
-}
-
-/// Where a journal is.
-#[derive(Clone, Debug)]
-pub(crate) struct Journal {
-    pub(crate) topic: String,
-    pub(crate) queue: Queue,
-}
-
 /// What a journal says.
 #[derive(Clone, Debug)]
-pub(crate) struct Kept {
-    pub(crate) by: Stamp,
-    pub(crate) entries: Entries,
+pub struct Kept {
+    /// Who wrote last.
+    pub by: Stamp,
+    /// Its entries by name.
+    pub entries: Entries,
     /// Where the next record goes, and where the latest complete state begins.
     next: i64,
     base: i64,
 }
 
-/// The journal of a component and what it says, if there is one. Should it have begun anew at another broker while its own was
-/// away, the later claim counts.
-pub(crate) async fn find(
-    cluster: &Cluster,
-    component: &ComponentId,
-) -> Result<Option<(Journal, Kept)>, Failure> {
-    let topic = topic_of(component);
-    let Some(route) = cluster.route(&topic).await? else {
-        return Ok(None);
-    };
-    let mut latest: Option<(Journal, Kept)> = None;
-    for queue in route.queues().into_iter().filter(|q| q.id == 0) {
-        let journal = Journal {
-            topic: topic.clone(),
-            queue,
-        };
-        let kept = journal.read(cluster).await?;
-        if latest.as_ref().is_none_or(|(_, l)| l.by < kept.by) {
-            latest = Some((journal, kept));
+/// Records from a place on that count, and the place behind the last record.
+async fn records_from(partition: &dyn Partition, mut from: i64) -> Result<(Vec<Record>, i64), Failure> {
+    let mut records = Vec::new();
+    while let Some((messages, next)) = partition.read(from).await? {
+        for (offset, body) in messages {
+            let record: Record = serde_json::from_slice(&body).map_err(|_| {
+                let what = format!("topic `{}` has a record that cannot be read", partition.topic());
+                Failure::new(codes::apply::INTERNAL, what)
+            })?;
+            if record.at == offset {
+                records.push(record);
+            }
         }
+        from = next;
     }
-    Ok(latest)
+    Ok((records, from))
 }
 
-impl Journal {
-    /// Records from a place on that count, and the place behind the last record.
-    async fn records(&self, cluster: &Cluster, mut from: i64) -> Result<(Vec<Record>, i64), Failure> {
-        let mut records = Vec::new();
-        while let Some((messages, next)) = cluster.read(&self.topic, &self.queue, from).await? {
-            for StoredMessage { offset, body, .. } in messages {
-                let record: Record = serde_json::from_slice(&body).map_err(|_| {
-                    let what = format!("topic `{}` has a record that cannot be read", self.topic);
-                    Failure::new(codes::apply::INTERNAL, what)
-                })?;
-                if record.at == offset {
-                    records.push(record);
-                }
+/// Reads what a journal says.
+pub async fn read(partition: &dyn Partition) -> Result<Kept, Failure> {
+    let (first, end) = partition.bounds().await?;
+    let first = first.max(0);
+    let mut reach = LATEST;
+    loop {
+        let from = (end - reach).max(first);
+        let (records, next) = records_from(partition, from).await?;
+        let Some(last) = records.last() else {
+            if from > first {
+                reach = reach.saturating_mul(8);
+                continue;
             }
-            from = next;
-        }
-        Ok((records, from))
-    }
-
-    /// Reads what it says.
-    pub(crate) async fn read(&self, cluster: &Cluster) -> Result<Kept, Failure> {
-        let (first, end) = cluster.bounds(&self.topic, &self.queue).await?;
-        let first = first.max(0);
-        let mut reach = LATEST;
-        loop {
-            let from = (end - reach).max(first);
-            let (records, next) = self.records(cluster, from).await?;
-            let Some(last) = records.last() else {
-                if from > first {
-                    reach = reach.saturating_mul(8);
-                    continue;
-                }
-                return Ok(Kept {
-                    by: Stamp::default(),
-                    entries: Entries::new(),
-                    next,
-                    base: NOWHERE,
-                });
-            };
-            let (base, by) = (last.base, last.by);
-            let (records, next) = if base == NOWHERE || base < first {
-                // The brokers have removed it as old, or it was never completed.
-                (Vec::new(), next)
-            } else if base >= from {
-                (records.into_iter().filter(|r| r.at >= base).collect(), next)
-            } else {
-                self.records(cluster, base).await?
-            };
-            // Records that came meanwhile are read, too.
-            let by = records.last().map_or(by, |r| r.by);
-            let base = records.last().map_or(NOWHERE, |r| r.base);
             return Ok(Kept {
-                by,
-                entries: fold(records),
+                by: Stamp::default(),
+                entries: Entries::new(),
                 next,
-                base,
+                base: NOWHERE,
             });
-        }
+        };
+        let (base, by) = (last.base, last.by);
+        let (records, next) = if base == NOWHERE || base < first {
+            // The brokers have removed it as old, or it was never completed.
+            (Vec::new(), next)
+        } else if base >= from {
+            (records.into_iter().filter(|r| r.at >= base).collect(), next)
+        } else {
+            records_from(partition, base).await?
+        };
+        // Records that came meanwhile are read, too.
+        let by = records.last().map_or(by, |r| r.by);
+        let base = records.last().map_or(NOWHERE, |r| r.base);
+        return Ok(Kept {
+            by,
+            entries: fold(records),
+            next,
+            base,
+        });
     }
 }
 
 /// A journal that is written under a claim. Who finds that another claimed later writes no more.
 #[derive(Debug)]
-pub(crate) struct Book {
-    cluster: Arc<Cluster>,
-    journal: Journal,
+pub struct Book {
+    partition: Arc<dyn Partition>,
     by: Stamp,
     /// One record at a time.
     pages: Mutex<Pages>,
@@ -172,12 +133,7 @@ impl Book {
     ///
     /// # Errors
     /// `OMS-APPLY-0004` when a higher epoch has claimed.
-    pub(crate) async fn claim(
-        cluster: Arc<Cluster>,
-        journal: Journal,
-        mut kept: Kept,
-        epoch: Epoch,
-    ) -> Result<Self, Failure> {
+    pub async fn claim(partition: Arc<dyn Partition>, mut kept: Kept, epoch: Epoch) -> Result<Self, Failure> {
         for _ in 0..TRIES {
             if kept.by.epoch > epoch {
                 return Err(fenced(kept.by));
@@ -203,34 +159,35 @@ impl Book {
                 epoch,
                 number: ClaimNumber(number),
             };
-            match write_whole(&cluster, &journal, by, &mut pages).await {
+            match write_whole(&*partition, by, &mut pages).await {
                 Ok(()) => {
                     return Ok(Self {
-                        cluster,
-                        journal,
+                        partition,
                         by,
                         pages: Mutex::new(pages),
                     });
                 }
                 Err(Lost::Failed(failure)) => return Err(failure),
-                Err(Lost::Overtaken) => kept = journal.read(&cluster).await?,
+                Err(Lost::Overtaken) => kept = read(&*partition).await?,
             }
         }
         let what = "others claim or write at the same time";
         Err(Failure::new(codes::dst::TRANSIENT, what))
     }
 
-    pub(crate) fn by(&self) -> Stamp {
+    /// Who has claimed.
+    pub fn by(&self) -> Stamp {
         self.by
     }
 
-    pub(crate) async fn entries(&self) -> Entries {
+    /// The entries as they are now.
+    pub async fn entries(&self) -> Entries {
         self.pages.lock().await.entries.clone()
     }
 
     /// Why nothing more can be written.
     async fn why(&self) -> Failure {
-        match self.journal.read(&self.cluster).await {
+        match read(&*self.partition).await {
             Ok(now) if now.by != self.by => fenced(now.by),
             // A former owner interfered, or a record of ours was not answered.
             Ok(_) => Failure::new(codes::dst::TRANSIENT, "a record may not be there: claim again"),
@@ -242,7 +199,7 @@ impl Book {
     ///
     /// # Errors
     /// `OMS-APPLY-0004` when somebody has.
-    pub(crate) async fn confirm(&self) -> Result<(), Failure> {
+    pub async fn confirm(&self) -> Result<(), Failure> {
         let mut pages = self.pages.lock().await;
         if pages.void {
             drop(pages);
@@ -253,7 +210,7 @@ impl Book {
         }
         let asked = Instant::now();
         // Readers may see less than was written, never more.
-        if self.cluster.end(&self.journal.topic, &self.journal.queue).await? > pages.next {
+        if self.partition.end().await? > pages.next {
             pages.void = true;
             drop(pages);
             return Err(self.why().await);
@@ -266,7 +223,7 @@ impl Book {
     ///
     /// # Errors
     /// `OMS-APPLY-0004` when somebody else has claimed; `OMS-APPLY-0005` when it may or may not be written.
-    pub(crate) async fn write(&self, set: Vec<(String, Option<String>)>) -> Result<(), Failure> {
+    pub async fn write(&self, set: Vec<(String, Option<String>)>) -> Result<(), Failure> {
         let mut pages = self.pages.lock().await;
         if pages.void {
             drop(pages);
@@ -282,7 +239,7 @@ impl Book {
         // Until it is known to be written.
         pages.void = true;
         let written = if full || size > LARGEST_CHANGE || pages.renewed.elapsed() > RENEWED_AFTER {
-            write_whole(&self.cluster, &self.journal, self.by, &mut pages).await
+            write_whole(&*self.partition, self.by, &mut pages).await
         } else {
             pages.changes += size;
             let record = Record {
@@ -292,7 +249,7 @@ impl Book {
                 part: None,
                 set: set.into_iter().collect(),
             };
-            append(&self.cluster, &self.journal, &mut pages, &record).await
+            append(&*self.partition, &mut pages, &record).await
         };
         match written {
             Ok(()) => {
@@ -322,10 +279,10 @@ fn fenced(by: Stamp) -> Failure {
     Failure::new(codes::apply::FENCED, format!("claimed as {by}"))
 }
 
-async fn write_whole(cluster: &Cluster, journal: &Journal, by: Stamp, pages: &mut Pages) -> Result<(), Lost> {
+async fn write_whole(partition: &dyn Partition, by: Stamp, pages: &mut Pages) -> Result<(), Lost> {
     let base = pages.next;
     for record in whole(&pages.entries, by, (pages.next, pages.base)) {
-        append(cluster, journal, pages, &record).await?;
+        append(partition, pages, &record).await?;
     }
     pages.base = base;
     pages.size = pages.entries.iter().map(|(n, v)| n.len() + v.len()).sum();
@@ -334,23 +291,12 @@ async fn write_whole(cluster: &Cluster, journal: &Journal, by: Stamp, pages: &mu
     Ok(())
 }
 
-async fn append(
-    cluster: &Cluster,
-    journal: &Journal,
-    pages: &mut Pages,
-    record: &Record,
-) -> Result<(), Lost> {
+async fn append(partition: &dyn Partition, pages: &mut Pages, record: &Record) -> Result<(), Lost> {
     let body = serde_json::to_vec(record)
         .map_err(|e| Failure::new(codes::apply::INTERNAL, "writing a record").with_source(e))
         .map_err(Lost::Failed)?;
-    let mut properties = Properties::default();
-    properties.push("KEYS", &record.by.to_string());
-    let message = Outgoing {
-        body: body.into(),
-        properties: properties.finish(),
-    };
-    let place = cluster
-        .send(&journal.topic, &journal.queue, &[message])
+    let place = partition
+        .append(record.by, record.at, body.into())
         .await
         .map_err(Lost::Failed)?;
     if place != pages.next {

@@ -1,24 +1,22 @@
-//! Apache Kafka without ZooKeeper: one broker, or several that elect leaders among themselves.
+//! Apache Kafka: one broker, or several that elect leaders among themselves.
 
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rand::Rng;
 use rustix::process::Signal;
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
+use super::kafka_wire::{known_brokers, sasl_plain};
 use super::process::{ServerProcess, log_end};
-use super::{START_BOUND, STOP_BOUND, servers_folder};
+use super::zookeeper::ZooKeeper;
+use super::{Authority, KafkaRelease, START_BOUND, STOP_BOUND};
 use crate::error::{Result, TestbedError};
 use crate::port::PortLease;
 
 const NAME: &str = "kafka";
-/// Where `deploy/servers kafka` puts the jars, below the directory of all servers.
-const JARS: &str = "kafka-3.9.1/libs";
 /// Small heaps and the quick compiler: a broker is ready in about three seconds.
 const SMALL: &[&str] = &[
     "-Xmx256m",
@@ -30,12 +28,8 @@ const SMALL: &[&str] = &[
 const LARGE: &[&str] = &["-Xmx1g", "-Xms1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"];
 /// The same for all clusters of the testbed: they never meet.
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qk";
-/// Metadata and SASL of Kafka's protocol, by number and version (<https://kafka.apache.org/protocol>).
-const METADATA: (i16, i16) = (3, 1);
-const SASL_HANDSHAKE: (i16, i16) = (17, 1);
-const SASL_AUTHENTICATE: (i16, i16) = (36, 0);
 
-/// How clients reach a broker.
+/// How clients reach a broker. Releases with ZooKeeper have only `Plain`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Listener {
     /// Neither encrypted nor asked who they are: may do everything.
@@ -46,11 +40,22 @@ pub enum Listener {
     Tls,
     /// SASL within TLS.
     SaslTls,
+    /// TLS with a certificate of [`KafkaCluster::authority`]; that of `oms` may do everything.
+    MutualTls,
+    /// SASL OAUTHBEARER within TLS, with unsigned tokens of the scope `kafka`. A connection ends with its token.
+    OAuth,
 }
 
 impl Listener {
     /// Every kind.
-    pub const ALL: [Self; 4] = [Self::Plain, Self::Sasl, Self::Tls, Self::SaslTls];
+    pub const ALL: [Self; 6] = [
+        Self::Plain,
+        Self::Sasl,
+        Self::Tls,
+        Self::SaslTls,
+        Self::MutualTls,
+        Self::OAuth,
+    ];
 
     fn name(self) -> &'static str {
         match self {
@@ -58,6 +63,8 @@ impl Listener {
             Self::Sasl => "SASL",
             Self::Tls => "TLS",
             Self::SaslTls => "BOTH",
+            Self::MutualTls => "MUTUAL",
+            Self::OAuth => "OAUTH",
         }
     }
 
@@ -65,19 +72,22 @@ impl Listener {
         match self {
             Self::Plain => "PLAINTEXT",
             Self::Sasl => "SASL_PLAINTEXT",
-            Self::Tls => "SSL",
-            Self::SaslTls => "SASL_SSL",
+            Self::Tls | Self::MutualTls => "SSL",
+            Self::SaslTls | Self::OAuth => "SASL_SSL",
         }
     }
 }
 
-/// A cluster of brokers, each of which is a controller, too. Topics are not created by writing to them.
+/// A cluster of brokers, each of which can be the controller.
 ///
 /// Accounts of the SASL listeners: `oms` may do everything, `guest` nothing that nobody granted; both with
 /// [`KafkaCluster::password`]. Dropping the cluster ends it and removes its directories, as does the end of the owning process.
 #[derive(Debug)]
 pub struct KafkaCluster {
     brokers: Vec<Broker>,
+    release: KafkaRelease,
+    zookeeper: Option<ZooKeeper>,
+    authority: Authority,
     /// Where clients of the plain listener find this machine.
     host: Ipv4Addr,
     java: &'static [&'static str],
@@ -102,16 +112,25 @@ impl KafkaCluster {
 
     /// [`KafkaCluster::start`] for clients that reach this machine at another address; the plain listener only.
     pub async fn start_at(brokers: usize, host: Ipv4Addr) -> Result<Self> {
-        Self::start_with(brokers, host, SMALL).await
+        Self::start_release(KafkaRelease::V3_9, brokers, host).await
+    }
+
+    /// [`KafkaCluster::start_at`] of any release.
+    pub async fn start_release(release: KafkaRelease, brokers: usize, host: Ipv4Addr) -> Result<Self> {
+        Self::start_with(release, brokers, host, SMALL).await
     }
 
     /// One broker as it is set up where it has much to do.
     pub async fn start_large() -> Result<Self> {
-        Self::start_with(1, Ipv4Addr::LOCALHOST, LARGE).await
+        Self::start_with(KafkaRelease::V3_9, 1, Ipv4Addr::LOCALHOST, LARGE).await
     }
 
-    async fn start_with(brokers: usize, host: Ipv4Addr, java: &'static [&'static str]) -> Result<Self> {
-        let jars = jars()?;
+    async fn start_with(
+        release: KafkaRelease,
+        brokers: usize,
+        host: Ipv4Addr,
+        java: &'static [&'static str],
+    ) -> Result<Self> {
         let root = std::env::var_os("OMSNODE_TESTBED_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
         let new_folder = || {
             tempfile::Builder::new()
@@ -127,12 +146,18 @@ impl KafkaCluster {
         };
         let mut cluster = Self {
             brokers: Vec::new(),
+            release,
+            zookeeper: None,
+            authority: Authority::new("authority of tests")?,
             host,
             java,
             password,
             folder: new_folder()?,
         };
-        cluster.certify()?;
+        match release.needs_zookeeper() {
+            true => cluster.zookeeper = Some(ZooKeeper::start(release.java(SMALL)?, cluster.folder.path())?),
+            false => cluster.certify()?,
+        }
         for _ in 0..brokers.max(1) {
             cluster.brokers.push(Broker {
                 process: None,
@@ -146,8 +171,12 @@ impl KafkaCluster {
         }
         let mut formats = tokio::task::JoinSet::new();
         for number in 0..cluster.brokers.len() {
+            if let Some(zookeeper) = &cluster.zookeeper {
+                cluster.write_zookeeper_properties(number, zookeeper)?;
+                continue;
+            }
             let file = cluster.write_properties(number)?;
-            let mut command = java_of(&jars, SMALL);
+            let mut command = release.java(SMALL)?;
             command
                 .args(["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"])
                 .arg(&file);
@@ -196,8 +225,32 @@ impl KafkaCluster {
         for file in [folder.join("key.pem"), self.certificate()] {
             both.extend(std::fs::read(&file).map_err(TestbedError::file(&file))?);
         }
+        let file = folder.join("authority.pem");
+        std::fs::write(&file, self.authority.pem()).map_err(TestbedError::file(&file))?;
         let file = folder.join("server.pem");
         std::fs::write(&file, both).map_err(TestbedError::file(&file))
+    }
+
+    fn write_zookeeper_properties(&self, number: usize, zookeeper: &ZooKeeper) -> Result<()> {
+        let (folder, port) = (
+            self.broker(number)?.folder.path(),
+            self.port(number, Listener::Plain)?,
+        );
+        let copies = self.brokers.len().min(3);
+        let text = format!(
+            "broker.id={}\nlisteners=PLAINTEXT://{}:{port}\nzookeeper.connect=127.0.0.1:{}\nlog.dirs={}\n\
+             zookeeper.connection.timeout.ms=60000\nzookeeper.session.timeout.ms=6000\nlog.cleaner.dedupe.buffer.size=8388608\n\
+             num.partitions=2\ndefault.replication.factor={}\noffsets.topic.replication.factor={copies}\n\
+             transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor={copies}\n\
+             transaction.state.log.min.isr=1\n",
+            number + 1,
+            self.host,
+            zookeeper.port(),
+            folder.join("data").display(),
+            copies.min(2),
+        );
+        let file = folder.join("server.properties");
+        std::fs::write(&file, text).map_err(TestbedError::file(&file))
     }
 
     fn write_properties(&self, number: usize) -> Result<PathBuf> {
@@ -245,7 +298,7 @@ impl KafkaCluster {
              transaction.state.log.replication.factor={copies}\ntransaction.state.log.min.isr={in_sync}\n\
              min.insync.replicas={in_sync}\ngroup.initial.rebalance.delay.ms=0\n\
              authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
-             super.users=User:ANONYMOUS;User:oms\nsasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512\n\
+             super.users=User:ANONYMOUS;User:oms;User:CN=oms\nsasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512\n\
              ssl.keystore.type=PEM\nssl.keystore.location={}\n",
             number + 1,
             join(addresses),
@@ -254,6 +307,14 @@ impl KafkaCluster {
             broker.folder.path().join("data").display(),
             self.folder.path().join("server.pem").display(),
         );
+        text.push_str(&format!(
+            "listener.name.mutual.ssl.client.auth=required\nssl.truststore.type=PEM\nssl.truststore.location={}\n\
+             listener.name.oauth.sasl.enabled.mechanisms=OAUTHBEARER\n\
+             listener.name.oauth.oauthbearer.connections.max.reauth.ms=3600000\n\
+             listener.name.oauth.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule \
+             required unsecuredLoginStringClaim_sub=\"broker\" unsecuredValidatorRequiredScope=\"kafka\";\n",
+            self.folder.path().join("authority.pem").display(),
+        ));
         for listener in ["sasl", "both"] {
             let security = "org.apache.kafka.common.security";
             text.push_str(&format!(
@@ -273,11 +334,9 @@ impl KafkaCluster {
     }
 
     fn spawn(&mut self, number: usize) -> Result<()> {
-        let jars = jars()?;
-        let settings = self.java;
+        let mut command = self.release.java(self.java)?;
         let broker = self.broker_mut(number)?;
         let folder = broker.folder.path();
-        let mut command = java_of(&jars, settings);
         command.arg("-Dorg.slf4j.simpleLogger.showDateTime=true");
         command.arg("kafka.Kafka").arg(folder.join("server.properties"));
         let process = ServerProcess::spawn(NAME, &command, folder, &folder.join("server.log"))?;
@@ -299,7 +358,7 @@ impl KafkaCluster {
                 return Err(TestbedError::program("kafka ended while starting", detail));
             }
             let port = self.port(number, Listener::Plain)?;
-            let known = tokio::time::timeout(Duration::from_secs(5), known_brokers(port)).await;
+            let known = tokio::time::timeout(Duration::from_secs(5), known_brokers(port, self.release)).await;
             // Brokers that were ended on purpose are not waited for.
             if matches!(known, Ok(Ok(Some(known))) if known + down >= count) {
                 return Ok(());
@@ -362,7 +421,7 @@ impl KafkaCluster {
     /// Grants rights and takes them back, in the words of Kafka's own tool, for example `--add --allow-principal User:guest
     /// --operation Read --topic orders`. Takes as long as a Java program takes to start.
     pub async fn change_rights(&self, arguments: &[&str]) -> Result<()> {
-        let mut command = java_of(&jars()?, SMALL);
+        let mut command = self.release.java(SMALL)?;
         command
             .args(["kafka.admin.AclCommand", "--force", "--bootstrap-server"])
             .arg(self.bootstrap(Listener::Plain))
@@ -378,6 +437,31 @@ impl KafkaCluster {
         self.folder.path().join("certificate.pem")
     }
 
+    /// Who signs the certificates of clients.
+    pub fn authority(&self) -> &Authority {
+        &self.authority
+    }
+
+    /// The highest codec among the batches of a topic's first partition at the first broker: 0 for none, then gzip, snappy, lz4, zstd.
+    pub fn compression(&self, topic: &str) -> Result<Option<u8>> {
+        let file = self
+            .broker(0)?
+            .folder
+            .path()
+            .join(format!("data/{topic}-0/{:020}.log", 0));
+        let segment = std::fs::read(&file).map_err(TestbedError::file(&file))?;
+        let (mut rest, mut highest) = (segment.as_slice(), None);
+        while let Some(&[a, b, c, d]) = rest.get(8..12) {
+            // The attributes follow the magic byte; from format 2 on behind a checksum, and in two bytes.
+            let attributes = if rest.get(16) == Some(&2) { 22 } else { 17 };
+            highest = highest.max(rest.get(attributes).map(|bits| bits & 7));
+            rest = rest
+                .get(12 + u32::from_be_bytes([a, b, c, d]) as usize..)
+                .unwrap_or_default();
+        }
+        Ok(highest)
+    }
+
     /// The process id of a broker, while it runs.
     pub fn pid(&self, number: usize) -> Option<u32> {
         Some(self.broker(number).ok()?.process.as_ref()?.pid())
@@ -390,7 +474,7 @@ impl KafkaCluster {
 
     /// How many brokers a broker knows of; `None` while there is no controller.
     pub async fn known_brokers(&self, number: usize) -> Result<Option<usize>> {
-        known_brokers(self.port(number, Listener::Plain)?)
+        known_brokers(self.port(number, Listener::Plain)?, self.release)
             .await
             .map_err(|e| TestbedError::program("asking a kafka broker for its metadata", e))
     }
@@ -433,27 +517,16 @@ impl KafkaCluster {
         if self.broker(number)?.process.is_some() {
             self.kill(number)?;
         }
-        self.spawn(number)?;
-        self.wait_ready(number).await
+        let end = Instant::now() + START_BOUND;
+        loop {
+            self.spawn(number)?;
+            match self.wait_ready(number).await {
+                // It ends while ZooKeeper still has the session of its former process.
+                Err(_) if self.zookeeper.is_some() && Instant::now() < end => {}
+                ready => return ready,
+            }
+        }
     }
-}
-
-fn jars() -> Result<PathBuf> {
-    let folder = servers_folder().join(JARS);
-    if folder.is_dir() {
-        return Ok(folder);
-    }
-    Err(TestbedError::NotInstalled {
-        kind: NAME,
-        path: folder.display().to_string(),
-        argument: NAME,
-    })
-}
-
-fn java_of(jars: &Path, settings: &[&str]) -> Command {
-    let mut command = Command::new("java");
-    command.args(settings).arg("-cp").arg(jars.join("*"));
-    command
 }
 
 fn run(what: &str, mut command: Command) -> Result<()> {
@@ -464,62 +537,4 @@ fn run(what: &str, mut command: Command) -> Result<()> {
     let said =
         String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
     Err(TestbedError::program(what, format!("{}: {said}", output.status)))
-}
-
-type Wire<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
-
-/// Sends a request and returns the body of its answer.
-async fn ask(stream: &mut TcpStream, (key, version): (i16, i16), body: &[u8]) -> Wire<Vec<u8>> {
-    const CLIENT: &[u8] = b"omsnode-testbed";
-    let mut request = Vec::new();
-    request.extend(key.to_be_bytes());
-    request.extend(version.to_be_bytes());
-    request.extend(1i32.to_be_bytes());
-    request.extend((CLIENT.len() as i16).to_be_bytes());
-    request.extend(CLIENT);
-    request.extend(body);
-    stream.write_all(&(request.len() as u32).to_be_bytes()).await?;
-    stream.write_all(&request).await?;
-    let size = stream.read_u32().await?;
-    if size > 1 << 20 {
-        return Err("an answer of more than 1 MiB".into());
-    }
-    let mut answer = vec![0; size as usize];
-    stream.read_exact(&mut answer).await?;
-    Ok(answer.split_off(answer.len().min(4)))
-}
-
-/// How many brokers a broker knows of; `None` while there is no controller.
-async fn known_brokers(port: u16) -> Wire<Option<usize>> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
-    let answer = ask(&mut stream, METADATA, &0i32.to_be_bytes()).await?;
-    let mut rest = answer.as_slice();
-    let count = rest.read_i32().await?;
-    for _ in 0..count {
-        rest.read_i32().await?;
-        let host = rest.read_i16().await?;
-        rest = rest.get(usize::try_from(host)?..).ok_or("a short answer")?;
-        rest.read_i32().await?;
-        let rack = rest.read_i16().await?;
-        rest = rest
-            .get(usize::try_from(rack.max(0))?..)
-            .ok_or("a short answer")?;
-    }
-    let controller = rest.read_i32().await?;
-    Ok((controller >= 0).then_some(usize::try_from(count)?))
-}
-
-async fn sasl_plain(port: u16, user: &str, password: &str) -> Wire<bool> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
-    let mut mechanism = 5i16.to_be_bytes().to_vec();
-    mechanism.extend(b"PLAIN");
-    let answer = ask(&mut stream, SASL_HANDSHAKE, &mechanism).await?;
-    if answer.first_chunk::<2>() != Some(&[0, 0]) {
-        return Err("the broker does not know PLAIN".into());
-    }
-    let token = format!("\0{user}\0{password}");
-    let mut body = (token.len() as i32).to_be_bytes().to_vec();
-    body.extend(token.as_bytes());
-    let answer = ask(&mut stream, SASL_AUTHENTICATE, &body).await?;
-    Ok(answer.first_chunk::<2>() == Some(&[0, 0]))
 }

@@ -1,7 +1,11 @@
 //! Real servers as children of the test process.
 
+mod authority;
 mod debezium;
+mod https;
 mod kafka;
+mod kafka_release;
+mod kafka_wire;
 mod kind;
 mod launch;
 mod mariadb;
@@ -15,7 +19,9 @@ mod seekdb;
 mod seekdb12;
 mod seekdb_template;
 mod template;
+mod token_endpoint;
 mod unpacked;
+mod zookeeper;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -25,13 +31,17 @@ use rand::Rng;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
+pub use authority::Authority;
 pub use debezium::Debezium;
+pub use https::HttpsServer;
 pub use kafka::{KafkaCluster, Listener};
+pub use kafka_release::KafkaRelease;
 pub use kind::{ServerKind, servers_folder};
 pub use options::{Role, ServerOptions};
 pub use postgres::{Postgres, PostgresClient};
 pub use registry::SchemaRegistry;
 pub use rocketmq::{RocketmqCluster, RocketmqRelease};
+pub use token_endpoint::TokenEndpoint;
 
 use crate::client::Client;
 use crate::error::{Result, TestbedError};

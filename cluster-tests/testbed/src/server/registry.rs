@@ -4,12 +4,16 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use axum::{
+    Router,
+    http::{HeaderMap, Method, StatusCode, Uri},
+};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::process::{ServerProcess, log_end};
-use super::{START_BOUND, servers_folder};
+use super::{Authority, HttpsServer, START_BOUND, https::logs_in, servers_folder};
 use crate::error::{Result, TestbedError};
 use crate::port::PortLease;
 
@@ -68,20 +72,36 @@ impl SchemaRegistry {
         format!("http://127.0.0.1:{}{API}", self.port.port())
     }
 
+    /// A proxy before it that speaks HTTPS and wants basic authentication as `user:password`, which this registry cannot do by itself.
+    pub async fn behind_login(
+        &self,
+        authority: &Authority,
+        login: &'static str,
+    ) -> anyhow::Result<HttpsServer> {
+        let port = self.port.port();
+        let answer = move |method: Method, uri: Uri, headers: HeaderMap, body: String| async move {
+            if !logs_in(&headers, login) {
+                return (
+                    StatusCode::UNAUTHORIZED,
+                    r#"{"error_code":401,"message":"Unauthorized"}"#.to_owned(),
+                );
+            }
+            let request = format!(
+                "{method} {API}{uri} HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            );
+            match exchange(port, &request).await {
+                Ok(body) => (StatusCode::OK, body),
+                Err(error) => (StatusCode::BAD_GATEWAY, error.to_string()),
+            }
+        };
+        HttpsServer::start(authority, Router::new().fallback(answer)).await
+    }
+
     /// What it answers to a request for a path such as `/subjects`.
     pub async fn get(&self, path: &str) -> Result<String> {
-        let broken = |e: std::io::Error| TestbedError::program("asking the registry", e.to_string());
-        let mut stream = TcpStream::connect(("127.0.0.1", self.port.port()))
-            .await
-            .map_err(broken)?;
         let request = format!("GET {API}{path} HTTP/1.0\r\nHost: localhost\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.map_err(broken)?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.map_err(broken)?;
-        match answer.split_once("\r\n\r\n") {
-            Some((head, body)) if head.contains(" 200 ") => Ok(body.to_owned()),
-            _ => Err(TestbedError::program("asking the registry", answer)),
-        }
+        exchange(self.port.port(), &request).await
     }
 
     async fn wait_ready(&mut self) -> Result<()> {
@@ -102,5 +122,18 @@ impl SchemaRegistry {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         Ok(())
+    }
+}
+
+/// The body of the answer to a request, if that is a success.
+async fn exchange(port: u16, request: &str) -> Result<String> {
+    let broken = |e: std::io::Error| TestbedError::program("asking the registry", e.to_string());
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).await.map_err(broken)?;
+    stream.write_all(request.as_bytes()).await.map_err(broken)?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.map_err(broken)?;
+    match answer.split_once("\r\n\r\n") {
+        Some((head, body)) if head.contains(" 200 ") => Ok(body.to_owned()),
+        _ => Err(TestbedError::program("asking the registry", answer)),
     }
 }

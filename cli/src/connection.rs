@@ -12,6 +12,7 @@ use crate::{
     client::Context,
     connection_url::{ConnectionUrl, split_host},
     error::CliError,
+    kafka_login::KafkaLoginArgs,
     password::PasswordArgs,
 };
 
@@ -44,6 +45,17 @@ pub(crate) struct ConnectionArgs {
     /// Limits the selection of objects to this database; of postgres the database to connect to
     #[arg(long)]
     database: Option<String>,
+    /// Version of brokers without transactions, which get each change at least once [default: 0.11 or later]
+    #[arg(long, value_name = "VERSION", value_parser = ["0.9", "0.10"], help_heading = "Kafka")]
+    broker_version: Option<String>,
+    #[command(flatten)]
+    pub(crate) kafka: KafkaLoginArgs,
+    /// Of mysql and mariadb: replicas that may be promoted, separated by commas. The data source follows the writable one
+    #[arg(long, value_name = "HOST[:PORT],...")]
+    failover_hosts: Option<String>,
+    /// Of mysql and mariadb: a replica from which full import and verification read
+    #[arg(long, value_name = "HOST[:PORT]")]
+    standby_host: Option<String>,
 }
 
 impl ConnectionArgs {
@@ -88,7 +100,7 @@ impl ConnectionArgs {
             return Err(CliError::Usage(format!("--sasl: {kind} takes no SASL mechanism")));
         }
         let (host, port) = split_host(url.kind, &url.host, self.port).map_err(CliError::Usage)?;
-        let connection = Connection {
+        let mut connection = Connection {
             kind: url.kind as i32,
             host,
             port: u32::from(port.unwrap_or(usual.port)),
@@ -97,7 +109,12 @@ impl ConnectionArgs {
             sasl: self.sasl.unwrap_or_default() as i32,
             tls_ca_pem: self.tls_ca.map(certificates).transpose()?.unwrap_or_default(),
             database: self.database.or(url.database).unwrap_or_default(),
+            broker_version: self.broker_version.unwrap_or_default(),
+            failover_hosts: self.failover_hosts.unwrap_or_default(),
+            standby_host: self.standby_host.unwrap_or_default(),
+            ..Connection::default()
         };
+        self.kafka.complete(&mut connection)?;
         Ok((connection, url.password))
     }
 }

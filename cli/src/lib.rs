@@ -16,6 +16,7 @@ mod connection_url;
 mod credentials;
 mod error;
 mod exit;
+mod kafka_login;
 mod login;
 mod named;
 mod object_list;

@@ -110,6 +110,20 @@ pub(crate) async fn password_of_end(end: &str, context: &Context) -> Result<Stri
     }
 }
 
+/// The password at a schema registry, from the named variable, else from its usual one or the terminal.
+pub(crate) async fn registry_password(variable: Option<&str>, context: &Context) -> Result<String, CliError> {
+    let name = variable.unwrap_or("OMSNODE_REGISTRY_PASSWORD");
+    match std::env::var(name) {
+        Ok(password) => Ok(password),
+        Err(std::env::VarError::NotPresent) if variable.is_none() && io::stdin().is_terminal() => {
+            ask("Password at the registry: ", context).await
+        }
+        Err(error) => Err(CliError::Usage(format!(
+            "no password for the registry: {name}: {error}"
+        ))),
+    }
+}
+
 async fn prompt(context: &Context) -> Result<String, CliError> {
     if !io::stdin().is_terminal() {
         return Err(CliError::Usage(

@@ -1,5 +1,7 @@
 //! The web console's forms for a message queue.
 
+use oms_testbed::Listener;
+
 use crate::{console::browse, kafka_bed::Bed};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -11,5 +13,16 @@ async fn a_project_to_kafka_is_made_in_the_browser() {
     ];
     let bed = Bed::start(1, &statements).await;
     let url = format!("http://{}/", bed.node.address());
-    browse("kafka", &url, &[("BROKERS".to_owned(), bed.bootstrap())]);
+    let (certificate, key) = bed.kafka.authority().issue("oms").unwrap();
+    let environment = [
+        ("BROKERS", bed.kafka.bootstrap(Listener::MutualTls)),
+        ("CA", std::fs::read_to_string(bed.kafka.certificate()).unwrap()),
+        ("CERTIFICATE", certificate),
+        ("KEY", key),
+    ];
+    browse(
+        "kafka",
+        &url,
+        &environment.map(|(name, value)| (name.to_owned(), value)),
+    );
 }

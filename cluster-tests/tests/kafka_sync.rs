@@ -460,7 +460,7 @@ async fn another_node_goes_on() {
 }
 
 /// Waits until another node sends changes.
-async fn moved(d: &Deployment, former: u8, epoch: u64) {
+pub(crate) async fn moved(d: &Deployment, former: u8, epoch: u64) {
     let asked = d.cluster.other_than(&[former]).unwrap();
     d.cluster
         .wait("incr-sync on another node", async || {
@@ -524,11 +524,7 @@ async fn what_is_wrong_is_named() {
     };
     let (connection, password) = guest("wrong");
     let refused = bed.register("nobody", connection, &password).await.unwrap_err();
-    // librdkafka tells a wrong password only as brokers that cannot be reached.
-    assert!(
-        refused.to_string().contains("looking at the brokers"),
-        "{refused:#}"
-    );
+    assert!(refused.to_string().contains("refuse the password"), "{refused:#}");
     let (connection, password) = guest(bed.kafka.password());
     bed.register("guest", connection, &password).await.unwrap();
     let mut unauthorised = spec("unauthorised", ALL, KafkaOptions::default());

@@ -47,6 +47,8 @@ kafka:
   partitions: 6
   replication: 3
   topic_config: [{ name: min.insync.replicas, value: "2" }]
+  # How the producer compresses batches: none, gzip, snappy, lz4, or from Kafka 2.1 on zstd.
+  compression: lz4
   # Only with dataworks_v2: name of the business system.
   business: ""
   # Only with shareplex: tell the place of each change in its transaction, and the zone of times. Empty: +08:00.

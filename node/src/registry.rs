@@ -14,7 +14,7 @@ pub const CONNECTORS: Registry = Registry(&[
 
 #[cfg(test)]
 mod tests {
-    use oms_core::Secret;
+    use oms_connector::Credentials;
     use oms_meta::{FEATURE_LEVEL, RECORDS_CAPABILITIES, capabilities_of};
     use oms_proto::{
         meta::DataSourceRecord,
@@ -43,7 +43,7 @@ mod tests {
                 }),
                 ..Default::default()
             };
-            let opened = CONNECTORS.open(record.clone(), Secret::default()).unwrap();
+            let opened = CONNECTORS.open(record.clone(), Credentials::default()).unwrap();
             let (descriptor, capabilities) = (opened.descriptor(), opened.capabilities());
             assert_eq!(
                 opened.as_queue().is_ok(),

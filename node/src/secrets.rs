@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
+use oms_connector::Credentials;
 use oms_core::{Failure, Secret, codes};
+use oms_proto::meta::DataSourceRecord;
 use ring::{
     aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
     rand::{SecureRandom as _, SystemRandom},
@@ -83,6 +85,42 @@ impl Vault {
         let mut out = nonce.to_vec();
         out.append(&mut sealed);
         Ok(out)
+    }
+
+    /// A record that holds the sealed secrets of a data source, and nothing else yet.
+    pub(crate) fn seal_credentials(
+        &self,
+        id: &str,
+        credentials: &Credentials,
+    ) -> Result<DataSourceRecord, Failure> {
+        // Each under a name of its own, so that none opens in the place of another.
+        let optional = |name: &str, secret: &Secret| match secret.expose() {
+            "" => Ok(Vec::new()),
+            _ => self.seal(&format!("{id}/{name}"), secret),
+        };
+        Ok(DataSourceRecord {
+            sealed_password: self.seal(id, &credentials.password)?,
+            sealed_tls_key: optional("tls_key", &credentials.tls_key)?,
+            sealed_registry_password: optional("registry_password", &credentials.registry_password)?,
+            ..DataSourceRecord::default()
+        })
+    }
+
+    /// Opens what [`Vault::seal_credentials`] gave for the same id.
+    pub(crate) fn unseal_credentials(
+        &self,
+        id: &str,
+        record: &DataSourceRecord,
+    ) -> Result<Credentials, Failure> {
+        let optional = |name: &str, sealed: &[u8]| match sealed {
+            [] => Ok(Secret::default()),
+            _ => self.unseal(&format!("{id}/{name}"), sealed),
+        };
+        Ok(Credentials {
+            password: self.unseal(id, &record.sealed_password)?,
+            tls_key: optional("tls_key", &record.sealed_tls_key)?,
+            registry_password: optional("registry_password", &record.sealed_registry_password)?,
+        })
     }
 
     /// Opens what [`Vault::seal`] gave for the same id.

@@ -47,8 +47,8 @@ impl MetadataStore for Wiring {
         };
         let record = state.data_source(id).ok_or_else(missing)?;
         let public = record.public.clone().ok_or_else(missing)?;
-        let password = self.vault.unseal(&public.id, &record.sealed_password)?;
-        CONNECTORS.open(public, password)
+        let credentials = self.vault.unseal_credentials(&public.id, record)?;
+        CONNECTORS.open(public, credentials)
     }
 
     fn now_ms(&self) -> i64 {

@@ -1,6 +1,6 @@
 //! What clients know about a kind of data source without its connector.
 
-use crate::v1::{DataSourceKind, TlsMode};
+use crate::v1::{Connection, DataSourceKind, SaslMechanism, TlsMode};
 
 /// How connections to a kind of data source are usually written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,8 +15,29 @@ pub struct ConnectionConventions {
     pub sasl: bool,
     /// Whether the host is a list of addresses, each of which may have its own port.
     pub host_list: bool,
+    /// Whether a connection may name failover hosts and a standby.
+    pub replicas: bool,
     /// Where a connection is to one database and projects select its schemas: the schema when none is named.
     pub schema: Option<&'static str>,
+}
+
+impl Connection {
+    /// The name of the first setting that only Kafka takes, and only from feature level 7 on.
+    pub fn level_7_kafka_setting(&self) -> Option<&'static str> {
+        let settings = [
+            ("sasl", self.sasl() == SaslMechanism::Oauthbearer),
+            ("tls_cert_pem", !self.tls_cert_pem.is_empty()),
+            ("oauth_token_url", !self.oauth_token_url.is_empty()),
+            ("oauth_scope", !self.oauth_scope.is_empty()),
+            ("registry", !self.registry.is_empty()),
+            ("registry_user", !self.registry_user.is_empty()),
+            ("broker_version", !self.broker_version.is_empty()),
+        ];
+        settings
+            .into_iter()
+            .find(|(_, is_set)| *is_set)
+            .map(|(name, _)| name)
+    }
 }
 
 impl DataSourceKind {
@@ -28,6 +49,7 @@ impl DataSourceKind {
             tls: TlsMode::Prefer,
             sasl: false,
             host_list: false,
+            replicas: false,
             schema: None,
         };
         let queue = |port, sasl| ConnectionConventions {
@@ -36,10 +58,14 @@ impl DataSourceKind {
             tls: TlsMode::Disable,
             sasl,
             host_list: true,
+            replicas: false,
             schema: None,
         };
         match self {
-            Self::Unspecified | Self::Mysql | Self::Mariadb => database(3306),
+            Self::Unspecified | Self::Mysql | Self::Mariadb => ConnectionConventions {
+                replicas: true,
+                ..database(3306)
+            },
             Self::Oceanbase => database(2881),
             Self::Postgres => ConnectionConventions {
                 user: "postgres",
@@ -49,5 +75,12 @@ impl DataSourceKind {
             Self::Kafka => queue(9092, true),
             Self::Rocketmq => queue(9876, false),
         }
+    }
+}
+
+impl crate::v1::Connection {
+    /// Whether it has failover hosts or a standby, which need feature level 7.
+    pub fn names_replicas(&self) -> bool {
+        !self.failover_hosts.is_empty() || !self.standby_host.is_empty()
     }
 }

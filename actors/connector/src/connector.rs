@@ -3,10 +3,12 @@
 use std::{any::Any, sync::Arc};
 
 use async_trait::async_trait;
-use oms_core::{Capabilities, Failure, Secret};
+use oms_core::{Capabilities, Failure};
 use oms_proto::v1::{Connection, DataSourceKind, ServerFacts, SourceWrites};
 
-use crate::{DataSource, DestinationDatabase, GrantRequest, LinkProbe, Queue, Route, SourceDatabase};
+use crate::{
+    Credentials, DataSource, DestinationDatabase, GrantRequest, LinkProbe, Queue, Route, SourceDatabase,
+};
 
 /// What is known of a kind of data source without connecting.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +30,7 @@ pub trait Connector: Send + Sync {
     ///
     /// # Errors
     /// `OMS-API-0001` for settings that this kind cannot have.
-    fn open(&self, connection: &Connection, password: &Secret) -> Result<Arc<dyn Database>, Failure>;
+    fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure>;
 
     /// The statements with which an administrator gives an existing account all that the request needs, so that no precheck
     /// misses a privilege. Connects to nothing. `None` where privileges are not given by statements.

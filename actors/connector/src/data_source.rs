@@ -2,12 +2,12 @@
 
 use std::{any::Any, sync::Arc};
 
-use oms_core::{Capabilities, Failure, Secret, Sink, Source, codes};
+use oms_core::{Capabilities, Failure, Sink, Source, codes};
 use oms_proto::v1::{self, ServerFacts};
 
 use crate::{
-    Database, Descriptor, DestinationDatabase, LinkSpeed, Queue, Route, SinkSettings, SourceDatabase,
-    SourceOptions, WriteFreeze,
+    Credentials, Database, Descriptor, DestinationDatabase, LinkSpeed, Queue, Route, SinkSettings,
+    SourceDatabase, SourceOptions, WriteFreeze,
 };
 
 /// A data source that can be connected to. Cheap to clone. Asking for a role that it lacks gives `OMS-API-0001`.
@@ -15,8 +15,8 @@ use crate::{
 pub struct DataSource {
     /// As the API shows it.
     pub record: v1::DataSource,
-    /// Its password.
-    pub password: Secret,
+    /// Its secrets.
+    pub credentials: Credentials,
     pub(crate) descriptor: Descriptor,
     pub(crate) database: Arc<dyn Database>,
 }

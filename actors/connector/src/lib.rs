@@ -4,8 +4,10 @@
 //! [`SourceDatabase`], [`DestinationDatabase`], [`Queue`]. What needs both ends at once is a [`Route`]. Everything else in
 //! omsnode holds a [`DataSource`], and asks it for a role or for its capabilities.
 
+mod address;
 mod column_changes;
 mod connector;
+mod credentials;
 mod data_source;
 mod ddl_ports;
 mod destination;
@@ -17,8 +19,10 @@ mod route;
 mod schema_check;
 mod source;
 
+pub use address::Address;
 pub use column_changes::{ColumnChange, ColumnChanges, ColumnPlan};
 pub use connector::{Connector, Database, Descriptor, WriteFreeze};
+pub use credentials::Credentials;
 pub use data_source::DataSource;
 pub use ddl_ports::{DdlPorts, SourceDefinitions, SourceFacts, ZoneFacts};
 pub use destination::{CreateError, DdlWait, DestinationDatabase, SchemaSession, SinkSettings};

@@ -20,6 +20,11 @@ pub trait Queue: Send + Sync {
         Ok(None)
     }
 
+    /// Whether the brokers remove a checkpoint that is not renewed for long.
+    fn may_forget_checkpoints(&self) -> bool {
+        false
+    }
+
     /// The prechecks of the queue and of these tables' topics. Changes nothing.
     async fn precheck(&self, spec: &ProjectSpec, tables: Vec<Mapping>) -> Vec<PrecheckItem>;
 }

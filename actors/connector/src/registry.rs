@@ -1,9 +1,9 @@
 //! The connectors of a binary.
 
-use oms_core::{Failure, Secret, codes};
+use oms_core::{Failure, codes};
 use oms_proto::v1::{self, DataSourceKind, SaslMechanism};
 
-use crate::{Connector, DataSource, Descriptor, GrantRequest};
+use crate::{Connector, Credentials, DataSource, Descriptor, GrantRequest};
 
 /// The connectors of a binary, one for each kind.
 #[derive(Clone, Copy)]
@@ -42,7 +42,7 @@ impl Registry {
     ///
     /// # Errors
     /// `OMS-API-0001` for a kind without a connector, and for settings that the kind cannot have.
-    pub fn open(self, record: v1::DataSource, password: Secret) -> Result<DataSource, Failure> {
+    pub fn open(self, record: v1::DataSource, credentials: Credentials) -> Result<DataSource, Failure> {
         let connection = record.connection.clone().unwrap_or_default();
         if connection.host.trim().is_empty() {
             return Err(invalid("the host is empty".to_owned()));
@@ -58,10 +58,30 @@ impl Registry {
                 descriptor.kind.name()
             )));
         }
+        if let Some(setting) = connection.level_7_kafka_setting()
+            && !descriptor.kind.conventions().sasl
+        {
+            return Err(invalid(format!("{setting}: only kafka takes it; leave it out")));
+        }
+        if connection.tls_cert_pem.is_empty() != credentials.tls_key.expose().is_empty() {
+            return Err(invalid(
+                "a client certificate and its key come together: give both --tls-cert and --tls-key"
+                    .to_owned(),
+            ));
+        }
+        if connection.registry_user.is_empty() && !credentials.registry_password.expose().is_empty() {
+            return Err(invalid("registry_password: needs a registry_user".to_owned()));
+        }
+        if connection.names_replicas() && !descriptor.kind.conventions().replicas {
+            return Err(invalid(format!(
+                "failover_hosts and standby_host: only mysql and mariadb take them, not {}; leave them out",
+                descriptor.kind.name()
+            )));
+        }
         Ok(DataSource {
-            database: connector.open(&connection, &password)?,
+            database: connector.open(&connection, &credentials)?,
             record,
-            password,
+            credentials,
             descriptor,
         })
     }

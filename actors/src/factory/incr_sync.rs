@@ -80,8 +80,12 @@ impl Assignment<'_> {
                 "the Store has not recorded its start position",
             )
         })?;
-        // RocketMQ may have forgotten the checkpoint; then it goes on where the component was known to be last.
-        let noted = facts(project, ComponentKind::IncrSync).filter(|_| spec.rocketmq.is_some());
+        // A queue may have forgotten the checkpoint; then it goes on where the component was known to be last.
+        let forgets = self
+            .destination
+            .as_queue()
+            .is_ok_and(|queue| queue.may_forget_checkpoints());
+        let noted = facts(project, ComponentKind::IncrSync).filter(|_| forgets);
         let start = position(noted.as_ref().map(|f| f.applied.as_str()))?.unwrap_or(start);
         Ok(IncrSyncSettings {
             tables: mappings(project),

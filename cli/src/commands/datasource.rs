@@ -16,6 +16,7 @@ use crate::{
     connection_url::split_host,
     error::CliError,
     exit::Exit,
+    kafka_login::KafkaLoginArgs,
     output::{Human, Table, duration_ms},
     password::PasswordArgs,
 };
@@ -73,6 +74,12 @@ pub(crate) enum DatasourceCommand {
         host: Option<String>,
         #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
         port: Option<u16>,
+        /// Replicas that may be promoted, separated by commas; empty text: none
+        #[arg(long, value_name = "HOST[:PORT],...")]
+        failover_hosts: Option<String>,
+        /// A replica from which full import and verification read; empty text: the primary again
+        #[arg(long, value_name = "HOST[:PORT]")]
+        standby_host: Option<String>,
         #[arg(long)]
         user: Option<String>,
         /// How kafka is told the password
@@ -83,7 +90,9 @@ pub(crate) enum DatasourceCommand {
         tls: Option<TlsMode>,
         /// File of PEM certificates that sign the server's; empty text: the usual roots again
         #[arg(long, value_name = "FILE")]
-        tls_ca: Option<PathBuf>,
+        tls_ca: Option<String>,
+        #[command(flatten)]
+        kafka: KafkaLoginArgs,
         #[command(flatten)]
         password: PasswordArgs,
         #[arg(long)]
@@ -115,6 +124,7 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
             remarks,
             region,
         } => {
+            let secrets = connection.kafka.secrets(context).await?;
             let (connection, password) = connection
                 .with_password(url.as_deref(), &password, context)
                 .await?;
@@ -124,6 +134,8 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
                 password,
                 remarks: remarks.unwrap_or_default(),
                 region: region.unwrap_or_default(),
+                tls_key_pem: secrets.tls_key_pem.unwrap_or_default(),
+                registry_password: secrets.registry_password.unwrap_or_default(),
             };
             let mut client = context.data_sources().await?;
             let created = client
@@ -152,6 +164,9 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
                     request.name = name;
                 }
                 url => {
+                    let secrets = connection.kafka.secrets(context).await?;
+                    request.tls_key_pem = secrets.tls_key_pem.unwrap_or_default();
+                    request.registry_password = secrets.registry_password.unwrap_or_default();
                     let (connection, password) = connection
                         .with_password(url.as_deref(), &password, context)
                         .await?;
@@ -223,10 +238,13 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
             name,
             host,
             port,
+            failover_hosts,
+            standby_host,
             user,
             sasl,
             tls,
             tls_ca,
+            kafka,
             password,
             remarks,
         } => {
@@ -246,12 +264,15 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
                 version: 0,
                 host,
                 port: port.map(u32::from),
+                failover_hosts,
+                standby_host,
                 user,
                 password: password.explicit(context).await?,
                 remarks,
                 tls: tls.map(|mode| mode as i32),
                 sasl: sasl.map(|mechanism| mechanism as i32),
-                tls_ca_pem: tls_ca.map(certificates).transpose()?,
+                tls_ca_pem: tls_ca.map(PathBuf::from).map(certificates).transpose()?,
+                ..kafka.update(context).await?
             };
             let unchanged = UpdateDataSourceRequest {
                 name: request.name.clone(),
@@ -320,12 +341,23 @@ fn properties(d: &DataSource) -> Table {
     table.property("Id", &d.id);
     table.property("Kind", c.kind().name());
     table.property("Address", format!("{}:{}", c.host, c.port));
+    table.property("Failover hosts", &c.failover_hosts);
+    table.property("Standby", &c.standby_host);
     table.property("User", &c.user);
     if c.kind().conventions().sasl && !c.user.is_empty() {
         table.property("SASL", c.sasl().name());
     }
     table.property("TLS", c.tls().name());
     table.property("TLS roots", if c.tls_ca_pem.is_empty() { "" } else { "own" });
+    table.property(
+        "TLS certificate",
+        if c.tls_cert_pem.is_empty() { "" } else { "own" },
+    );
+    table.property("Token endpoint", &c.oauth_token_url);
+    table.property("OAuth scope", &c.oauth_scope);
+    table.property("Registry", &c.registry);
+    table.property("Registry user", &c.registry_user);
+    table.property("Broker version", &c.broker_version);
     table.property("Database", &c.database);
     table.property("Region", &d.region);
     table.property("Remarks", &d.remarks);

@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
     time::{Duration, Instant},
 };
 
@@ -11,7 +12,8 @@ use oms_proto::v1::{
     ProjectSpec, StepKind, StepState, Steps,
 };
 use oms_testbed::{
-    KafkaCluster, Listener, OmsNode, ProjectClient, Server, ServerKind, ServerOptions, data_source_kind,
+    KafkaCluster, KafkaRelease, Listener, OmsNode, ProjectClient, Server, ServerKind, ServerOptions,
+    data_source_kind,
 };
 use rdkafka::{
     ClientConfig, Message as _, Offset, TopicPartitionList,
@@ -37,12 +39,18 @@ pub(crate) struct Bed {
 impl Bed {
     /// The statements are run before the brokers start, which takes some seconds.
     pub(crate) async fn start(brokers: usize, statements: &[&str]) -> Self {
+        Self::start_release(KafkaRelease::V3_9, brokers, statements).await
+    }
+
+    pub(crate) async fn start_release(release: KafkaRelease, brokers: usize, statements: &[&str]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let source = Server::start(ServerKind::MariaDb, ServerOptions::source())
             .await
             .unwrap();
         source.client().await.unwrap().run_all(statements).await.unwrap();
-        let kafka = KafkaCluster::start(brokers).await.unwrap();
+        let kafka = KafkaCluster::start_release(release, brokers, Ipv4Addr::LOCALHOST)
+            .await
+            .unwrap();
         let node = OmsNode::start(&folder.path().join("node")).await.unwrap();
         let bed = Self {
             source,
@@ -55,6 +63,7 @@ impl Bed {
             kind: DataSourceKind::Kafka as i32,
             host: bed.bootstrap(),
             port: 9092,
+            broker_version: release.broker_version().to_owned(),
             ..Default::default()
         };
         bed.register("dst", connection, "").await;

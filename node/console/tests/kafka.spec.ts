@@ -3,16 +3,25 @@ import { act, button, env, fill, inspect, open, region, row, test } from "./brow
 
 test("a project to Kafka is made", async ({ page }) => {
   await page.goto("/new");
-  await act(page.getByRole("main"), "Add data source", { Name: "brokers", Kind: "Kafka", Host: env.BROKERS });
+  await act(page.getByRole("main"), "Add data source", {
+    Name: "brokers",
+    Kind: "Kafka",
+    Host: env.BROKERS,
+    TLS: "Required, with a checked certificate",
+    "CA certificates in PEM (optional)": env.CA,
+    "Client certificate in PEM (optional)": env.CERTIFICATE,
+    "Private key in PEM": env.KEY,
+  });
   await fill(page, { "Project name": "events", Source: "src (MariaDB)", Destination: "brokers (Kafka)" });
   await expect(page.getByLabel("Verification: compare")).not.toBeChecked();
   await page.getByRole("link", { name: "Continue" }).click();
   await page.getByLabel("shop", { exact: true }).check();
   await page.getByRole("link", { name: "Continue" }).click();
-  await fill(page, { Format: "canal", Topic: "changes" });
+  await fill(page, { Format: "canal", Topic: "changes", Compression: "lz4" });
   await page.getByRole("link", { name: "Continue" }).click();
   await expect(row(region(page, "Preview"), "shop.items")).toContainText("changes");
   await expect(region(page, "The project as YAML")).toContainText(/kafka:\s+format: canal\s+topic: changes/);
+  await expect(region(page, "The project as YAML")).toContainText("compression: lz4");
   await inspect(page, "new-review-kafka");
   await button(page, "Create and start").click();
   await expect(row(page, "Incremental synchronization")).toContainText("Caught up");

@@ -12,13 +12,17 @@ use crate::metadata::Metadata;
 /// How long a call waits for its entry to be stored.
 const STORING: Duration = Duration::from_secs(2);
 /// Fields whose values are left out. Statements may hold passwords and rows.
-const HIDDEN: [&str; 7] = [
+const HIDDEN: [&str; 11] = [
     "password",
     "old_password",
     "secret",
     "url",
     "registry",
     "tls_ca_pem",
+    "tls_cert_pem",
+    "tls_key_pem",
+    "oauth_token_url",
+    "registry_password",
     "statements",
 ];
 /// Bytes of a request's description after which no further field is added.

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use oms_connector::Credentials;
 use oms_core::{Failure, Secret, codes};
 use oms_meta::{MetaCommand, MetaState, RECORDS_CAPABILITIES};
 use oms_proto::{
@@ -35,7 +36,7 @@ impl DataSources {
         &self,
         state: &MetaState,
         public: DataSource,
-        password: &Secret,
+        credentials: &Credentials,
     ) -> Result<DataSourceRecord, Failure> {
         let descriptor = CONNECTORS.descriptor(
             public
@@ -46,10 +47,11 @@ impl DataSources {
         )?;
         // Older nodes know the kinds of their time without being told, and must refuse the others.
         let recorded = state.feature_level().max(descriptor.feature_level) >= RECORDS_CAPABILITIES;
+        let sealed = self.0.vault.seal_credentials(&public.id, credentials)?;
         Ok(DataSourceRecord {
-            sealed_password: self.0.vault.seal(&public.id, password)?,
             capabilities: recorded.then(|| stored_capabilities(descriptor)),
             public: Some(public),
+            ..sealed
         })
     }
 
@@ -58,7 +60,7 @@ impl DataSources {
         &self,
         name: String,
         connection: Connection,
-        password: Secret,
+        credentials: Credentials,
         remarks: String,
         region: String,
     ) -> Result<DataSource, Failure> {
@@ -75,7 +77,7 @@ impl DataSources {
                 "remarks have at most 128 characters",
             ));
         }
-        let facts = try_connection(&connection, password.clone()).await?;
+        let facts = try_connection(&connection, credentials.clone()).await?;
         let id = new_id()?;
         let (owner, department) = Principal::current()?.ownership();
         let public = DataSource {
@@ -93,7 +95,7 @@ impl DataSources {
             facts: Some(facts),
             ..Default::default()
         };
-        let record = self.record(&state, public, &password)?;
+        let record = self.record(&state, public, &credentials)?;
         let body = MetaCommand::CreateDataSource(CreateDataSource { record: Some(record) });
         self.0.metadata.propose(body).await?;
         self.stored(id.as_str()).await
@@ -103,8 +105,6 @@ impl DataSources {
         let state = self.0.visible().await?;
         let old = self.0.data_source(&state, &request.name)?;
         let mut data_source = old.record;
-        let keeps_password = request.password.is_none();
-        let password = request.password.map_or(old.password, Secret::new);
         let mut connection = data_source.connection.clone().unwrap_or_default();
         let replace = |slot: &mut String, new: Option<String>| {
             if let Some(new) = new {
@@ -112,8 +112,15 @@ impl DataSources {
             }
         };
         replace(&mut connection.host, request.host);
+        replace(&mut connection.failover_hosts, request.failover_hosts);
+        replace(&mut connection.standby_host, request.standby_host);
         replace(&mut connection.user, request.user);
         replace(&mut connection.tls_ca_pem, request.tls_ca_pem);
+        replace(&mut connection.tls_cert_pem, request.tls_cert_pem);
+        replace(&mut connection.oauth_token_url, request.oauth_token_url);
+        replace(&mut connection.oauth_scope, request.oauth_scope);
+        replace(&mut connection.registry, request.registry);
+        replace(&mut connection.registry_user, request.registry_user);
         replace(&mut data_source.remarks, request.remarks);
         if let Some(port) = request.port {
             connection.port = port;
@@ -124,20 +131,40 @@ impl DataSources {
         if let Some(sasl) = request.sasl {
             connection.sasl = sasl;
         }
+        let (has_key, has_login) = (
+            !connection.tls_cert_pem.is_empty(),
+            !connection.registry_user.is_empty(),
+        );
+        let keeps_secret = request.password.is_none()
+            || (has_key && request.tls_key_pem.is_none())
+            || (has_login && request.registry_password.is_none());
+        let secret = |new: Option<String>, old: Secret, is_used: bool| {
+            new.map_or(if is_used { old } else { Secret::default() }, Secret::new)
+        };
+        let credentials = Credentials {
+            password: secret(request.password, old.credentials.password, true),
+            tls_key: secret(request.tls_key_pem, old.credentials.tls_key, has_key),
+            registry_password: secret(
+                request.registry_password,
+                old.credentials.registry_password,
+                has_login,
+            ),
+        };
         // Whoever listens at a new address, or is trusted by a new certificate, is sent the stored password.
-        if keeps_password
+        if keeps_secret
             && data_source.connection.as_ref() != Some(&connection)
             && !Principal::current()?.is_administrator()
         {
             return Err(Failure::new(
                 codes::api::PERMISSION_DENIED,
-                "only root and admin change a connection without its password; give the password again",
+                "only root and admin change a connection without its password; give the password again, \
+                 and the key and the registry's password if it has them",
             ));
         }
-        data_source.facts = Some(try_connection(&connection, password.clone()).await?);
+        data_source.facts = Some(try_connection(&connection, credentials.clone()).await?);
         data_source.connection = Some(connection);
         let id = data_source.id.clone();
-        let record = self.record(&state, data_source, &password)?;
+        let record = self.record(&state, data_source, &credentials)?;
         let body = MetaCommand::UpdateDataSource(UpdateDataSource {
             record: Some(record),
             expected_version: request.version,
@@ -163,12 +190,20 @@ pub(crate) fn find(state: &MetaState, name: &str) -> Result<DataSource, Failure>
 }
 
 /// Connects, and says what is there.
-async fn try_connection(connection: &Connection, password: Secret) -> Result<ServerFacts, Failure> {
+async fn try_connection(connection: &Connection, credentials: Credentials) -> Result<ServerFacts, Failure> {
     let record = DataSource {
         connection: Some(connection.clone()),
         ..Default::default()
     };
-    CONNECTORS.open(record, password)?.probe().await
+    CONNECTORS.open(record, credentials)?.probe().await
+}
+
+fn credentials(password: String, tls_key: String, registry_password: String) -> Credentials {
+    Credentials {
+        password: Secret::new(password),
+        tls_key: Secret::new(tls_key),
+        registry_password: Secret::new(registry_password),
+    }
 }
 
 fn new_id() -> Result<DataSourceId, Failure> {
@@ -184,8 +219,9 @@ impl DataSourceService for DataSources {
     ) -> Result<Response<DataSource>, Status> {
         let r = request.into_inner();
         let connection = r.connection.unwrap_or_default();
+        let credentials = credentials(r.password, r.tls_key_pem, r.registry_password);
         let created = self
-            .create(r.name, connection, Secret::new(r.password), r.remarks, r.region)
+            .create(r.name, connection, credentials, r.remarks, r.region)
             .await;
         created.map(Response::new).map_err(status)
     }
@@ -197,15 +233,18 @@ impl DataSourceService for DataSources {
         let r = request.into_inner();
         let began = Instant::now();
         let work = async {
-            let (connection, password) = match r.connection {
-                Some(connection) => (connection, Secret::new(r.password)),
+            let (connection, credentials) = match r.connection {
+                Some(connection) => (
+                    connection,
+                    credentials(r.password, r.tls_key_pem, r.registry_password),
+                ),
                 None => {
                     let state = self.0.visible().await?;
                     let stored = self.0.data_source(&state, &r.name)?;
-                    (stored.record.connection.unwrap_or_default(), stored.password)
+                    (stored.record.connection.unwrap_or_default(), stored.credentials)
                 }
             };
-            try_connection(&connection, password).await
+            try_connection(&connection, credentials).await
         };
         let facts = work.await.map_err(status)?;
         let elapsed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -285,7 +324,7 @@ impl DataSourceService for DataSources {
             .create(
                 r.new_name,
                 connection,
-                stored.password,
+                stored.credentials,
                 data_source.remarks,
                 data_source.region,
             )

@@ -63,7 +63,16 @@ fn of_project(record: Option<&ProjectRecord>) -> u32 {
 fn of_data_source(record: Option<&DataSourceRecord>) -> u32 {
     let Some(record) = record else { return 1 };
     let recorded = record.capabilities.as_ref().map_or(1, |_| RECORDS_CAPABILITIES);
-    capabilities_of(record).feature_level.max(recorded)
+    let connection = record.public.as_ref().and_then(|p| p.connection.as_ref());
+    let kafka = connection
+        .and_then(|c| c.level_7_kafka_setting())
+        .map_or(1, |_| 7);
+    let replicas = connection.filter(|c| c.names_replicas()).map_or(1, |_| 7);
+    capabilities_of(record)
+        .feature_level
+        .max(recorded)
+        .max(kafka)
+        .max(replicas)
 }
 
 /// Whether an older node would forget a part of what is recorded.
@@ -118,7 +127,15 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         Body::StartRecopy(_) | Body::ReportRecopy(_) | Body::ReportBlocker(_) | Body::ChangeOperations(_) => {
             7
         }
-        Body::StartSwitchover(c) if c.moves_programs || c.move_accounts => 7,
+        Body::StartSwitchover(c)
+            if c.moves_programs || c.move_accounts || c.prepares || c.ask_before_stop =>
+        {
+            7
+        }
+        Body::ReportSwitchover(ReportSwitchover {
+            outcome: Some(Said::ChangeVerification(_) | Said::Prepared(_)),
+            ..
+        }) => 7,
         Body::ReportSwitchover(c) if reports_programs(c) => 7,
         Body::StartSwitchover(c) if c.way_back.is_some() => 6,
         Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| !f.settled.is_empty()) => 4,

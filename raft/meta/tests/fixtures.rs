@@ -70,6 +70,8 @@ fn data_source() -> DataSourceRecord {
             }),
         }),
         sealed_password: vec![1, 2, 3],
+        sealed_tls_key: Vec::new(),
+        sealed_registry_password: Vec::new(),
     }
 }
 
@@ -877,6 +879,56 @@ fn kafka() -> DataSourceRecord {
     record
 }
 
+#[test]
+fn replicas_of_a_source_need_level_7() {
+    let level = |set: fn(&mut v1::Connection)| {
+        let mut record = data_source();
+        set(record.public.as_mut().unwrap().connection.as_mut().unwrap());
+        let record = Some(record);
+        level_of(&command::Body::CreateDataSource(CreateDataSource { record }))
+    };
+    assert_eq!(level(|_| {}), 1);
+    assert_eq!(level(|c| c.failover_hosts = "replica".into()), 7);
+    assert_eq!(level(|c| c.standby_host = "replica".into()), 7);
+}
+
+#[test]
+fn newer_logins_at_kafka_need_level_7_and_read_as_they_were_written() {
+    let creation = |record| command::Body::CreateDataSource(CreateDataSource { record: Some(record) });
+    assert_eq!(level_of(&creation(kafka())), 4);
+    let settings: [fn(&mut v1::Connection); 7] = [
+        |c| c.sasl = v1::SaslMechanism::Oauthbearer as i32,
+        |c| c.tls_cert_pem = "certificate".into(),
+        |c| c.oauth_token_url = "https://login/token".into(),
+        |c| c.oauth_scope = "kafka".into(),
+        |c| c.registry = "https://registry".into(),
+        |c| c.registry_user = "writer".into(),
+        |c| c.broker_version = "0.10".into(),
+    ];
+    let with = |settings: &[fn(&mut v1::Connection)]| {
+        let mut record = kafka();
+        let connection = record.public.as_mut().unwrap().connection.as_mut().unwrap();
+        settings.iter().for_each(|set| set(connection));
+        record
+    };
+    for setting in settings {
+        assert_eq!(level_of(&creation(with(&[setting]))), 7);
+    }
+    let record = DataSourceRecord {
+        sealed_tls_key: vec![4],
+        sealed_registry_password: vec![5],
+        ..with(&settings)
+    };
+    let command = Command {
+        version: 1,
+        user: String::new(),
+        now_ms: 1_234_567,
+        body: Some(creation(record)),
+    };
+    let bytes = bytes("create_data_source_kafka_logins", 7, &command.encode_to_vec());
+    assert_eq!(Command::decode(bytes.as_slice()).unwrap(), command);
+}
+
 /// A project to Kafka.
 fn to_kafka() -> command::Body {
     let mut record = project();
@@ -1126,6 +1178,37 @@ fn later_shapes_read_as_they_were_written() {
             "report_switchover_programs_activated",
             7,
             reported(Said::ProgramsActivated("a".into())),
+        ),
+        (
+            "start_switchover_prepared",
+            7,
+            command::Body::StartSwitchover(StartSwitchover {
+                project: "p_1".into(),
+                set_read_only: true,
+                prepares: true,
+                prepares_constraints: true,
+                ask_before_stop: true,
+                ..Default::default()
+            }),
+        ),
+        (
+            "report_switchover_prepared",
+            7,
+            reported(Said::Prepared("p".into())),
+        ),
+        (
+            "report_switchover_change_verification",
+            7,
+            reported(Said::ChangeVerification(v1::ChangeVerification {
+                untracked: vec![v1::UntrackedTable {
+                    table: "`a`.`b`".into(),
+                    reason: "r".into(),
+                    estimated_rows: 3,
+                }],
+                untracked_tables: 1,
+                untracked_rows: 3,
+                differing_rows: 2,
+            })),
         ),
         ("report_switchover_failed", 5, reported(Said::Failed(said()))),
         ("report_switchover_written", 5, reported(Said::Written(said()))),

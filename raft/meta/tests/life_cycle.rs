@@ -35,6 +35,8 @@ fn data_source(id: &str) -> Body {
             capabilities: None,
             public: Some(public),
             sealed_password: vec![1],
+            sealed_tls_key: Vec::new(),
+            sealed_registry_password: Vec::new(),
         }),
     })
 }

@@ -101,6 +101,8 @@ fn state(level: u32) -> MetaState {
             capabilities: None,
             public: Some(public),
             sealed_password: vec![1],
+            sealed_tls_key: Vec::new(),
+            sealed_registry_password: Vec::new(),
         };
         let body = Body::CreateDataSource(CreateDataSource { record: Some(record) });
         propose(&mut state, body).unwrap();

@@ -2,10 +2,11 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use oms_core::Secret;
+use oms_proto::v1::MessageCompression;
 
 /// Where a Kafka cluster is and how it is reached.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KafkaSettings {
     /// `host:port` of some brokers, separated by commas.
     pub bootstrap: String,
@@ -13,12 +14,24 @@ pub struct KafkaSettings {
     pub tls: Option<Tls>,
     /// Who we are; `None`: nobody asks.
     pub sasl: Option<Sasl>,
+    /// Who we are by a token, instead of `sasl`.
+    pub oauth: Option<OAuth>,
+    /// Who we are by a certificate; needs `tls`.
+    pub certificate: Option<ClientCertificate>,
+    /// Certificates of authorities, as PEM, that are trusted beside the system's at token endpoints and schema registries.
+    pub https_ca_pem: Option<String>,
+    /// Who we are at a schema registry.
+    pub registry_login: Option<RegistryLogin>,
+    /// How producers compress.
+    pub compression: MessageCompression,
+    /// `None`: the brokers have transactions.
+    pub old_brokers: Option<OldBrokers>,
     /// After how many milliseconds a transaction that nobody ends is ended by the brokers.
     pub transaction_timeout_ms: u32,
 }
 
 /// Encryption.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tls {
     /// Certificates of the authorities to trust, as PEM; `None`: the system's.
     pub ca_pem: Option<String>,
@@ -28,8 +41,50 @@ pub struct Tls {
     pub unchecked: bool,
 }
 
+/// A client of an OAuth 2.0 token endpoint.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OAuth {
+    /// The endpoint.
+    pub token_url: String,
+    /// What is asked for; empty: what the client gets by default.
+    pub scope: String,
+    /// The client.
+    pub client_id: String,
+    /// Its secret.
+    pub client_secret: Secret,
+}
+
+/// Our side of mutual TLS.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientCertificate {
+    /// The certificate and its intermediate ones, as PEM.
+    pub chain_pem: String,
+    /// Its private key, as PEM.
+    pub key_pem: Secret,
+}
+
+/// Basic authentication at one schema registry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RegistryLogin {
+    /// The only address to which it is sent.
+    pub address: String,
+    /// The account.
+    pub user: String,
+    /// Its password.
+    pub password: Secret,
+}
+
+/// Brokers without transactions and headers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OldBrokers {
+    /// They cannot be asked what they can do, nor to create or delete a topic.
+    V0_9,
+    /// They cannot be asked for settings.
+    V0_10,
+}
+
 /// Who we are.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Sasl {
     /// How the password is shown.
     pub mechanism: Mechanism,
@@ -47,16 +102,13 @@ impl fmt::Debug for Sasl {
 }
 
 /// How the password is shown.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
     /// As it is.
-    #[serde(rename = "PLAIN")]
     Plain,
     /// By a challenge. Needs the feature `tls`, whose library computes it.
-    #[serde(rename = "SCRAM-SHA-256")]
     ScramSha256,
     /// By a challenge. Needs the feature `tls`, whose library computes it.
-    #[serde(rename = "SCRAM-SHA-512")]
     ScramSha512,
 }
 
@@ -67,6 +119,12 @@ impl KafkaSettings {
             bootstrap: bootstrap.into(),
             tls: None,
             sasl: None,
+            oauth: None,
+            certificate: None,
+            https_ca_pem: None,
+            registry_login: None,
+            compression: MessageCompression::None,
+            old_brokers: None,
             transaction_timeout_ms: 60_000,
         }
     }

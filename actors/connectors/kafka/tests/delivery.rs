@@ -23,14 +23,14 @@ use rdkafka::{
 
 const PARTITIONS: u32 = 4;
 
-fn token(epoch: u64) -> ClaimToken {
+pub(crate) fn token(epoch: u64) -> ClaimToken {
     ClaimToken {
         component: "p_orders.incr-sync".parse().expect("a component"),
         epoch: Epoch(epoch),
     }
 }
 
-fn state(applied: u64) -> LaneState {
+pub(crate) fn state(applied: u64) -> LaneState {
     let position = Position::from(BinlogPosition {
         server: "s".into(),
         file: "binlog.000001".into(),
@@ -49,7 +49,7 @@ fn has_header(number: u64) -> bool {
 }
 
 /// The message of a transaction number; its key is one of ten.
-fn message(topic: &str, number: u64) -> Message {
+pub(crate) fn message(topic: &str, number: u64) -> Message {
     Message {
         topic: topic.into(),
         partition: u32::try_from(number % 10).expect("small") % PARTITIONS,
@@ -130,13 +130,16 @@ async fn write(producer: &mut Box<dyn MessageProducer>, topic: &str, numbers: st
     producer.commit(&state(last)).await.expect("committed");
 }
 
-fn applied(claim: &Arc<dyn MessageClaim>) -> Option<u64> {
+pub(crate) fn applied(claim: &Arc<dyn MessageClaim>) -> Option<u64> {
     claim.checkpoint().map(|c| c.watermark.applied)
 }
 
 #[tokio::test]
 async fn messages_and_position_are_there_together_whoever_writes() {
-    let kafka = KafkaCluster::start(1).await.unwrap();
+    written_exactly_once(&KafkaCluster::start(1).await.unwrap()).await;
+}
+
+pub(crate) async fn written_exactly_once(kafka: &KafkaCluster) {
     let bootstrap = kafka.bootstrap(Listener::Plain);
     let sink = KafkaSink::new(KafkaSettings::new(&bootstrap));
     topic(&sink, "orders", 1).await;
@@ -343,7 +346,7 @@ async fn brokers_with_their_defaults_lose_neither_settings_nor_positions() {
 }
 
 /// On how many brokers the first partition of a topic lies.
-fn copies(bootstrap: &str, topic: &str) -> usize {
+pub(crate) fn copies(bootstrap: &str, topic: &str) -> usize {
     let client: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
         .create()

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use oms_codec::DbType;
-use oms_connector::{Connector, Database, Descriptor, GrantRequest, SinkSettings, SourceOptions};
-use oms_core::{Capabilities, Failure, LoopPrevention, Secret, Sink, Source};
+use oms_connector::{
+    Connector, Credentials, Database, Descriptor, GrantRequest, SinkSettings, SourceOptions,
+};
+use oms_core::{Capabilities, Failure, LoopPrevention, Sink, Source};
 use oms_mysql::connection::{Endpoint, Flavor};
 use oms_mysql_control::{FamilyMember, grants, is_system_database, open};
 use oms_plan::MessageOrigin;
@@ -35,8 +37,8 @@ impl Connector for OceanBaseConnector {
         &DESCRIPTOR
     }
 
-    fn open(&self, connection: &Connection, password: &Secret) -> Result<Arc<dyn Database>, Failure> {
-        open(Arc::new(Self), connection, password)
+    fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
+        open(Arc::new(Self), connection, &credentials.password)
     }
 
     fn grants(&self, request: &GrantRequest) -> Option<Vec<String>> {
@@ -49,7 +51,12 @@ impl FamilyMember for OceanBaseConnector {
         Flavor::OceanBase
     }
 
-    fn source(&self, endpoint: Endpoint, options: SourceOptions) -> Result<Arc<dyn Source>, Failure> {
+    fn source(
+        &self,
+        endpoint: Endpoint,
+        _: Option<Endpoint>,
+        options: SourceOptions,
+    ) -> Result<Arc<dyn Source>, Failure> {
         let mut source = OceanBaseSource::new(endpoint, options.tables);
         if let Some(position) = &options.as_of {
             source = source.reading_as_of(position)?;
@@ -61,7 +68,7 @@ impl FamilyMember for OceanBaseConnector {
     }
 
     fn sink(&self, endpoint: Endpoint, settings: SinkSettings) -> Arc<dyn Sink> {
-        let sink = OceanBaseSink::new(endpoint);
+        let sink = OceanBaseSink::new(endpoint).with_lookup_indexes(settings.lookup_indexes);
         Arc::new(if settings.bidirectional {
             sink.journaling()
         } else {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use oms_connector::{Connector, Database, Descriptor, GrantRequest};
-use oms_core::{Capabilities, Failure, LoopPrevention, META_DATABASE, Secret, codes};
+use oms_connector::{Connector, Credentials, Database, Descriptor, GrantRequest};
+use oms_core::{Capabilities, Failure, LoopPrevention, META_DATABASE, codes};
 use oms_proto::v1::{self, Connection, DataSourceKind};
 
 use crate::{
@@ -40,7 +40,8 @@ impl Connector for PostgresConnector {
         &DESCRIPTOR
     }
 
-    fn open(&self, connection: &Connection, password: &Secret) -> Result<Arc<dyn Database>, Failure> {
+    fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
+        let password = &credentials.password;
         let invalid = |detail: String| Failure::new(codes::api::INVALID_ARGUMENT, detail);
         if connection.database.is_empty() {
             return Err(invalid(

@@ -24,7 +24,7 @@ fn options(project: &str, tables: impl IntoIterator<Item = TableName>) -> Source
 
 fn source(connection: &Connection, password: &str, options: SourceOptions) -> Arc<dyn Source> {
     let database = PostgresConnector
-        .open(connection, &Secret::new(password))
+        .open(connection, &Secret::new(password).into())
         .unwrap();
     database.as_source().unwrap().source(options).unwrap()
 }

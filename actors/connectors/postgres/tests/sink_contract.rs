@@ -44,7 +44,7 @@ impl Bed {
             ..self.0.connection()
         };
         let database = PostgresConnector
-            .open(&connection, &Secret::new(self.0.password()))
+            .open(&connection, &Secret::new(self.0.password()).into())
             .unwrap();
         database.as_destination().unwrap().sink(SinkSettings::default())
     }

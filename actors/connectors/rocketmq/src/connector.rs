@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_connector::{Connector, Database, Descriptor, Queue, server_list};
+use oms_connector::{Connector, Credentials, Database, Descriptor, Queue, server_list};
 use oms_core::{Capabilities, Failure, Mapping, MessageSection, MessageSink, PrecheckItem, Secret, codes};
 use oms_plan::{creates_topics, in_common, resolved_rocketmq};
 use oms_proto::v1::{Connection, DataSourceKind, ProjectSpec, RocketmqOptions, ServerFacts, TlsMode};
@@ -32,7 +32,8 @@ impl Connector for RocketmqConnector {
         &DESCRIPTOR
     }
 
-    fn open(&self, connection: &Connection, password: &Secret) -> Result<Arc<dyn Database>, Failure> {
+    fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
+        let password = &credentials.password;
         check(connection)?;
         Ok(Arc::new(Cluster(settings(connection, password)?)))
     }
@@ -76,6 +77,10 @@ impl Database for Cluster {
 impl Queue for Cluster {
     fn sink(&self, spec: &ProjectSpec) -> Arc<dyn MessageSink> {
         Arc::new(self.client(&spec.rocketmq.clone().unwrap_or_default()))
+    }
+
+    fn may_forget_checkpoints(&self) -> bool {
+        true
     }
 
     async fn precheck(&self, spec: &ProjectSpec, tables: Vec<Mapping>) -> Vec<PrecheckItem> {

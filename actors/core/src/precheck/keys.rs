@@ -1,7 +1,7 @@
 //! The items that there are.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 48] = [
+pub const PRECHECK_KEYS: [&str; 51] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
@@ -20,6 +20,7 @@ pub const PRECHECK_KEYS: [&str; 48] = [
     "DB_INCR_START",
     "DB_LONG_TRANSACTION",
     "DB_LOWER_CASE_TABLE_NAMES",
+    "DB_MASTER_SLAVE",
     "DB_MAX_ALLOWED_PACKET",
     "DB_MERGED_KEYS",
     "DB_MERGED_TABLES",
@@ -39,7 +40,9 @@ pub const PRECHECK_KEYS: [&str; 48] = [
     "DB_UK_INDEX",
     "DB_VERSION",
     "LOOP_TEST",
+    "MQ_COMPRESSION",
     "MQ_CONNECT",
+    "MQ_DELIVERY",
     "MQ_FORMAT",
     "MQ_MESSAGE_SIZE",
     "MQ_REGISTRY",

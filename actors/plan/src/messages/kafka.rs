@@ -7,9 +7,9 @@ use oms_core::{Failure, TableName, codes};
 use oms_proto::{
     SHAREPLEX_ZONE,
     v1::{
-        CommitOrder, Concurrency, DebeziumSchema, KafkaOptions, MessageDialect, MessageEncoding,
-        MessageFormat, MessagePartition, OnExistingRows, OversizedMessages, ProjectSpec, SchemaOptions,
-        Tombstones,
+        CommitOrder, Concurrency, DebeziumSchema, KafkaOptions, MessageCompression, MessageDialect,
+        MessageEncoding, MessageFormat, MessagePartition, OnExistingRows, OversizedMessages, ProjectSpec,
+        SchemaOptions, Tombstones,
     },
 };
 use oms_publish::{Oversized, PublishedTable};
@@ -319,11 +319,12 @@ pub(crate) fn check_kafka(spec: &ProjectSpec, options: &KafkaOptions, problems: 
         && DebeziumSchema::try_from(options.debezium_schema).is_ok()
         && OversizedMessages::try_from(options.oversized).is_ok()
         && MessageDialect::try_from(options.dialect).is_ok()
+        && MessageCompression::try_from(options.compression).is_ok()
         && Tombstones::try_from(options.tombstones).is_ok()
         && MessageEncoding::try_from(options.encoding).is_ok();
     if !known {
         problems.push(
-            "kafka: a format, dialect, encoding, partition rule, schema or policy of no known number"
+            "kafka: a format, dialect, encoding, compression, partition rule, schema or policy of no known number"
                 .to_owned(),
         );
     }
@@ -428,7 +429,9 @@ fn check_beside_rows(options: &KafkaOptions, problems: &mut Vec<String>) {
         (MessageEncoding::Avro, false) => {
             // A spec is shown to whoever may see the project.
             if options.registry.contains('@') {
-                problem("kafka.registry: an address with an account is not taken: a spec keeps no secrets");
+                problem(
+                    "kafka.registry: an address with an account is not taken: a spec keeps no secrets; give the login to the data source (--registry, --registry-user)",
+                );
             }
         }
         (_, false) => problem("kafka.registry: counts only with `encoding: avro`"),

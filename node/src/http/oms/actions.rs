@@ -205,6 +205,7 @@ async fn create_data_source(api: &Api, r: Fields<'_>, kinds: &[&str]) -> Result<
             password: r.text("password"),
             remarks: r.text("description"),
             region: r.text("region"),
+            ..Default::default()
         };
         match api.data_sources().create_data_source(request).await {
             Err(status) if status.code() == tonic::Code::InvalidArgument => refusals.push(status),

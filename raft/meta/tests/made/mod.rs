@@ -133,6 +133,8 @@ impl Cluster {
                 capabilities: None,
                 public: Some(public),
                 sealed_password: vec![1],
+                sealed_tls_key: Vec::new(),
+                sealed_registry_password: Vec::new(),
             }),
         }))
         .unwrap();

@@ -110,6 +110,8 @@ pub(crate) fn world(seed: u64, breach: Option<Breach>) -> World {
                 capabilities: None,
                 public: Some(public),
                 sealed_password: vec![1],
+                sealed_tls_key: Vec::new(),
+                sealed_registry_password: Vec::new(),
             });
             apply(&mut state, Body::CreateDataSource(CreateDataSource { record }));
         }

@@ -10,11 +10,13 @@ use oms_core::{
 };
 
 use super::{
-    KafkaSink, connect,
+    KafkaSink,
+    clients::Clients,
+    connect,
     failure::failure,
     handover::hand_over,
     native::settle,
-    producer::{CALL_BOUND, Lane, open},
+    producer::{CALL_BOUND, Lane},
     sink::blocking,
 };
 use crate::KafkaSettings;
@@ -91,7 +93,7 @@ impl MessageClaim for BareClaim {
     }
 
     fn producer(&self, _: LaneId) -> Result<Box<dyn MessageProducer>, Failure> {
-        let lane = open(&connect::sender(&self.settings))?;
+        let lane = Clients::new(self.settings.clone()).producer(&connect::sender(&self.settings))?;
         Ok(Box::new(BareProducer(Arc::new(lane))))
     }
 }

@@ -9,20 +9,20 @@ use oms_core::{
 use rdkafka::producer::Producer;
 
 use super::{
+    clients::Clients,
     connect,
     failure::{failure, is_fence},
     handover::send,
     native::settle,
     positions::{self, CLAIM_KEY, ClaimRecord},
-    producer::{CALL_BOUND, Lane, LaneProducer, initialize, open},
+    producer::{CALL_BOUND, Lane, LaneProducer, initialize},
     sink::KafkaSink,
 };
-use crate::KafkaSettings;
 
 /// What a claim's producers share.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    settings: KafkaSettings,
+    clients: Clients,
     /// The topic of positions.
     pub(crate) topic: String,
     pub(crate) sink: KafkaSink,
@@ -34,7 +34,7 @@ pub(crate) struct Shared {
 impl Shared {
     /// Why a producer was fenced. Blocks.
     pub(crate) fn why_fenced(&self) -> Failure {
-        match positions::read(&self.settings, &self.topic) {
+        match positions::read(&self.clients, &self.topic) {
             Ok(now) if (now.claim.epoch, now.claim.number) != (self.mine.epoch, self.mine.number) => {
                 Failure::new(
                     codes::apply::FENCED,
@@ -66,7 +66,7 @@ impl KafkaClaim {
     /// Claims. Blocks.
     pub(crate) fn new(
         sink: KafkaSink,
-        settings: KafkaSettings,
+        clients: Clients,
         batch_bytes: u64,
         token: &ClaimToken,
         wanted: u32,
@@ -80,11 +80,11 @@ impl KafkaClaim {
             for number in lanes.len()..needed as usize {
                 let id =
                     positions::transactional_id(&token.component, u32::try_from(number).unwrap_or(u32::MAX));
-                let lane = open(&connect::producer(&settings, &id, batch_bytes))?;
+                let lane = clients.producer(&connect::producer(&clients.settings, &id, batch_bytes))?;
                 initialize(&lane, &topic)?;
                 lanes.push(lane);
             }
-            let found = positions::read(&settings, &topic)?;
+            let found = positions::read(&clients, &topic)?;
             if found.claim.epoch > token.epoch {
                 return Err(Failure::new(
                     codes::apply::FENCED,
@@ -107,7 +107,7 @@ impl KafkaClaim {
             lanes: needed,
         };
         let shared = Shared {
-            settings,
+            clients,
             topic,
             sink,
             batch_bytes,

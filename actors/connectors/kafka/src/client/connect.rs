@@ -1,8 +1,9 @@
 //! Settings of librdkafka.
 
+use oms_proto::v1::MessageCompression;
 use rdkafka::ClientConfig;
 
-use crate::{KafkaSettings, Mechanism};
+use crate::{KafkaSettings, Mechanism, OldBrokers};
 
 /// What every client of a cluster is made with.
 pub(crate) fn base(settings: &KafkaSettings) -> ClientConfig {
@@ -13,11 +14,11 @@ pub(crate) fn base(settings: &KafkaSettings) -> ClientConfig {
     config.set("allow.auto.create.topics", "false");
     // A broker that comes back is found again soon.
     config.set("reconnect.backoff.max.ms", "2000");
-    let protocol = match (&settings.tls, &settings.sasl) {
-        (None, None) => "plaintext",
-        (Some(_), None) => "ssl",
-        (None, Some(_)) => "sasl_plaintext",
-        (Some(_), Some(_)) => "sasl_ssl",
+    let protocol = match (&settings.tls, settings.sasl.is_some() || settings.oauth.is_some()) {
+        (None, false) => "plaintext",
+        (Some(_), false) => "ssl",
+        (None, true) => "sasl_plaintext",
+        (Some(_), true) => "sasl_ssl",
     };
     config.set("security.protocol", protocol);
     if let Some(tls) = &settings.tls {
@@ -31,7 +32,20 @@ pub(crate) fn base(settings: &KafkaSettings) -> ClientConfig {
             config.set("enable.ssl.certificate.verification", "false");
         }
     }
-    if let Some(sasl) = &settings.sasl {
+    if let Some(certificate) = &settings.certificate {
+        config.set("ssl.certificate.pem", &certificate.chain_pem);
+        config.set("ssl.key.pem", certificate.key_pem.expose());
+    }
+    if settings.old_brokers == Some(OldBrokers::V0_9) {
+        config.set("api.version.request", "false");
+        config.set("broker.version.fallback", "0.9.0.1");
+        // librdkafka unpacks metadata into four times its size, too little for 0.9's short answers about a topic with a short name.
+        // With a rack it takes five times; 0.9 is never told it.
+        config.set("client.rack", "none");
+    }
+    if settings.oauth.is_some() {
+        config.set("sasl.mechanisms", "OAUTHBEARER");
+    } else if let Some(sasl) = &settings.sasl {
         let mechanism = match sasl.mechanism {
             Mechanism::Plain => "PLAIN",
             Mechanism::ScramSha256 => "SCRAM-SHA-256",
@@ -60,9 +74,21 @@ pub(crate) fn producer(settings: &KafkaSettings, transactional_id: &str, batch_b
     config
 }
 
+/// A producer for brokers without idempotence, where a second request under way could overtake a retry of the first.
+pub(crate) fn plain_producer(settings: &KafkaSettings) -> ClientConfig {
+    let mut config = sender(settings);
+    config.set("acks", "all");
+    config.set("max.in.flight", "1");
+    config.set("delivery.timeout.ms", "30000");
+    config
+}
+
 /// What every producer is made with.
 pub(crate) fn sender(settings: &KafkaSettings) -> ClientConfig {
     let mut config = base(settings);
+    if settings.compression != MessageCompression::Unspecified {
+        config.set("compression.type", settings.compression.name());
+    }
     // Larger requests cost brokers less. The end of a transaction does not wait for it (`producer::settle`).
     config.set("linger.ms", "20");
     // Enough small messages for all partitions to fill their requests: more take memory and make nothing faster.

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_connector::{Connector, Database, Descriptor, Queue, server_list};
+use oms_connector::{Connector, Credentials, Database, Descriptor, Queue, server_list};
 use oms_core::{
-    Capabilities, Failure, Mapping, MessageSection, MessageSink, PrecheckItem, SchemaRegistry, Secret, codes,
+    Capabilities, Failure, Mapping, MessageSection, MessageSink, PrecheckItem, SchemaRegistry, codes,
 };
 use oms_plan::creates_topics;
-use oms_proto::v1::{Connection, DataSourceKind, ProjectSpec, SaslMechanism, ServerFacts, TlsMode};
+use oms_proto::v1::{
+    Connection, DataSourceKind, KafkaOptions, ProjectSpec, SaslMechanism, ServerFacts, TlsMode,
+};
 
-use super::{KafkaSink, precheck};
-use crate::{KafkaSettings, Mechanism, Sasl, Tls};
+use super::{AtLeastOnceSink, KafkaSink, oauth, precheck, registry::registry_address};
+use crate::{ClientCertificate, KafkaSettings, Mechanism, OAuth, OldBrokers, RegistryLogin, Sasl, Tls};
 
 const DESCRIPTOR: Descriptor = Descriptor {
     kind: DataSourceKind::Kafka,
@@ -32,9 +34,9 @@ impl Connector for KafkaConnector {
         &DESCRIPTOR
     }
 
-    fn open(&self, connection: &Connection, password: &Secret) -> Result<Arc<dyn Database>, Failure> {
-        check(connection)?;
-        Ok(Arc::new(Cluster(settings(connection, password)?)))
+    fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
+        check(connection, credentials)?;
+        Ok(Arc::new(Cluster(settings(connection, credentials)?)))
     }
 }
 
@@ -49,7 +51,14 @@ impl Cluster {
 #[async_trait]
 impl Database for Cluster {
     async fn probe(&self) -> Result<ServerFacts, Failure> {
-        let facts = self.client().look().await?;
+        let client = self.client();
+        let facts = client.look().await?;
+        if self.0.old_brokers.is_none() {
+            facts.require_transactions()?;
+        }
+        if let Some(login) = &self.0.registry_login {
+            client.registry(&login.address)?.look().await?;
+        }
         Ok(ServerFacts {
             version: format!("{} brokers", facts.brokers),
             flavor: DESCRIPTOR.capabilities.product.to_owned(),
@@ -64,8 +73,23 @@ impl Database for Cluster {
 
 #[async_trait]
 impl Queue for Cluster {
-    fn sink(&self, _: &ProjectSpec) -> Arc<dyn MessageSink> {
-        Arc::new(self.client())
+    fn sink(&self, spec: &ProjectSpec) -> Arc<dyn MessageSink> {
+        let settings = KafkaSettings {
+            compression: spec
+                .kafka
+                .as_ref()
+                .map(KafkaOptions::compression)
+                .unwrap_or_default(),
+            ..self.0.clone()
+        };
+        match settings.old_brokers {
+            Some(_) => Arc::new(AtLeastOnceSink::new(settings)),
+            None => Arc::new(KafkaSink::new(settings)),
+        }
+    }
+
+    fn may_forget_checkpoints(&self) -> bool {
+        self.0.old_brokers.is_some()
     }
 
     fn schema_registry(&self, spec: &ProjectSpec) -> Result<Option<Arc<dyn SchemaRegistry>>, Failure> {
@@ -82,7 +106,7 @@ impl Queue for Cluster {
 }
 
 /// What only a Kafka cluster's connection can have wrong.
-fn check(connection: &Connection) -> Result<(), Failure> {
+fn check(connection: &Connection, credentials: &Credentials) -> Result<(), Failure> {
     let invalid = |words: String| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
     if connection.tls() == TlsMode::Prefer {
         return invalid(
@@ -95,16 +119,75 @@ fn check(connection: &Connection) -> Result<(), Failure> {
     if !connection.database.is_empty() {
         return invalid("database: kafka has none".to_owned());
     }
-    Ok(())
+    let is_oauth = connection.sasl() == SaslMechanism::Oauthbearer;
+    if is_oauth {
+        if connection.oauth_token_url.is_empty() {
+            return invalid("sasl: oauthbearer needs --oauth-token-url".to_owned());
+        }
+        oauth::endpoint(&connection.oauth_token_url)?;
+    } else if !connection.oauth_token_url.is_empty() || !connection.oauth_scope.is_empty() {
+        return invalid("oauth_token_url, oauth_scope: count only with --sasl oauthbearer".to_owned());
+    }
+    if connection.registry.is_empty() != connection.registry_user.is_empty() {
+        return invalid("a login at a schema registry needs both --registry and --registry-user".to_owned());
+    }
+    if !connection.registry.is_empty() {
+        registry_address(&connection.registry)?;
+    }
+    if !connection.tls_cert_pem.is_empty() {
+        check_certificate(connection, credentials.tls_key.expose())
+            .or_else(|words| invalid(words.to_owned()))?;
+    }
+    match old_brokers(connection)? {
+        Some(OldBrokers::V0_9) if !connection.user.is_empty() => invalid(
+            "user: the only SASL of Kafka 0.9 is Kerberos, which is not supported; use a client certificate"
+                .to_owned(),
+        ),
+        Some(_) if is_oauth => invalid("sasl: oauthbearer needs Kafka 2.0".to_owned()),
+        _ => Ok(()),
+    }
+}
+
+fn check_certificate(connection: &Connection, key: &str) -> Result<(), &'static str> {
+    if !matches!(connection.tls(), TlsMode::Require | TlsMode::Verify) {
+        Err("tls_cert_pem: a client certificate needs --tls verify or require")
+    } else if connection.tls_cert_pem.contains("PRIVATE KEY") {
+        // Certificates are shown to whoever may see the data source.
+        Err(
+            "tls_cert_pem: holds a private key; give certificates with --tls-cert and the key with --tls-key, each in a file of its own",
+        )
+    } else if !connection.tls_cert_pem.contains("-----BEGIN CERTIFICATE-----") {
+        Err("tls_cert_pem: holds no PEM certificate")
+    } else if key.contains("BEGIN ENCRYPTED") || key.contains("4,ENCRYPTED") {
+        Err("tls_key_pem: is encrypted; decrypt it with `openssl pkey -in FILE`")
+    } else if !key.contains("PRIVATE KEY-----") {
+        Err("tls_key_pem: holds no PEM private key")
+    } else {
+        Ok(())
+    }
+}
+
+fn old_brokers(connection: &Connection) -> Result<Option<OldBrokers>, Failure> {
+    match connection.broker_version.as_str() {
+        "" => Ok(None),
+        "0.9" => Ok(Some(OldBrokers::V0_9)),
+        "0.10" => Ok(Some(OldBrokers::V0_10)),
+        other => Err(Failure::new(
+            codes::api::INVALID_ARGUMENT,
+            format!("broker_version: {other:?} is not 0.9 or 0.10; leave it out for later versions"),
+        )),
+    }
 }
 
 /// How long a Kafka transaction may take before its brokers give it up: one that does not fit into memory is sent in one.
 const TRANSACTION_MS: u32 = 600_000;
 
 /// The settings of a Kafka cluster's connection.
-fn settings(connection: &Connection, password: &Secret) -> Result<KafkaSettings, Failure> {
+fn settings(connection: &Connection, credentials: &Credentials) -> Result<KafkaSettings, Failure> {
     let mut settings = KafkaSettings::new(server_list(connection, "a broker")?.join(","));
     settings.transaction_timeout_ms = TRANSACTION_MS;
+    settings.old_brokers = old_brokers(connection)?;
+    settings.https_ca_pem = (!connection.tls_ca_pem.is_empty()).then(|| connection.tls_ca_pem.clone());
     settings.tls = match connection.tls() {
         TlsMode::Unspecified | TlsMode::Disable | TlsMode::Prefer => None,
         TlsMode::Require => Some(Tls {
@@ -113,18 +196,37 @@ fn settings(connection: &Connection, password: &Secret) -> Result<KafkaSettings,
             ca_pem: None,
         }),
         TlsMode::Verify => Some(Tls {
-            ca_pem: (!connection.tls_ca_pem.is_empty()).then(|| connection.tls_ca_pem.clone()),
+            ca_pem: settings.https_ca_pem.clone(),
             ..Tls::default()
         }),
     };
+    settings.certificate = (!connection.tls_cert_pem.is_empty()).then(|| ClientCertificate {
+        chain_pem: connection.tls_cert_pem.clone(),
+        key_pem: credentials.tls_key.clone(),
+    });
+    settings.registry_login = (!connection.registry.is_empty()).then(|| RegistryLogin {
+        address: connection.registry.clone(),
+        user: connection.registry_user.clone(),
+        password: credentials.registry_password.clone(),
+    });
+    let mechanism = match connection.sasl() {
+        SaslMechanism::Plain => Mechanism::Plain,
+        SaslMechanism::ScramSha256 => Mechanism::ScramSha256,
+        SaslMechanism::ScramSha512 | SaslMechanism::Unspecified => Mechanism::ScramSha512,
+        SaslMechanism::Oauthbearer => {
+            settings.oauth = Some(OAuth {
+                token_url: connection.oauth_token_url.clone(),
+                scope: connection.oauth_scope.clone(),
+                client_id: connection.user.clone(),
+                client_secret: credentials.password.clone(),
+            });
+            return Ok(settings);
+        }
+    };
     settings.sasl = (!connection.user.is_empty()).then(|| Sasl {
-        mechanism: match connection.sasl() {
-            SaslMechanism::Plain => Mechanism::Plain,
-            SaslMechanism::ScramSha256 => Mechanism::ScramSha256,
-            SaslMechanism::ScramSha512 | SaslMechanism::Unspecified => Mechanism::ScramSha512,
-        },
+        mechanism,
         user: connection.user.clone(),
-        password: password.expose().to_owned(),
+        password: credentials.password.expose().to_owned(),
     });
     Ok(settings)
 }

@@ -18,7 +18,8 @@ fn code_of(code: Code) -> ErrorCode {
             codes::message::TOPIC_MISSING
         }
         Code::MessageSizeTooLarge | Code::MessageBatchTooLarge => codes::message::TOO_LARGE,
-        Code::Authentication | Code::SaslAuthenticationFailed => codes::dst::ACCESS_DENIED,
+        // `Authentication` is also a token that expired on its way, or a broker that went during a login: `probe` tells them apart.
+        Code::SaslAuthenticationFailed => codes::dst::ACCESS_DENIED,
         Code::TopicAuthorizationFailed
         | Code::GroupAuthorizationFailed
         | Code::ClusterAuthorizationFailed
@@ -55,6 +56,13 @@ pub(crate) fn failure(doing: &str, error: KafkaError) -> Failure {
         KafkaError::AdminOp(code) => advice(*code),
         other => other.rdkafka_error_code().map_or("", advice),
     };
+    if let KafkaError::ClientCreation(words) = &error {
+        return Failure::new(code, format!("{doing}: {words}"));
+    }
+    // The error would repeat the setting's value, which may be a secret.
+    if let KafkaError::ClientConfig(_, _, name, _) = &error {
+        return Failure::new(code, format!("{doing}: librdkafka refuses the value of {name}"));
+    }
     Failure::new(code, format!("{doing}{advice}")).with_source(error)
 }
 
@@ -62,8 +70,8 @@ pub(crate) fn failure(doing: &str, error: KafkaError) -> Failure {
 fn advice(code: Code) -> &'static str {
     match code {
         Code::UnsupportedFeature | Code::UnsupportedVersion | Code::UnsupportedForMessageFormat => {
-            " (transactions need brokers and a message format of Kafka 0.11 or later, and creating a topic with \
-             the brokers' default replication needs 2.4)"
+            " (transactions need brokers and a message format of Kafka 0.11 or later; for older ones create the data source \
+             with --broker-version)"
         }
         Code::InvalidTransactionTimeout => {
             " (raise the brokers' transaction.max.timeout.ms to its default, 900000)"
@@ -84,7 +92,7 @@ mod tests {
     #[test]
     fn what_brokers_will_never_take_is_not_retried() {
         for (code, words) in [
-            (Code::UnsupportedFeature, "needs 2.4"),
+            (Code::UnsupportedFeature, "--broker-version"),
             (Code::UnsupportedVersion, "0.11 or later"),
             (Code::InvalidTransactionTimeout, "transaction.max.timeout.ms"),
         ] {

@@ -11,7 +11,7 @@ use oms_core::Message;
 use rdkafka::{
     error::{KafkaError, RDKafkaErrorCode},
     message::{Header, OwnedHeaders},
-    producer::BaseRecord,
+    producer::{BaseRecord, Producer as _},
 };
 
 use super::{
@@ -103,7 +103,8 @@ fn offer(
 ) -> Result<bool, KafkaError> {
     let partition = i32::try_from(partition)
         .map_err(|_| KafkaError::MessageProduction(RDKafkaErrorCode::UnknownPartition))?;
-    let mut record = BaseRecord::<[u8], [u8]>::to(topic).partition(partition);
+    let mut record = BaseRecord::<[u8], [u8], usize>::with_opaque_to(topic, lane.context().take_numbers(1))
+        .partition(partition);
     if !key.is_empty() {
         record = record.key(key);
     }

@@ -1,25 +1,33 @@
 //! What talks to librdkafka.
 
+mod at_least_once;
 #[cfg(feature = "measure")]
 mod bare_sink;
 mod claim;
+mod clients;
 mod connect;
 mod connector;
+mod delivery_order;
 mod failure;
 mod handover;
+mod http;
 #[cfg(feature = "measure")]
 mod measure;
 mod native;
+mod oauth;
 mod positions;
 mod precheck;
+mod probe;
 mod producer;
 mod registry;
 mod sink;
 
+pub use at_least_once::AtLeastOnceSink;
 #[cfg(feature = "measure")]
 pub use bare_sink::BareSink;
 pub use connector::KafkaConnector;
 #[cfg(feature = "measure")]
 pub use measure::{BareKafka, ReadyMessage, Watermarks};
+pub use probe::KafkaFacts;
 pub use registry::HttpRegistry;
-pub use sink::{KafkaFacts, KafkaSink};
+pub use sink::KafkaSink;

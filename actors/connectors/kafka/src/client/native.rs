@@ -1,15 +1,20 @@
 //! The calls of librdkafka that rdkafka does not offer. What they gain is in `node/docs/design/kafka-delivery.md`.
-#![expect(unsafe_code, reason = "every message and every transaction goes through them")]
+#![expect(
+    unsafe_code,
+    reason = "every message, transaction and token goes through them"
+)]
 
 use std::{
-    ffi::{CString, c_void},
+    ffi::{CString, c_char, c_void},
     ptr::null_mut,
     time::{Duration, Instant},
 };
 
-use oms_core::Message;
+use oms_core::{Failure, Message, codes};
 use rdkafka::{
+    ClientContext,
     bindings::{self, rd_kafka_message_t, rd_kafka_resp_err_t as Answer},
+    client::{Client, OAuthToken},
     error::{KafkaError, RDKafkaErrorCode},
     producer::Producer,
 };
@@ -44,7 +49,10 @@ pub(crate) fn enqueue(lane: &Lane, messages: &[&Message]) -> Result<usize, Kafka
     let partition =
         i32::try_from(first.partition).map_err(|_| refused(RDKafkaErrorCode::UnknownPartition))?;
     let count = i32::try_from(messages.len()).map_err(|_| refused(RDKafkaErrorCode::InvalidArgument))?;
-    let mut batch: Vec<_> = messages.iter().map(|message| borrowed(message)).collect();
+    let mut batch: Vec<_> = (lane.context().take_numbers(messages.len())..)
+        .zip(messages)
+        .map(|(number, message)| borrowed(message, number))
+        .collect();
     // SAFETY: `lane` keeps the producer's handle, and the topic's is given back behind its only use. `batch` has `count` entries, whose
     // pointers are null or into `messages`; with the flag librdkafka copies what they point to before it returns, and writes only `err`.
     unsafe {
@@ -76,7 +84,37 @@ pub(crate) fn enqueue(lane: &Lane, messages: &[&Message]) -> Result<usize, Kafka
     }
 }
 
-fn borrowed(message: &Message) -> rd_kafka_message_t {
+/// Gives a client the token for its next logins. rdkafka does that only when a client is polled, which an admin client never is.
+pub(crate) fn set_token<C: ClientContext>(client: &Client<C>, token: &OAuthToken) -> Result<(), Failure> {
+    let unusable = || {
+        Failure::new(
+            codes::dst::TRANSIENT,
+            "the token has just expired, or is no bearer token",
+        )
+    };
+    let text = CString::new(&*token.token).map_err(|_| unusable())?;
+    let principal = CString::new(&*token.principal_name).map_err(|_| unusable())?;
+    let mut words: [c_char; 256] = [0; 256];
+    // SAFETY: `client` keeps the handle. librdkafka copies both texts, reads no extensions, and writes at most `words.len()` bytes.
+    let answer = unsafe {
+        bindings::rd_kafka_oauthbearer_set_token(
+            client.native_ptr(),
+            text.as_ptr(),
+            token.lifetime_ms,
+            principal.as_ptr(),
+            null_mut(),
+            0,
+            words.as_mut_ptr(),
+            words.len(),
+        )
+    };
+    match answer {
+        Answer::RD_KAFKA_RESP_ERR_NO_ERROR => Ok(()),
+        _ => Err(unusable()),
+    }
+}
+
+fn borrowed(message: &Message, number: usize) -> rd_kafka_message_t {
     let parts = |bytes: Option<&[u8]>| {
         bytes.map_or((null_mut(), 0), |b| {
             (b.as_ptr().cast_mut().cast::<c_void>(), b.len())
@@ -93,6 +131,7 @@ fn borrowed(message: &Message) -> rd_kafka_message_t {
         key,
         key_len,
         offset: 0,
-        _private: null_mut(),
+        // Comes back with the message's delivery.
+        _private: std::ptr::without_provenance_mut(number),
     }
 }

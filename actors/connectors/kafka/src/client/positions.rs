@@ -8,14 +8,14 @@ use std::{
 use bytes::Bytes;
 use oms_core::{ApplyCheckpoint, ClaimNumber, ComponentId, Epoch, Failure, LaneState, codes};
 use rdkafka::{
-    ClientContext, Message as _, Offset, TopicPartitionList,
-    consumer::{BaseConsumer, Consumer, ConsumerContext},
+    Message as _, Offset, TopicPartitionList,
+    consumer::Consumer,
     error::{KafkaError, RDKafkaErrorCode},
+    message::BorrowedMessage,
 };
 use serde::{Deserialize, Serialize};
 
-use super::{connect, failure::failure};
-use crate::KafkaSettings;
+use super::{clients::Clients, failure::failure};
 
 /// How long reading the positions may take.
 const READ_BOUND: Duration = Duration::from_secs(60);
@@ -62,22 +62,17 @@ impl Positions {
     }
 }
 
-/// What a reader is told beside its messages it is told again instead of one: the end of a partition, which is no error, among them.
-struct Quiet;
-
-impl ClientContext for Quiet {
-    fn error(&self, _: KafkaError, _: &str) {}
-}
-
-impl ConsumerContext for Quiet {}
-
-/// Reads the topic to where it ends now, as far as transactions are decided. Blocks.
-pub(crate) fn read(settings: &KafkaSettings, topic: &str) -> Result<Positions, Failure> {
+/// Hands the records of a topic's first partition to `see`, from an offset or its beginning to where it ends now, as far as
+/// transactions are decided. Blocks.
+pub(crate) fn scan(
+    clients: &Clients,
+    topic: &str,
+    from: Option<i64>,
+    mut see: impl FnMut(&BorrowedMessage<'_>) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let doing = format!("reading positions from topic `{topic}`");
     let failed = |error| failure(&doing, error);
-    let reader: BaseConsumer<Quiet> = connect::reader(settings)
-        .create_with_context(Quiet)
-        .map_err(failed)?;
+    let reader = clients.reader()?;
     // A topic that is written all the time has no moment in which nothing comes: what was there at the beginning is enough. And who
     // begins at a number need not ask for it, which librdkafka does half a second later if it does not know the leader yet.
     let (first, behind) = match reader.fetch_watermarks(topic, 0, READ_BOUND) {
@@ -85,14 +80,14 @@ pub(crate) fn read(settings: &KafkaSettings, topic: &str) -> Result<Positions, F
         Err(_) => (Offset::Beginning, i64::MAX),
     };
     let mut list = TopicPartitionList::new();
-    list.add_partition_offset(topic, 0, first).map_err(failed)?;
+    list.add_partition_offset(topic, 0, from.map_or(first, Offset::Offset))
+        .map_err(failed)?;
     reader.assign(&list).map_err(failed)?;
     let end = Instant::now() + READ_BOUND;
-    let mut positions = Positions::default();
     let mut reached = false;
     loop {
         if reached {
-            return Ok(positions);
+            return Ok(());
         }
         if Instant::now() > end {
             return Err(Failure::new(
@@ -102,7 +97,7 @@ pub(crate) fn read(settings: &KafkaSettings, topic: &str) -> Result<Positions, F
         }
         let message = match reader.poll(Duration::from_millis(200)) {
             None => continue,
-            Some(Err(KafkaError::PartitionEOF(_))) => return Ok(positions),
+            Some(Err(KafkaError::PartitionEOF(_))) => return Ok(()),
             // Who reads a partition by its number needs no group, and librdkafka asks for the group's coordinator all the same.
             Some(Err(error))
                 if error.rdkafka_error_code() == Some(RDKafkaErrorCode::GroupAuthorizationFailed) =>
@@ -113,7 +108,20 @@ pub(crate) fn read(settings: &KafkaSettings, topic: &str) -> Result<Positions, F
             Some(Ok(message)) => message,
         };
         reached = message.offset().saturating_add(1) >= behind;
-        let broken = |what: &str| Failure::new(codes::apply::INTERNAL, format!("{doing}: {what}"));
+        see(&message)?;
+    }
+}
+
+/// Reads the topic to where it ends now, as far as transactions are decided. Blocks.
+pub(crate) fn read(clients: &Clients, topic: &str) -> Result<Positions, Failure> {
+    let mut positions = Positions::default();
+    scan(clients, topic, None, |message| {
+        let broken = |what: &str| {
+            Failure::new(
+                codes::apply::INTERNAL,
+                format!("reading positions from topic `{topic}`: {what}"),
+            )
+        };
         let key = message.key().and_then(|k| std::str::from_utf8(k).ok());
         let key = key.ok_or_else(|| broken("a record without a key"))?;
         if let Some(name) = key.strip_prefix(NOTE) {
@@ -123,7 +131,7 @@ pub(crate) fn read(settings: &KafkaSettings, topic: &str) -> Result<Positions, F
                     .insert(name.to_owned(), Bytes::copy_from_slice(note)),
                 None => positions.notes.remove(name),
             };
-            continue;
+            return Ok(());
         }
         let value = message
             .payload()
@@ -135,5 +143,7 @@ pub(crate) fn read(settings: &KafkaSettings, topic: &str) -> Result<Positions, F
             let state = serde_json::from_slice(value).map_err(|_| broken("a state that cannot be read"))?;
             positions.lanes.insert(key.to_owned(), state);
         }
-    }
+        Ok(())
+    })?;
+    Ok(positions)
 }

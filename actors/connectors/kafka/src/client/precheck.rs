@@ -6,10 +6,11 @@ use oms_core::{
     Failure, Mapping, MessageSink as _, PrecheckItem, PrecheckSide, PrecheckStatus, codes, listed,
 };
 use oms_plan::{oversized, published_tables, topics};
-use oms_proto::v1::KafkaOptions;
+use oms_proto::v1::{KafkaOptions, MessageCompression, MessageDialect, MessageFormat};
 use oms_publish::{Oversized, PublishedTable};
 
-use super::KafkaSink;
+use super::{KafkaFacts, KafkaSink};
+use crate::OldBrokers;
 
 /// Bytes that a message may have beside its content without being told.
 const PART_EXTRA: u64 = 1_000;
@@ -22,12 +23,15 @@ pub(super) async fn items(
     creates: bool,
 ) -> Vec<PrecheckItem> {
     let side = PrecheckSide::Destination;
-    let mut items = match kafka.look().await {
-        Ok(facts) => vec![PrecheckItem::passed(
-            "MQ_CONNECT",
-            side,
-            format!("{} brokers", facts.brokers),
-        )],
+    let mut items: Vec<_> = match kafka.look().await {
+        Ok(facts) => {
+            let connected = PrecheckItem::passed("MQ_CONNECT", side, format!("{} brokers", facts.brokers));
+            let delivery = delivery(kafka.clients.settings.old_brokers, facts, options);
+            [connected, delivery]
+                .into_iter()
+                .chain(compression(facts, options))
+                .collect()
+        }
         Err(failure) => {
             return vec![PrecheckItem::failed(
                 "MQ_CONNECT",
@@ -55,6 +59,71 @@ pub(super) async fn items(
         items.push(registry(kafka, options).await);
     }
     items
+}
+
+fn warning(key: &'static str, message: String, action: &str) -> PrecheckItem {
+    PrecheckItem {
+        status: PrecheckStatus::Warning,
+        action: action.to_owned(),
+        ..PrecheckItem::passed(key, PrecheckSide::Destination, message)
+    }
+}
+
+/// Whether changes arrive exactly once, and what old brokers cannot carry.
+fn delivery(old: Option<OldBrokers>, facts: KafkaFacts, options: &KafkaOptions) -> PrecheckItem {
+    let (key, side) = ("MQ_DELIVERY", PrecheckSide::Destination);
+    let Some(old) = old else {
+        return match facts.require_transactions() {
+            Ok(()) => PrecheckItem::passed(key, side, "exactly once for consumers of committed messages"),
+            Err(failure) => {
+                PrecheckItem::failed(key, side, &failure, "Use a data source with `--broker-version`.")
+            }
+        };
+    };
+    if oversized(options) != Oversized::Whole {
+        let what = "brokers before 0.11 drop headers, without which parts of messages cannot be put together";
+        let failure = Failure::new(codes::message::BROKER_REFUSED, what);
+        return PrecheckItem::failed(
+            key,
+            side,
+            &failure,
+            "Leave `kafka.oversized` out, and raise the topics' limit.",
+        );
+    }
+    let mut words = "at least once: brokers before 0.11 have no transactions, so changes may be sent again after an error or \
+                     a failover. They have no headers, so a change whose row is not logged in full stops the project"
+        .to_owned();
+    if options.format() == MessageFormat::Debezium && options.dialect() == MessageDialect::Upstream {
+        words.push_str(", and `__debezium.oldkey` and `__debezium.newkey` are left out");
+    }
+    if old == OldBrokers::V0_9 {
+        words.push_str(". Records of 0.9 have no timestamp");
+    }
+    warning(
+        key,
+        words,
+        "Make consumers idempotent, or use Kafka 0.11 or later.",
+    )
+}
+
+/// Whether the brokers take the compression, if there is one.
+fn compression(facts: KafkaFacts, options: &KafkaOptions) -> Option<PrecheckItem> {
+    let (key, side) = ("MQ_COMPRESSION", PrecheckSide::Destination);
+    Some(match options.compression() {
+        MessageCompression::Unspecified | MessageCompression::None => return None,
+        MessageCompression::Zstd if !facts.zstd => {
+            let what = "zstd needs Kafka 2.1: these brokers would get uncompressed messages";
+            let failure = Failure::new(codes::message::BROKER_REFUSED, what);
+            PrecheckItem::failed(
+                key,
+                side,
+                &failure,
+                "Choose gzip, snappy or lz4 as `kafka.compression`.",
+            )
+            .skippable()
+        }
+        chosen => PrecheckItem::passed(key, side, format!("the brokers take {}", chosen.name())),
+    })
 }
 
 async fn topics_exist(
@@ -101,6 +170,22 @@ async fn topics_exist(
             format!("all {there} topics exist"),
         );
     }
+    if creates && kafka.clients.settings.old_brokers == Some(OldBrokers::V0_9) {
+        let action = "Create the topics with kafka-topics.sh.";
+        if options.replication != 0 || !options.topic_config.is_empty() {
+            let what = format!(
+                "Kafka 0.9 takes neither `replication` nor `topic_config` for {}",
+                listed(&missing)
+            );
+            let failure = Failure::new(codes::message::TOPIC_MISSING, what);
+            return PrecheckItem::failed(key, PrecheckSide::Destination, &failure, action);
+        }
+        let words = format!(
+            "Kafka 0.9 creates topics only with auto.create.topics.enable, and with its num.partitions instead of `kafka.partitions`: {}",
+            listed(&missing)
+        );
+        return warning(key, words, action);
+    }
     if creates {
         return PrecheckItem::passed(
             key,
@@ -130,7 +215,7 @@ async fn registry(kafka: &KafkaSink, options: &KafkaOptions) -> PrecheckItem {
             key,
             PrecheckSide::Destination,
             &failure,
-            "Correct `kafka.registry`, or start the registry.",
+            "Correct `kafka.registry` or the data source's login for it, or start the registry.",
         ),
     }
 }

@@ -1,13 +1,21 @@
 //! The transactions of one lane.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    error::Error,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{Failure, LaneId, LaneState, Message, MessageProducer, codes};
 use parking_lot::Mutex;
 use rdkafka::{
-    ClientConfig, ClientContext,
+    ClientContext,
+    client::OAuthToken,
     error::{KafkaError, RDKafkaErrorCode},
     message::{DeliveryResult, Message as _},
     producer::{NoCustomPartitioner, Producer, ProducerContext, ThreadedProducer},
@@ -15,6 +23,8 @@ use rdkafka::{
 
 use super::{
     claim::Shared,
+    clients::Clients,
+    delivery_order::DeliveryOrder,
     failure::{failure, is_fence, refused},
     handover::{hand_over, send},
     native::settle,
@@ -27,8 +37,15 @@ pub(crate) const CALL_BOUND: Duration = Duration::from_secs(30);
 const HEARD_WITHIN: Duration = Duration::from_secs(5);
 
 /// Keeps the first error of a message, which says more than the transaction's.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Deliveries {
+    clients: Clients,
+    /// The number of the next message that is handed over.
+    next: AtomicUsize,
+    /// Where brokers do not keep the order themselves.
+    order: Option<Mutex<DeliveryOrder>>,
+    /// Whether a message was ever lost, or stored behind a later one.
+    spoiled: AtomicBool,
     first: Mutex<Option<(RDKafkaErrorCode, String)>>,
     /// The partition to which messages are placed, and where the first of them is.
     placing: Mutex<Option<Placing>>,
@@ -41,12 +58,59 @@ struct Placing {
     first: Option<i64>,
 }
 
-impl ClientContext for Deliveries {}
+impl Deliveries {
+    pub(crate) fn new(clients: Clients) -> Self {
+        Self {
+            order: clients.settings.old_brokers.map(|_| Mutex::default()),
+            clients,
+            next: AtomicUsize::default(),
+            spoiled: AtomicBool::default(),
+            first: Mutex::default(),
+            placing: Mutex::default(),
+        }
+    }
+
+    /// The first of so many numbers for messages that are handed over.
+    pub(crate) fn take_numbers(&self, count: usize) -> usize {
+        self.next.fetch_add(count, Ordering::Relaxed)
+    }
+
+    /// Fails unless all messages that are answered for were stored, and in order.
+    pub(crate) fn all_stored(&self, doing: &str) -> Result<(), Failure> {
+        match &*self.first.lock() {
+            Some((code, topic)) => Err(refused(&format!("{doing}, to topic `{topic}`"), *code)),
+            None if self.spoiled.load(Ordering::SeqCst) => Err(Failure::new(
+                codes::dst::TRANSIENT,
+                format!("{doing}: some were given up or stored out of order, and are sent again"),
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+impl ClientContext for Deliveries {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
+    fn generate_oauth_token(&self, _: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
+        self.clients.refresh()
+    }
+}
 
 impl ProducerContext<NoCustomPartitioner> for Deliveries {
-    type DeliveryOpaque = ();
+    type DeliveryOpaque = usize;
 
-    fn delivery(&self, result: &DeliveryResult<'_>, _: ()) {
+    fn delivery(&self, result: &DeliveryResult<'_>, number: usize) {
+        let is_stored = match (result, &self.order) {
+            (Ok(message), Some(order)) => {
+                order
+                    .lock()
+                    .is_kept_by(message.topic(), message.partition(), number)
+            }
+            (result, _) => result.is_ok(),
+        };
+        if !is_stored {
+            self.spoiled.store(true, Ordering::SeqCst);
+        }
         if let Ok(message) = result
             && let Some(placing) = self.placing.lock().as_mut()
             && placing.partition == message.partition()
@@ -80,11 +144,26 @@ fn reason(lane: &Lane, error: KafkaError) -> KafkaError {
 /// A producer of one transactional id.
 pub(crate) type Lane = ThreadedProducer<Deliveries>;
 
-/// Makes a producer. Nothing is fenced before [`initialize`].
-pub(crate) fn open(config: &ClientConfig) -> Result<Lane, Failure> {
-    config
-        .create_with_context(Deliveries::default())
-        .map_err(|e| failure("opening a producer", e))
+/// Sends messages to one partition, to which nothing else is under way, and waits until they are there. Answers with the offset
+/// of the first. Blocks.
+pub(crate) fn place(lane: &Lane, messages: &[Message]) -> Result<u64, KafkaError> {
+    let Some(first) = messages.first() else {
+        return Ok(0);
+    };
+    *lane.context().placing.lock() = Some(Placing {
+        topic: first.topic.clone(),
+        partition: i32::try_from(first.partition).unwrap_or(i32::MAX),
+        first: None,
+    });
+    for m in messages {
+        let value = m.value.as_deref();
+        send(lane, &m.topic, m.partition, &m.key, value, &m.headers)?;
+    }
+    lane.flush(settle(lane, CALL_BOUND))?;
+    let placed = lane.context().placing.lock().take().and_then(|p| p.first);
+    // Else a delivery failed, which is told with the error.
+    let lost = KafkaError::MessageProduction(RDKafkaErrorCode::MessageTimedOut);
+    placed.and_then(|at| u64::try_from(at).ok()).ok_or(lost)
 }
 
 /// Ends what earlier producers of the id have under way and fences them. `topic` is one that they write to. Blocks.
@@ -196,26 +275,8 @@ impl MessageProducer for LaneProducer {
     /// Nothing else is under way to the partition: what was placed before is there.
     async fn place(&mut self, messages: &[Message]) -> Result<u64, Failure> {
         let messages = messages.to_vec();
-        self.call("placing messages", move |lane, _| {
-            let Some(first) = messages.first() else {
-                return Ok(0);
-            };
-            *lane.context().placing.lock() = Some(Placing {
-                topic: first.topic.clone(),
-                partition: i32::try_from(first.partition).unwrap_or(i32::MAX),
-                first: None,
-            });
-            for m in &messages {
-                let value = m.value.as_deref();
-                send(lane, &m.topic, m.partition, &m.key, value, &m.headers)?;
-            }
-            lane.flush(settle(lane, CALL_BOUND))?;
-            let placed = lane.context().placing.lock().take().and_then(|p| p.first);
-            // Else a delivery failed, which is told with the error.
-            let lost = KafkaError::MessageProduction(RDKafkaErrorCode::MessageTimedOut);
-            placed.and_then(|at| u64::try_from(at).ok()).ok_or(lost)
-        })
-        .await
+        self.call("placing messages", move |lane, _| place(lane, &messages))
+            .await
     }
 
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {

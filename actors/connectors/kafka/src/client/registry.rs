@@ -1,15 +1,14 @@
 //! A schema registry that is asked as Confluent's is.
 
-use std::time::Duration;
-
 use async_trait::async_trait;
 use oms_core::{Failure, SchemaRegistry, codes};
-use reqwest::{Certificate, Client, StatusCode, Url, header::CONTENT_TYPE};
+use reqwest::{Client, Method, RequestBuilder, StatusCode, Url, header::CONTENT_TYPE};
 use serde::Deserialize;
 use serde_json::json;
 
-/// How long an answer may take.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+use super::http;
+use crate::{KafkaSettings, RegistryLogin};
+
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// Bytes of a refusal that are told.
 const MOST_WORDS: usize = 600;
@@ -19,6 +18,7 @@ const MOST_WORDS: usize = 600;
 pub struct HttpRegistry {
     client: Client,
     base: Url,
+    login: Option<RegistryLogin>,
 }
 
 #[derive(Deserialize)]
@@ -31,31 +31,32 @@ struct Refusal {
     message: String,
 }
 
+/// The address of a schema registry.
+pub(super) fn registry_address(text: &str) -> Result<Url, Failure> {
+    http::address(text.trim_end_matches('/'), "http://registry:8081")
+}
+
 impl HttpRegistry {
-    /// The registry at an address. `authorities` (PEM) are trusted beside the system's.
+    /// The registry at an address. A login is sent only if it is for this address.
     ///
     /// # Errors
     /// `OMS-API-0001` when there is no such address.
-    pub fn new(address: &str, authorities: Option<&str>) -> Result<Self, Failure> {
-        let invalid = |what: String| Failure::new(codes::api::INVALID_ARGUMENT, what);
-        let base = Url::parse(address.trim_end_matches('/'))
-            .ok()
-            .filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host())
-            .ok_or_else(|| invalid(format!("{address:?} is no address such as http://registry:8081")))?;
-        if rustls::crypto::CryptoProvider::get_default().is_none() {
-            // Losing the race against another connection leaves the same provider installed.
-            let _ = rustls::crypto::ring::default_provider().install_default();
+    pub fn new(address: &str, settings: &KafkaSettings) -> Result<Self, Failure> {
+        let base = registry_address(address)?;
+        let is_ours = |login: &RegistryLogin| registry_address(&login.address).is_ok_and(|url| url == base);
+        Ok(Self {
+            client: http::client(settings.https_ca_pem.as_deref(), |builder| builder)?,
+            login: settings.registry_login.clone().filter(is_ours),
+            base,
+        })
+    }
+
+    fn request(&self, method: Method, segments: &[&str]) -> RequestBuilder {
+        let request = self.client.request(method, self.url(segments));
+        match &self.login {
+            Some(login) => request.basic_auth(&login.user, Some(login.password.expose())),
+            None => request,
         }
-        let mut builder = Client::builder().timeout(ANSWER_WITHIN);
-        if let Some(pem) = authorities {
-            let certificates = Certificate::from_pem_bundle(pem.as_bytes())
-                .map_err(|e| invalid(format!("the certificates of the data source: {e}")))?;
-            builder = builder.tls_certs_merge(certificates);
-        }
-        let client = builder
-            .build()
-            .map_err(|e| Failure::new(codes::apply::INTERNAL, "opening a client").with_source(e))?;
-        Ok(Self { client, base })
     }
 
     fn url(&self, segments: &[&str]) -> Url {
@@ -71,7 +72,7 @@ impl HttpRegistry {
     /// # Errors
     /// `OMS-MESSAGE-0011` when it does not answer as a registry does.
     pub async fn look(&self) -> Result<(), Failure> {
-        let answer = self.client.get(self.url(&["subjects"])).send().await;
+        let answer = self.request(Method::GET, &["subjects"]).send().await;
         let answer = answer.map_err(|e| self.silent(e))?;
         if answer.status().is_success() {
             return Ok(());
@@ -80,8 +81,11 @@ impl HttpRegistry {
     }
 
     fn silent(&self, error: reqwest::Error) -> Failure {
-        Failure::new(codes::message::REGISTRY_UNREACHABLE, self.base.to_string())
-            .with_source(error.without_url())
+        let what = match http::is_untrusted(&error) {
+            true => format!("{}: {}", self.base, http::UNTRUSTED),
+            false => self.base.to_string(),
+        };
+        Failure::new(codes::message::REGISTRY_UNREACHABLE, what).with_source(error.without_url())
     }
 
     async fn refused(&self, doing: &str, answer: reqwest::Response) -> Failure {
@@ -95,9 +99,18 @@ impl HttpRegistry {
         } else {
             codes::message::REGISTRY_REFUSED
         };
+        let advice = match (status, &self.login) {
+            (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, None) => {
+                " (the data source has no login for this address: give it --registry and --registry-user)"
+            }
+            (StatusCode::UNAUTHORIZED, Some(_)) => {
+                " (check the data source's --registry-user and its password)"
+            }
+            _ => "",
+        };
         Failure::new(
             code,
-            format!("{} answers {status} to {doing}: {words}", self.base),
+            format!("{} answers {status} to {doing}: {words}{advice}", self.base),
         )
     }
 }
@@ -106,8 +119,7 @@ impl HttpRegistry {
 impl SchemaRegistry for HttpRegistry {
     async fn register(&self, subject: &str, schema: &str) -> Result<u32, Failure> {
         let answer = self
-            .client
-            .post(self.url(&["subjects", subject, "versions"]))
+            .request(Method::POST, &["subjects", subject, "versions"])
             .header(CONTENT_TYPE, MEDIA_TYPE)
             .body(json!({ "schema": schema }).to_string())
             .send()

@@ -21,14 +21,16 @@ use rdkafka::{
         TopicReplication,
     },
     client::DefaultClientContext,
-    error::RDKafkaErrorCode,
+    error::{KafkaError, RDKafkaErrorCode},
 };
 
 use super::{
     claim::KafkaClaim,
+    clients::Clients,
     connect,
     failure::{failure, refused},
     positions,
+    probe::{self, KafkaFacts},
     producer::CALL_BOUND,
     registry::HttpRegistry,
 };
@@ -37,30 +39,26 @@ use crate::KafkaSettings;
 /// How long a look at the cluster may take: somebody waits for it.
 const LOOK_BOUND: Duration = Duration::from_secs(10);
 
+/// How long a look for the reason of a failure may take.
+const EXPLAINED_WITHIN: Duration = Duration::from_secs(3);
+
 /// librdkafka's default, which topics with default settings take.
 const BATCH_BYTES: u64 = 1_000_000;
 
 /// How many copies a component's own topic has, where there are brokers for them, whatever new topics have there: without it nothing can
 /// be written, so it shall outlive a broker.
-const COPIES: [Option<u32>; 3] = [Some(3), Some(2), None];
+pub(super) const COPIES: [Option<u32>; 3] = [Some(3), Some(2), None];
 
 /// The setting without which a positions topic loses its records by age.
 const POLICY: (&str, &str) = ("cleanup.policy", "compact");
 
-/// What a cluster says about itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KafkaFacts {
-    /// Its brokers that are up.
-    pub brokers: usize,
-}
-
 /// Asks brokers about topics and has them changed.
-type Admin = AdminClient<DefaultClientContext>;
+pub(super) type Admin = AdminClient<DefaultClientContext>;
 
 /// A Kafka cluster.
 #[derive(Clone, Debug)]
 pub struct KafkaSink {
-    settings: KafkaSettings,
+    pub(super) clients: Clients,
     /// Made when it is first used, and kept: closing one takes up to a tenth of a second, and a project looks at each of its topics.
     admin: Arc<Mutex<Option<Arc<Admin>>>>,
     /// The size of a batch for the producers of the next claim.
@@ -71,7 +69,7 @@ impl KafkaSink {
     /// The cluster of these settings. Connects when it is first used.
     pub fn new(settings: KafkaSettings) -> Self {
         Self {
-            settings,
+            clients: Clients::new(settings),
             admin: Arc::default(),
             batch_bytes: Arc::new(AtomicU64::new(BATCH_BYTES)),
         }
@@ -82,17 +80,34 @@ impl KafkaSink {
     /// # Errors
     /// Those of connecting.
     pub async fn look(&self) -> Result<KafkaFacts, Failure> {
-        let admin = self.admin()?;
-        blocking(move || {
-            let found = admin
-                .inner()
-                .fetch_metadata(None, LOOK_BOUND)
-                .map_err(|e| failure("looking at the brokers", e))?;
-            Ok(KafkaFacts {
-                brokers: found.brokers().len(),
-            })
-        })
-        .await
+        let clients = self.clients.clone();
+        blocking(move || probe::look(&clients, LOOK_BOUND)).await
+    }
+
+    /// The failure, or the lasting reason behind it: most calls tell a refused certificate or login as a time-out.
+    async fn explained(&self, failure: Failure) -> Failure {
+        let settings = &self.clients.settings;
+        if !failure.is_transient()
+            || (settings.tls.is_none() && settings.sasl.is_none() && settings.oauth.is_none())
+        {
+            return failure;
+        }
+        let clients = self.clients.clone();
+        match blocking(move || probe::look(&clients, EXPLAINED_WITHIN)).await {
+            Err(reason) if !reason.is_transient() => reason,
+            _ => failure,
+        }
+    }
+
+    /// Runs what blocks and connects anew.
+    async fn connecting<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        match blocking(work).await {
+            Err(failure) => Err(self.explained(failure).await),
+            done => done,
+        }
     }
 
     /// The largest batch of messages that a topic takes, in bytes, as its brokers tell. `None`: they do not.
@@ -124,10 +139,14 @@ impl KafkaSink {
 
     /// The settings of a topic; none if the brokers do not tell them.
     async fn topic_settings(&self, topic: &str) -> Result<Vec<ConfigEntry>, Failure> {
+        if self.clients.settings.old_brokers.is_some() {
+            return Ok(Vec::new());
+        }
         let doing = format!("reading the settings of topic `{topic}`");
         let options = AdminOptions::new().request_timeout(Some(CALL_BOUND));
         let found = self
-            .admin()?
+            .admin()
+            .await?
             .describe_configs(&[ResourceSpecifier::Topic(topic)], &options)
             .await
             .map_err(|e| failure(&doing, e))?;
@@ -143,7 +162,7 @@ impl KafkaSink {
     async fn first_offset(&self, topic: &str, doing: &str) -> Result<i64, Failure> {
         let end = Instant::now() + LOOK_BOUND;
         loop {
-            let (admin, name, doing) = (self.admin()?, topic.to_owned(), doing.to_owned());
+            let (admin, name, doing) = (self.admin().await?, topic.to_owned(), doing.to_owned());
             let marks = blocking(move || {
                 let client = admin.inner();
                 let known = client.fetch_metadata(Some(&name), CALL_BOUND);
@@ -177,14 +196,17 @@ impl KafkaSink {
         let mut why = "older positions are deleted already, so changes may be sent twice";
         if first == 0 {
             // The request replaces all settings of the topic.
-            let own = entries.iter().filter(|e| e.source == ConfigSource::DynamicTopic);
+            // Brokers before 1.1 tell only whether a value is the default.
+            let own = entries.iter().filter(|e| {
+                e.source == ConfigSource::DynamicTopic || (e.source == ConfigSource::Unknown && !e.is_default)
+            });
             let kept = own.filter_map(|e| Some((&e.name, e.value.as_ref()?)));
             let new = AlterConfig::new(ResourceSpecifier::Topic(topic));
             let new = kept
                 .chain(&plan.config)
                 .fold(new, |new, (name, value)| new.set(name, value));
             let options = AdminOptions::new().request_timeout(Some(CALL_BOUND));
-            let altered = self.admin()?.alter_configs([&new], &options).await;
+            let altered = self.admin().await?.alter_configs([&new], &options).await;
             altered.map_err(|e| failure(&doing, e))?;
             // The client does not report a refusal, and brokers learn of a change a moment later.
             let end = Instant::now() + LOOK_BOUND;
@@ -205,17 +227,41 @@ impl KafkaSink {
         ))
     }
 
-    /// The schema registry at an address. Of those who vouch for it the cluster's are trusted, too.
+    /// The schema registry at an address.
     ///
     /// # Errors
     /// `OMS-API-0001` when there is no such address.
     pub fn registry(&self, address: &str) -> Result<HttpRegistry, Failure> {
-        let authorities = self.settings.tls.as_ref().and_then(|tls| tls.ca_pem.as_deref());
-        HttpRegistry::new(address, authorities)
+        HttpRegistry::new(address, &self.clients.settings)
     }
 
     /// Creates a topic unless it is there, and tells whether it is new. The inner error is the brokers' reason to refuse.
-    async fn create(
+    pub(super) async fn create(
+        &self,
+        topic: &TopicPlan,
+        doing: &str,
+    ) -> Result<Result<bool, RDKafkaErrorCode>, Failure> {
+        let created = match self.ask_to_create(topic, doing).await {
+            Ok(Err(RDKafkaErrorCode::UnsupportedFeature)) if topic.replication.is_none() => {
+                let replication = Some(self.default_replication().await?);
+                self.ask_to_create(
+                    &TopicPlan {
+                        replication,
+                        ..topic.clone()
+                    },
+                    doing,
+                )
+                .await
+            }
+            created => created,
+        };
+        match created {
+            Err(failure) => Err(self.explained(failure).await),
+            created => created,
+        }
+    }
+
+    async fn ask_to_create(
         &self,
         topic: &TopicPlan,
         doing: &str,
@@ -240,11 +286,10 @@ impl KafkaSink {
         let options = AdminOptions::new()
             .request_timeout(Some(CALL_BOUND))
             .operation_timeout(Some(CALL_BOUND));
-        let results = self
-            .admin()?
-            .create_topics([&new], &options)
-            .await
-            .map_err(|e| failure(doing, e))?;
+        let results = match self.admin().await?.create_topics([&new], &options).await {
+            Err(KafkaError::AdminOp(code @ RDKafkaErrorCode::UnsupportedFeature)) => return Ok(Err(code)),
+            results => results.map_err(|e| failure(doing, e))?,
+        };
         for result in results {
             match result {
                 Ok(_) => {}
@@ -255,15 +300,53 @@ impl KafkaSink {
         Ok(Ok(true))
     }
 
-    fn admin(&self) -> Result<Arc<Admin>, Failure> {
-        let mut kept = self.admin.lock();
-        if let Some(admin) = &*kept {
-            return Ok(admin.clone());
+    /// How many copies new topics have by default, for brokers before 2.4, which must be told a number. Where they do not tell:
+    /// three, or as many as there are brokers.
+    async fn default_replication(&self) -> Result<u32, Failure> {
+        let admin = self.admin().await?;
+        let asking = admin.clone();
+        let brokers: Vec<i32> = blocking(move || {
+            let found = asking.inner().fetch_metadata(None, CALL_BOUND);
+            let found = found.map_err(|e| failure("looking at the brokers", e))?;
+            Ok(found.brokers().iter().map(|broker| broker.id()).collect())
+        })
+        .await?;
+        let mut told = None;
+        if let (Some(first), None) = (brokers.first(), self.clients.settings.old_brokers) {
+            let options = AdminOptions::new().request_timeout(Some(CALL_BOUND));
+            let found = admin
+                .describe_configs(&[ResourceSpecifier::Broker(*first)], &options)
+                .await;
+            let found = found.map_err(|e| failure("reading the settings of a broker", e))?;
+            told = found.iter().flatten().find_map(|broker| {
+                broker
+                    .get("default.replication.factor")?
+                    .value
+                    .as_ref()?
+                    .parse()
+                    .ok()
+            });
         }
-        let admin: Admin = connect::base(&self.settings)
-            .create()
-            .map_err(|e| failure("opening a client", e))?;
-        Ok(kept.insert(Arc::new(admin)).clone())
+        Ok(told.unwrap_or(u32::try_from(brokers.len().clamp(1, 3)).unwrap_or(1)))
+    }
+
+    /// With a valid token, where there are tokens.
+    pub(super) async fn admin(&self) -> Result<Arc<Admin>, Failure> {
+        let (clients, kept) = (self.clients.clone(), self.admin.clone());
+        blocking(move || {
+            let mut kept = kept.lock();
+            let admin = match &*kept {
+                Some(admin) => admin.clone(),
+                None => {
+                    let made = connect::base(&clients.settings).create();
+                    kept.insert(Arc::new(made.map_err(|e| failure("opening a client", e))?))
+                        .clone()
+                }
+            };
+            clients.authorize(admin.inner())?;
+            Ok(admin)
+        })
+        .await
     }
 }
 
@@ -280,14 +363,23 @@ pub(super) async fn blocking<T: Send + 'static>(
 #[async_trait]
 impl MessageSink for KafkaSink {
     async fn partitions(&self, topic: &str) -> Result<Option<u32>, Failure> {
-        let (admin, topic) = (self.admin()?, topic.to_owned());
-        blocking(move || {
+        let (admin, topic) = (self.admin().await?, topic.to_owned());
+        // Brokers before 0.11 create a topic that is asked for by name.
+        let by_name = self.clients.settings.old_brokers.is_none();
+        self.connecting(move || {
             let doing = format!("looking for topic `{topic}`");
             let found = admin
                 .inner()
-                .fetch_metadata(Some(&topic), CALL_BOUND)
+                .fetch_metadata(by_name.then_some(&*topic), CALL_BOUND)
                 .map_err(|e| failure(&doing, e))?;
-            let Some(found) = found.topics().first() else {
+            // A broker that ZooKeeper's controller has not told anything yet knows no topic either.
+            if found.brokers().is_empty() {
+                return Err(Failure::new(
+                    codes::dst::TRANSIENT,
+                    format!("{doing}: the broker is starting"),
+                ));
+            }
+            let Some(found) = found.topics().iter().find(|t| t.name() == topic) else {
                 return Ok(None);
             };
             match found.error().map(RDKafkaErrorCode::from) {
@@ -334,9 +426,11 @@ impl MessageSink for KafkaSink {
                 Err(code) => return Err(refused(&doing, code)),
             }
         }
-        let (sink, settings) = (self.clone(), self.settings.clone());
+        let (sink, clients) = (self.clone(), self.clients.clone());
         let batch_bytes = self.batch_bytes.load(Ordering::Relaxed);
-        let claim = blocking(move || KafkaClaim::new(sink, settings, batch_bytes, &token, lanes)).await?;
+        let claim = self
+            .connecting(move || KafkaClaim::new(sink, clients, batch_bytes, &token, lanes))
+            .await?;
         Ok(Arc::new(claim))
     }
 
@@ -345,8 +439,9 @@ impl MessageSink for KafkaSink {
         if self.partitions(&topic).await?.is_none() {
             return Ok(None);
         }
-        let settings = self.settings.clone();
-        blocking(move || Ok(positions::read(&settings, &topic)?.checkpoint())).await
+        let clients = self.clients.clone();
+        self.connecting(move || Ok(positions::read(&clients, &topic)?.checkpoint()))
+            .await
     }
 
     async fn notes(&self, component: &ComponentId) -> Result<BTreeMap<String, Bytes>, Failure> {
@@ -354,8 +449,9 @@ impl MessageSink for KafkaSink {
         if self.partitions(&topic).await?.is_none() {
             return Ok(BTreeMap::new());
         }
-        let settings = self.settings.clone();
-        blocking(move || Ok(positions::read(&settings, &topic)?.notes)).await
+        let clients = self.clients.clone();
+        self.connecting(move || Ok(positions::read(&clients, &topic)?.notes))
+            .await
     }
 
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure> {
@@ -365,7 +461,8 @@ impl MessageSink for KafkaSink {
             .request_timeout(Some(CALL_BOUND))
             .operation_timeout(Some(CALL_BOUND));
         let results = self
-            .admin()?
+            .admin()
+            .await?
             .delete_topics(&[&topic], &options)
             .await
             .map_err(|e| failure(&doing, e))?;

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use oms_connector::{Connector, Database, Descriptor, GrantRequest, SinkSettings, SourceOptions};
-use oms_core::{Capabilities, Failure, LoopPrevention, Secret, Sink, Source};
+use oms_connector::{
+    Connector, Credentials, Database, Descriptor, GrantRequest, SinkSettings, SourceOptions,
+};
+use oms_core::{Capabilities, Failure, LoopPrevention, Sink, Source};
 use oms_mysql::{
     MysqlSource,
     binlog::{CaptureOptions, OwnWrites},
@@ -54,8 +56,8 @@ impl Connector for MysqlConnector {
         &self.descriptor
     }
 
-    fn open(&self, connection: &Connection, password: &Secret) -> Result<Arc<dyn Database>, Failure> {
-        open(Arc::new(*self), connection, password)
+    fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
+        open(Arc::new(*self), connection, &credentials.password)
     }
 
     fn grants(&self, request: &GrantRequest) -> Option<Vec<String>> {
@@ -68,14 +70,24 @@ impl FamilyMember for MysqlConnector {
         self.flavor
     }
 
-    fn source(&self, endpoint: Endpoint, options: SourceOptions) -> Result<Arc<dyn Source>, Failure> {
+    fn source(
+        &self,
+        endpoint: Endpoint,
+        standby: Option<Endpoint>,
+        options: SourceOptions,
+    ) -> Result<Arc<dyn Source>, Failure> {
         let capture = CaptureOptions {
             server_id: options.reader_id,
             refuse_partial_rows: !options.partial_rows,
             own_writes: options.loop_filter.map(OwnWrites),
             ..CaptureOptions::default()
         };
-        let source = MysqlSource::new(endpoint, capture);
+        let mut source = MysqlSource::new(endpoint, capture)
+            .captured_from(options.as_of)
+            .capturing(&options.tables.databases());
+        if let Some(standby) = standby {
+            source = source.reading_standby(standby);
+        }
         Ok(Arc::new(if options.lock_tables {
             source.locking_tables()
         } else {
@@ -83,8 +95,8 @@ impl FamilyMember for MysqlConnector {
         }))
     }
 
-    fn sink(&self, endpoint: Endpoint, _: SinkSettings) -> Arc<dyn Sink> {
-        Arc::new(MysqlSink::new(endpoint))
+    fn sink(&self, endpoint: Endpoint, settings: SinkSettings) -> Arc<dyn Sink> {
+        Arc::new(MysqlSink::new(endpoint).with_lookup_indexes(settings.lookup_indexes))
     }
 
     fn message_origin(&self, _: &Endpoint) -> MessageOrigin {

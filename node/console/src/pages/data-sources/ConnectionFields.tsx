@@ -1,7 +1,6 @@
 import {
   ConnectionSchema,
   DataSourceKind,
-  SaslMechanism,
   TlsMode,
   type Connection,
   type TestDataSourceResponse,
@@ -18,6 +17,7 @@ import { choices } from "../../text/labels";
 import { t } from "../../text/translate";
 import { ErrorBox } from "../../ui/ErrorBox";
 import { Field, Select, valuesOf, type Values } from "../../ui/Fields";
+import { KafkaFields } from "./KafkaFields";
 
 export function connectionOf(value: Values): Connection {
   return create(ConnectionSchema, {
@@ -28,8 +28,20 @@ export function connectionOf(value: Values): Connection {
     tls: Number(value("tls")),
     tlsCaPem: value("ca"),
     database: value("database"),
+    failoverHosts: value("failover").trim(),
+    standbyHost: value("standby").trim(),
     sasl: Number(value("sasl")),
+    tlsCertPem: value("certificate"),
+    oauthTokenUrl: value("tokenUrl").trim(),
+    oauthScope: value("scope").trim(),
+    registry: value("registry").trim(),
+    registryUser: value("registryUser").trim(),
+    brokerVersion: value("brokerVersion"),
   });
+}
+
+export function secretsOf(value: Values): { password: string; tlsKeyPem: string; registryPassword: string } {
+  return { password: value("password"), tlsKeyPem: value("key"), registryPassword: value("registryPassword") };
 }
 
 export function Tested({ answer }: { answer: TestDataSourceResponse }): ReactNode {
@@ -46,8 +58,7 @@ export function ConnectionFields({ stored }: { stored?: Connection }): ReactNode
   const [tls, setTls] = useState(stored?.tls);
   const test = useMutation({
     gcTime: 0,
-    mutationFn: (value: Values) =>
-      dataSources.testDataSource({ connection: connectionOf(value), password: value("password") }),
+    mutationFn: (value: Values) => dataSources.testDataSource({ connection: connectionOf(value), ...secretsOf(value) }),
   });
   const { port, section, needsDatabase, sasl } = KINDS[kind];
   const mode = tls ?? (section ? TlsMode.DISABLE : TlsMode.PREFER);
@@ -93,10 +104,23 @@ export function ConnectionFields({ stored }: { stored?: Connection }): ReactNode
           hint={stored && t("Empty: as it is.")}
         />
       </div>
-      {needsDatabase && !stored && <Field name="database" label={t("Database")} isRequired />}
-      {sasl && (
-        <Select name="sasl" label="SASL" options={choices(SaslMechanism, [0, 1, 2, 3])} defaultValue={stored?.sasl} />
+      {(kind === DataSourceKind.MYSQL || kind === DataSourceKind.MARIADB) && (
+        <div className="columns">
+          <Field
+            name="failover"
+            label={t("Replicas that may be promoted (optional)")}
+            defaultValue={stored?.failoverHosts}
+            hint={t("Separated by commas.")}
+          />
+          <Field
+            name="standby"
+            label={t("Standby (optional)")}
+            defaultValue={stored?.standbyHost}
+            hint={t("Full import and verification read it.")}
+          />
+        </div>
       )}
+      {needsDatabase && !stored && <Field name="database" label={t("Database")} isRequired />}
       <Select
         name="tls"
         label="TLS"
@@ -104,9 +128,10 @@ export function ConnectionFields({ stored }: { stored?: Connection }): ReactNode
         value={mode}
         onChange={(event) => setTls(Number(event.target.value))}
       />
-      {mode === TlsMode.VERIFY && (
+      {(mode === TlsMode.VERIFY || sasl) && (
         <Field name="ca" lines={4} label={t("CA certificates in PEM (optional)")} defaultValue={stored?.tlsCaPem} />
       )}
+      {sasl && <KafkaFields stored={stored} encrypted={mode !== TlsMode.DISABLE} />}
       {!stored && (
         <Button data-busy={test.isPending} onPress={(event) => test.mutate(valuesOf(event.target.closest("form")))}>
           {t("Test connection")}

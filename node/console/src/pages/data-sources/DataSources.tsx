@@ -9,7 +9,7 @@ import { Field, type Values } from "../../ui/Fields";
 import { Card, Page } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
 import { Table } from "../../ui/Table";
-import { ConnectionFields, connectionOf, Tested } from "./ConnectionFields";
+import { ConnectionFields, connectionOf, secretsOf, Tested } from "./ConnectionFields";
 import { Grants } from "./Grants";
 
 export function AddDataSource({ primary }: { primary?: boolean }): ReactNode {
@@ -21,7 +21,7 @@ export function AddDataSource({ primary }: { primary?: boolean }): ReactNode {
         dataSources.createDataSource({
           name: value("name").trim(),
           connection: connectionOf(value),
-          password: value("password"),
+          ...secretsOf(value),
         })
       }
     >
@@ -32,16 +32,27 @@ export function AddDataSource({ primary }: { primary?: boolean }): ReactNode {
 }
 
 function update({ id }: DataSource, value: Values): Promise<unknown> {
-  const { host, port, user, tls, tlsCaPem, sasl } = connectionOf(value);
+  const { host, port, failoverHosts, standbyHost, user, tls, tlsCaPem, sasl } = connectionOf(value);
+  const { tlsCertPem, oauthTokenUrl, oauthScope, registry, registryUser } = connectionOf(value);
+  const { password, tlsKeyPem, registryPassword } = secretsOf(value);
   return dataSources.updateDataSource({
     name: id,
     host,
     port,
+    failoverHosts,
+    standbyHost,
     user,
     tls,
     tlsCaPem,
     sasl,
-    password: value("password") || undefined,
+    tlsCertPem,
+    oauthTokenUrl,
+    oauthScope,
+    registry,
+    registryUser,
+    password: password || undefined,
+    tlsKeyPem: tlsKeyPem || undefined,
+    registryPassword: registryPassword || undefined,
   });
 }
 

@@ -5,6 +5,7 @@ import {
   FullOptionsSchema,
   IncrementalOptionsSchema,
   LossyConversions,
+  MessageCompression,
   MessageFormat,
   OnExistingRows,
   SchemaOptionsSchema,
@@ -55,6 +56,13 @@ export function Options({ spec, edit }: Draft): ReactNode {
               hint={t("Empty: {0}", "Topic_${database}_${table}")}
               onChange={(topic) => edit((spec) => Object.assign(spec.kafka ?? spec.rocketmq ?? {}, { topic }))}
             />
+            {spec.kafka &&
+              choice(
+                t("Compression"),
+                defaulting(MessageCompression, MessageCompression.NONE),
+                spec.kafka.compression,
+                (spec, compression) => Object.assign(spec.kafka ?? {}, { compression }),
+              )}
           </div>
         </Card>
       )}

@@ -9,7 +9,7 @@ area! {
         "Correct the data source with `omsnode datasource update`.";
     TLS_REQUIRED = "OMS-DST-0003", StopAndAsk, "the destination wants an encrypted connection",
         "The server refuses connections without TLS, or TLS could not be established.",
-        "Set `tls` in the data source (`prefer`, `require`, `verify`).";
+        "Set `tls` in the data source (`prefer`, `require`, `verify`). If a private CA signed the server's certificate, name it with `--tls-ca FILE`.";
     WRONG_PROTOCOL = "OMS-DST-0004", StopAndAsk, "this port does not speak the MySQL protocol",
         "The answer of the server is not a MySQL greeting.",
         "Check the port.";

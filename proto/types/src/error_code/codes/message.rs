@@ -21,7 +21,7 @@ area! {
         "The message holds the brokers' words. Correct the setting that it names.";
     REGISTRY_REFUSED = "OMS-MESSAGE-0010", StopAndAsk, "the schema registry refuses a schema",
         "The schema of a table's messages is not compatible with those that its subject has, or the registry takes none from us. The message holds the registry's words.",
-        "Change the subject's compatibility, or give the table a topic of its own, then resume.";
+        "Change the subject's compatibility, or give the table a topic of its own, then resume. If the registry wants a login, give it with `omsnode datasource update NAME --registry URL --registry-user USER`.";
     REGISTRY_UNREACHABLE = "OMS-MESSAGE-0011", Retry, "the schema registry does not answer",
         "No connection could be opened, it broke, or the registry has a failure of its own.",
         "Check `kafka.registry`, the port and the network. A running component continues by itself when the registry is back.";

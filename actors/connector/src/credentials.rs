@@ -1,0 +1,24 @@
+//! The secrets of a data source.
+
+use oms_core::Secret;
+
+/// The secrets of a data source. Those that it does not have are empty.
+#[derive(Clone, Debug, Default)]
+pub struct Credentials {
+    /// The account's password; with OAuth the client secret.
+    pub password: Secret,
+    /// The private key of the client certificate, as PEM.
+    pub tls_key: Secret,
+    /// The password at the schema registry.
+    pub registry_password: Secret,
+}
+
+impl From<Secret> for Credentials {
+    /// Only a password.
+    fn from(password: Secret) -> Self {
+        Self {
+            password,
+            ..Self::default()
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! Brokers without transactions: 0.9 and 0.10. Checkpoints lie in a journal, and are written after the messages they cover.
+
+mod claim;
+mod journal;
+mod producer;
+mod sink;
+
+pub use sink::AtLeastOnceSink;

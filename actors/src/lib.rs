@@ -31,7 +31,9 @@ pub use components::{
     LoopCount, NewTables, OpenLog, OtherNodes, Reconciling, Registration, Settle, SharedStore, Store,
     StoreSettings, StoreSite, load_pairs_each, log_consumer,
 };
-pub use components::{Ends, precheck_items, reverse_missing, shared_topics, sub_step};
+pub use components::{
+    Ends, PrimaryWatch, precheck_items, reverse_missing, shared_topics, sub_step, untracked_plan,
+};
 pub use context::Context;
 pub use factory::ComponentFactory;
 pub use live::Live;

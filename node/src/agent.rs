@@ -40,6 +40,24 @@ struct Wanted {
     component: ComponentRecord,
 }
 
+/// Host, port, failover hosts and standby of a source.
+type Servers = (String, u32, String, String);
+
+fn servers_of(state: &MetaState, project: &ProjectRecord) -> Option<Servers> {
+    let c = state
+        .data_source(&project.source_id)?
+        .public
+        .as_ref()?
+        .connection
+        .as_ref()?;
+    Some((
+        c.host.clone(),
+        c.port,
+        c.failover_hosts.clone(),
+        c.standby_host.clone(),
+    ))
+}
+
 impl Agent {
     /// Follows the state until cancelled. Level triggered: works from what is, not from what changed.
     ///
@@ -47,10 +65,13 @@ impl Agent {
     pub(crate) async fn run(self, cancel: CancellationToken) {
         let mut status = self.metadata.watch();
         let mut permission = self.permission.clone();
+        let mut sources = BTreeMap::new();
         loop {
             status.borrow_and_update();
             if permission.is_given() {
                 match self.metadata.state() {
+                    // What was interrupted may have completed meanwhile, which only a later state shows.
+                    Ok(state) if self.interrupt_moved(&state, &mut sources).await => continue,
                     Ok(state) => self.round(&state).await,
                     Err(failure) => tracing::error!("the metadata cannot be read: {failure}"),
                 }
@@ -62,6 +83,29 @@ impl Agent {
                 () = tokio::time::sleep(Duration::from_secs(2)) => {}
             }
         }
+    }
+
+    /// Stops the components whose source has other servers than at the last call, so that the next round builds them again;
+    /// true if there were any. `known` is by project.
+    async fn interrupt_moved(&self, state: &MetaState, known: &mut BTreeMap<String, Servers>) -> bool {
+        let of = |p: &ProjectRecord| Some((p.public.as_ref()?.id.clone(), servers_of(state, p)?));
+        let before = std::mem::replace(known, state.projects().filter_map(of).collect());
+        let mut moved = self.host.list();
+        moved.retain(|(id, _)| {
+            let project = id.project().as_str();
+            before
+                .get(project)
+                .zip(known.get(project))
+                .is_some_and(|(old, new)| old != new)
+        });
+        let interruptions = moved.iter().map(|(id, _)| async move {
+            let why = "the addresses of the source have changed; starting again";
+            if let Err(error) = self.host.interrupt(id, why, STOP).await {
+                tracing::error!(component = %id, "{error}");
+            }
+        });
+        futures::future::join_all(interruptions).await;
+        !moved.is_empty()
     }
 
     async fn round(&self, state: &MetaState) {

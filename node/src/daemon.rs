@@ -306,7 +306,7 @@ impl Daemon {
             metadata: metadata.clone(),
             host: host.clone(),
             factory: ComponentFactory {
-                metadata: wiring,
+                metadata: wiring.clone(),
                 log_registry,
                 logs_dir: logs_dir(dir),
                 reserve_bytes: config.disk_reserve_mb << 20,
@@ -352,6 +352,7 @@ impl Daemon {
                 liveness.clone(),
                 cancel.clone(),
             )),
+            tokio::spawn(crate::primaries::follow(wiring, cancel.clone())),
             tokio::spawn(leftovers.run(cancel.clone())),
             tokio::spawn(Sampler::new(backend.clone(), dir.clone(), influxdb).run(cancel.clone())),
             tokio::spawn(alerts::evaluate(backend.clone(), cancel.clone())),

@@ -31,6 +31,7 @@ mod metadata;
 mod monitoring;
 mod observer;
 mod peer;
+mod primaries;
 mod recovery;
 mod registry;
 mod removal;

@@ -121,7 +121,8 @@ impl State {
                     }
                     break;
                 }
-                _ => {}
+                Some(Ordering::Less) => {}
+                None => behind = None,
             }
         }
         if wanted.partial_cmp(&newest) == Some(Ordering::Greater) {

@@ -10,7 +10,7 @@ use oms_core::{
 use oms_plan::MessageOrigin;
 use oms_schema::ConvertOptions;
 
-use crate::{DataSource, DdlPorts};
+use crate::{Address, DataSource, DdlPorts};
 
 /// How a source is read. The default reads definitions, positions and present rows.
 #[derive(Clone, Debug)]
@@ -29,6 +29,9 @@ pub struct SourceOptions {
     pub loop_filter: Option<LoopFilter>,
     /// Tables without transactions may be locked for a consistent read.
     pub lock_tables: bool,
+    /// Chunks and their checksums come from the data source's standby, if it names one. They hold at least what the primary had
+    /// committed when this source's first reader was opened. All other reads are as recent as the primary's.
+    pub standby: bool,
 }
 
 impl Default for SourceOptions {
@@ -41,6 +44,7 @@ impl Default for SourceOptions {
             as_of: None,
             loop_filter: None,
             lock_tables: false,
+            standby: false,
         }
     }
 }
@@ -67,12 +71,30 @@ pub trait SourceDatabase: Send + Sync {
     /// `RDB_CONNECT`.
     async fn precheck(&self, plan: &PrecheckPlan) -> Vec<PrecheckItem>;
 
+    /// The item `DB_MASTER_SLAVE`; `None` without failover hosts and a standby. Changes nothing.
+    async fn precheck_replicas(&self, _plan: &PrecheckPlan) -> Option<PrecheckItem> {
+        None
+    }
+
+    /// The failover host that has replaced the server at the data source's address, if one has.
+    ///
+    /// # Errors
+    /// `OMS-SRC-0030` when several servers are writable.
+    async fn new_primary(&self) -> Result<Option<Address>, Failure> {
+        Ok(None)
+    }
+
     /// The item `LOOP_TEST` of a reverse project: whether what `writer` writes to these tables is kept from coming back. May write
     /// to omsnode's own tables, and leaves nothing there.
     async fn loop_test(&self, writer: ClaimToken, side: PrecheckSide, tables: &[TableName]) -> PrecheckItem;
 
     /// Two-phase transactions that are prepared, and so may commit after writes have stopped.
     async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure>;
+
+    /// Why its changes cannot be read by a second reader while the Store reads them; `None`: they can.
+    async fn single_reader(&self) -> Result<Option<String>, Failure> {
+        Ok(None)
+    }
 
     /// What DDL replication asks of both ends; `None` where DDL cannot be replicated to this destination. `log` tells positions.
     fn ddl_ports(

@@ -19,6 +19,7 @@ use tokio::{
 
 use super::{
     log_registry::{LogRegistry, OpenLog},
+    primary_watch::PrimaryWatch,
     recorder::{Captured, Recorder},
     retention, store_log,
 };
@@ -115,6 +116,7 @@ pub struct Store {
     starts_at_present: bool,
     applied: Option<Live<Option<Position>>>,
     keeps_slot: Option<Live<bool>>,
+    primary: Option<PrimaryWatch>,
 }
 
 impl Store {
@@ -129,6 +131,7 @@ impl Store {
             starts_at_present: false,
             applied: None,
             keeps_slot: None,
+            primary: None,
         }
     }
 
@@ -161,6 +164,19 @@ impl Store {
     pub fn keeping_slot(mut self, wanted: Live<bool>) -> Self {
         self.keeps_slot = Some(wanted);
         self
+    }
+
+    /// The same, which captures only while no other server of the source is writable.
+    #[must_use]
+    pub fn watching(self, primary: Option<PrimaryWatch>) -> Self {
+        Self { primary, ..self }
+    }
+
+    async fn other_primary(&self) -> Failure {
+        match &self.primary {
+            Some(watch) => watch.trouble().await,
+            None => std::future::pending().await,
+        }
     }
 
     fn keeps_slot(&self) -> bool {
@@ -235,6 +251,7 @@ impl Store {
             biased;
             written = self.write(context, open_log, &mut recorder, &mut receiver) => written,
             read = reading => read,
+            failure = self.other_primary() => Err(failure),
             never = retention::publish(context, &*self.source, &**log) => match never {},
         };
         ended.and(recorder.finish().await)
@@ -353,6 +370,9 @@ pub(crate) fn failure_of(error: ChangeLogError) -> Failure {
 #[async_trait]
 impl Behavior for Store {
     async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+        if let Some(watch) = &self.primary {
+            watch.look().await?;
+        }
         let settings = &self.settings;
         let begins_again = self.starts_at_present && settings.start.is_none() && self.start.get().is_none();
         if begins_again {

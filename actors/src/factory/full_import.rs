@@ -49,6 +49,7 @@ impl Assignment<'_> {
             tables: captured_tables(project),
             // Rows as of the start of capture, where the source has them: then no change is in both.
             as_of: position(Some(&store.store_start))?,
+            standby: true,
             lock_tables: full::resolved(spec).lock_keyless_tables,
             ..self.source_options(&self.id.to_string())
         })?;

@@ -8,7 +8,7 @@ use oms_meta::reads_from_stop;
 use oms_plan::{captured_tables, facts, log_family, options::incremental, position};
 
 use super::{Assignment, reconciling, shared_log};
-use crate::{Behavior, Live, Metadata, SharedStore, Store, StoreSettings};
+use crate::{Behavior, Live, Metadata, PrimaryWatch, SharedStore, Store, StoreSettings};
 
 impl Assignment<'_> {
     pub(super) fn store(&self) -> Result<Arc<dyn Behavior>, Failure> {
@@ -37,13 +37,22 @@ impl Assignment<'_> {
             ..self.source_options(id.as_str())
         })?;
         let log_registry = self.factory.log_registry.clone();
+        let connection = self.source.record.connection.as_ref();
+        let primary = connection
+            .filter(|c| !c.failover_hosts.is_empty())
+            .map(|_| PrimaryWatch {
+                metadata: self.metadata(),
+                data_source: project.source_id.clone(),
+            });
         if project.keeps_log {
             let settings = StoreSettings {
                 readers: Some(shared_log::readers(self.metadata(), id)),
                 start_at_us: shared_log::earliest(&self.factory.metadata, id),
                 ..settings
             };
-            return Ok(Arc::new(Store::new(source, log_registry, settings)));
+            return Ok(Arc::new(
+                Store::new(source, log_registry, settings).watching(primary),
+            ));
         }
         if let Ok(log) = project.log_project.parse() {
             let decided = shared_log::decided(self.metadata(), id);
@@ -57,6 +66,7 @@ impl Assignment<'_> {
         }
         let restarts = project.recopy.as_ref().is_some_and(|recopy| recopy.all);
         let store = Store::new(source, log_registry, settings)
+            .watching(primary)
             .starting_at_present(restarts)
             .confirming(noted_as_applied(self.metadata(), id))
             .keeping_slot(switches_over(self.metadata(), id));

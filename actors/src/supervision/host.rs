@@ -201,6 +201,18 @@ impl ComponentHost {
         futures::future::join_all(ids.iter().map(|id| self.stop_within(id, grace))).await;
     }
 
+    /// As [`ComponentHost::halt`], for one component that is to be built again; `why` goes into its log.
+    pub async fn interrupt(&self, id: &ComponentId, why: &str, grace: Duration) -> Result<(), HostError> {
+        match self.entries.lock().get(id) {
+            Some(entry) if !entry.flags.ended.load(Ordering::Acquire) => {
+                entry.flags.silent.store(true, Ordering::Release);
+                entry.context.log.info(why);
+            }
+            _ => return Ok(()),
+        }
+        self.stop_within(id, grace).await
+    }
+
     /// Stops a component and forgets it.
     pub async fn forget(&self, id: &ComponentId) -> Result<(), HostError> {
         self.stop_within(id, FORGET_GRACE).await?;

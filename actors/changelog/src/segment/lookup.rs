@@ -119,7 +119,8 @@ fn find_in(
             Some(Ordering::Equal) => return Ok(Some(expected)),
             Some(Ordering::Less) => return Ok(behind.filter(|_| matching == Match::Between)),
             Some(Ordering::Greater) => behind = Some(expected),
-            None => {}
+            // The log has taken another way than the position's: a promoted replica lacks some of its transactions.
+            None => behind = None,
         }
     }
 }

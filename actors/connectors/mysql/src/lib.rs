@@ -6,6 +6,7 @@ pub mod catalog;
 pub mod connection;
 mod dialect;
 pub mod precheck;
+pub mod replicas;
 pub mod sink;
 pub mod snapshot;
 mod source;

@@ -4,21 +4,24 @@ use std::{
     hash::{BuildHasher as _, RandomState},
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
+    time::Duration,
 };
 
 use async_trait::async_trait;
 use mysql_async::Conn;
 use oms_core::{
-    Capture, Failure, LogDecoder, LogRetention, Position, SnapshotReader, Source, TableMap, TableName,
-    TableSchema,
+    Capture, Failure, GtidState, LogDecoder, LogRetention, Position, SnapshotReader, Source, TableMap,
+    TableName, TableSchema, codes,
 };
 
 use crate::{
     binlog::{self, BinlogCapture, BinlogDecoder, CaptureOptions},
     catalog::Catalog,
     connection::{Endpoint, ServerInfo, Side, connect, unless_lost},
+    precheck::check_filters,
+    replicas::{History, Standby, StandbyReader},
     snapshot::MysqlSnapshotReader,
 };
 
@@ -29,6 +32,11 @@ use crate::{
 pub struct MysqlSource {
     inner: Arc<Inner>,
     may_lock: bool,
+    standby: Option<Arc<Standby>>,
+    /// Where capture began.
+    start: Option<Position>,
+    /// Those whose changes are needed.
+    databases: Arc<[String]>,
 }
 
 #[derive(Debug)]
@@ -37,6 +45,8 @@ struct Inner {
     capture: CaptureOptions,
     /// Snapshot readers opened so far.
     readers: AtomicU32,
+    /// No managed service decides how long the log is kept.
+    unmanaged: AtomicBool,
 }
 
 impl MysqlSource {
@@ -49,8 +59,12 @@ impl MysqlSource {
                 endpoint,
                 capture,
                 readers: AtomicU32::new(0),
+                unmanaged: AtomicBool::new(false),
             }),
             may_lock: false,
+            standby: None,
+            start: None,
+            databases: Arc::default(),
         }
     }
 
@@ -61,6 +75,50 @@ impl MysqlSource {
             may_lock: true,
             ..self
         }
+    }
+
+    /// The same source, whose readers read a standby where its lag does no harm. Positions, definitions and the log stay the
+    /// primary's.
+    #[must_use]
+    pub fn reading_standby(self, standby: Endpoint) -> Self {
+        let standby = Standby::new(self.inner.endpoint.clone(), standby);
+        Self {
+            standby: Some(Arc::new(standby)),
+            ..self
+        }
+    }
+
+    /// The same source, which opens no reader at a promoted replica that has not reached the start of capture.
+    #[must_use]
+    pub fn captured_from(self, start: Option<Position>) -> Self {
+        Self { start, ..self }
+    }
+
+    /// The same source, which refuses to go on at another server whose log leaves out one of these databases.
+    #[must_use]
+    pub fn capturing(self, databases: &[&str]) -> Self {
+        let databases = databases.iter().map(|name| (*name).to_owned()).collect();
+        Self { databases, ..self }
+    }
+
+    async fn check_start(&self) -> Result<(), Failure> {
+        let Some(Position::Binlog(start)) = &self.start else {
+            return Ok(());
+        };
+        let (mut conn, info) = self.open().await?;
+        // Without GTIDs it cannot be told, and capture stops.
+        if info.server != start.server && start.gtid != GtidState::None {
+            let lacking = History::wait_for(&mut conn, info.flavor, &start.gtid, Duration::ZERO);
+            if let Some(lacking) = self.asked(lacking).await? {
+                let words = format!(
+                    "server {} lacks {lacking}, after which capture began",
+                    info.server
+                );
+                return Err(Failure::new(codes::src::SERVER_CHANGED, words));
+            }
+        }
+        close(conn).await;
+        Ok(())
     }
 
     /// The same source under another number in the server's list of log readers.
@@ -166,13 +224,19 @@ impl Source for MysqlSource {
         let (mut conn, info) = self.open().await?;
         self.asked(binlog::check_position(&mut conn, &info, position))
             .await?;
+        if matches!(position, Position::Binlog(p) if p.server != info.server) {
+            let databases: Vec<&str> = self.databases.iter().map(String::as_str).collect();
+            self.asked(check_filters(&mut conn, &info, &databases)).await?;
+        }
         close(conn).await;
         Ok(())
     }
 
     async fn log_retention(&self) -> Result<LogRetention, Failure> {
         let (mut conn, _) = self.open().await?;
-        let age = self.asked(binlog::expiry(&mut conn)).await?;
+        let age = self
+            .asked(binlog::expiry(&mut conn, &self.inner.unmanaged))
+            .await?;
         close(conn).await;
         Ok(LogRetention { age, bytes: None })
     }
@@ -194,8 +258,14 @@ impl Source for MysqlSource {
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         let source: Arc<dyn Source> = Arc::new(self.for_reader());
         let endpoint = self.inner.endpoint.clone();
-        let mut reader = MysqlSnapshotReader::open(endpoint, Side::Source, Some(source)).await?;
+        Box::pin(self.check_start()).await?;
+        let mut reader = MysqlSnapshotReader::unconnected(endpoint, Side::Source, Some(source));
         reader.allow_locks(self.may_lock);
-        Ok(Box::new(reader))
+        let Some(standby) = self.standby.clone() else {
+            reader.idle().await?;
+            return Ok(Box::new(reader));
+        };
+        let standby = MysqlSnapshotReader::of_standby(standby).await?;
+        Ok(Box::new(StandbyReader::new(standby, reader)))
     }
 }

@@ -204,10 +204,11 @@ async fn the_retention_of_a_managed_service_counts() {
     let setup = ["CREATE DATABASE shop", "CREATE TABLE shop.a (id INT PRIMARY KEY)"];
     client.run_all(&setup).await.unwrap();
     let root = endpoint(&server, "root");
-    for (hours, status, words) in [
-        ("NULL", PrecheckStatus::Warning, "is not set"),
-        ("'2'", PrecheckStatus::Warning, "is only 2"),
-        ("'72'", PrecheckStatus::Passed, "kept for 3.0 days"),
+    let source = oms_mysql::MysqlSource::new(root.clone(), Default::default());
+    for (hours, status, words, kept) in [
+        ("NULL", PrecheckStatus::Warning, "is not set", 0),
+        ("'2'", PrecheckStatus::Warning, "is only 2", 2),
+        ("'72'", PrecheckStatus::Passed, "kept for 3.0 days", 72),
     ] {
         let procedure = format!(
             "CREATE OR REPLACE PROCEDURE mysql.rds_show_configuration() \
@@ -217,5 +218,7 @@ async fn the_retention_of_a_managed_service_counts() {
         let items = run(&root, &root, &plan(&[("a", "a")], &[])).await;
         let item = items.iter().find(|item| item.key == "DB_INCR_LOG").unwrap();
         assert!(item.status == status && item.message.contains(words), "{item:?}");
+        let retention = oms_core::Source::log_retention(&source).await.unwrap();
+        assert_eq!(retention.age.map(|age| age.as_secs()), Some(kept * 3_600));
     }
 }

@@ -1,6 +1,7 @@
 //! Incremental synchronization: from the change log to the destination.
 
 mod columns;
+mod numbering;
 mod rounds;
 
 use std::{
@@ -476,6 +477,12 @@ impl IncrSync {
         let tables = table_map(&round.pairs, list.is_some());
         let marks = Arc::new(Marks::default());
         let link = Arc::new(LogLink::default());
+        let log = self.feed(context, tables.clone(), Arc::default(), Arc::default());
+        let numbered = Box::pin(numbering::check(&round.checkpoint, &*self.source, &log));
+        match context.cancel.run_until_cancelled(numbered).await {
+            Some(checked) => checked?,
+            None => return Ok(None),
+        }
         let feed = ReconciledLog {
             log: self.feed(context, tables, marks.clone(), link.clone()),
             // What comes to rest somewhere does not go beyond.
@@ -554,6 +561,13 @@ impl Behavior for IncrSync {
     }
 
     async fn remove(&self, context: &Context) -> Result<(), Failure> {
+        let tables: Vec<TableName> = self
+            .settings
+            .tables
+            .iter()
+            .map(|m| m.destination.clone())
+            .collect();
+        self.sink.drop_lookup_indexes(&tables).await?;
         self.sink.forget(&context.id).await
     }
 

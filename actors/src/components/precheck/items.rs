@@ -53,6 +53,7 @@ pub async fn precheck_items(
         }
     };
     if are_connected(&items) {
+        items.extend(database.precheck_replicas(&plan).await);
         if plan.steps.incr {
             let tables: Vec<TableName> = plan.tables.iter().map(|(table, _)| table.clone()).collect();
             items.push(cascades::item(&cascades::scope(spec, selection), &*reader, &tables).await);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use mysql_async::prelude::Queryable as _;
 use oms_connector::{
-    Catalog, DataSource, Database, DdlPorts, DdlWait, DestinationDatabase, LinkProbe, PreparedTransactions,
-    Route, SchemaSession, SinkSettings, SourceDatabase, SourceOptions, WriteFreeze,
+    Address, Catalog, DataSource, Database, DdlPorts, DdlWait, DestinationDatabase, LinkProbe,
+    PreparedTransactions, Route, SchemaSession, SinkSettings, SourceDatabase, SourceOptions, WriteFreeze,
 };
 use oms_core::{
     Capabilities, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Secret, Sink, Source,
@@ -15,7 +15,8 @@ use oms_core::{
 use oms_mysql::{
     MysqlSql,
     connection::{Endpoint, Flavor, Side, TlsMode, failure},
-    precheck::run_source,
+    precheck::{check_replicas, run_source},
+    replicas::{Standby, find_primary},
 };
 use oms_plan::MessageOrigin;
 use oms_proto::v1::{self, Connection, ServerFacts};
@@ -27,6 +28,8 @@ use crate::{FamilyMember, ddl::Definitions, loop_test, route::FamilyRoute, schem
 #[derive(Clone)]
 pub(crate) struct FamilyDatabase {
     pub(crate) endpoint: Endpoint,
+    failover_hosts: Vec<Endpoint>,
+    standby: Option<Endpoint>,
     member: Arc<dyn FamilyMember>,
 }
 
@@ -55,7 +58,17 @@ pub fn open(
         },
         tls_ca_pem: connection.tls_ca_pem.clone(),
     };
-    Ok(Arc::new(FamilyDatabase { endpoint, member }))
+    let at = |Address { host, port }| Endpoint {
+        host,
+        port,
+        ..endpoint.clone()
+    };
+    Ok(Arc::new(FamilyDatabase {
+        failover_hosts: Address::failover_hosts(connection)?.into_iter().map(at).collect(),
+        standby: Address::standby(connection)?.map(at),
+        endpoint,
+        member,
+    }))
 }
 
 impl FamilyDatabase {
@@ -80,6 +93,10 @@ impl Database for FamilyDatabase {
         let query = "SELECT @@global.time_zone, @@global.character_set_server";
         let row: Option<(String, String)> = conn.query_first(query).await.map_err(|e| failure(e, side))?;
         let (time_zone, charset) = row.unwrap_or_default();
+        self.new_primary().await?;
+        if let Some(standby) = self.standby.clone() {
+            Box::pin(Standby::new(self.endpoint.clone(), standby).check()).await?;
+        }
         Ok(ServerFacts {
             flavor: info.flavor.name().to_owned(),
             version: info.version,
@@ -115,7 +132,8 @@ impl Database for FamilyDatabase {
 #[async_trait]
 impl SourceDatabase for FamilyDatabase {
     fn source(&self, options: SourceOptions) -> Result<Arc<dyn Source>, Failure> {
-        self.member.source(self.endpoint.clone(), options)
+        let standby = self.standby.clone().filter(|_| options.standby);
+        self.member.source(self.endpoint.clone(), standby, options)
     }
 
     fn catalog(&self) -> &dyn Catalog {
@@ -132,6 +150,24 @@ impl SourceDatabase for FamilyDatabase {
 
     async fn precheck(&self, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
         run_source(&self.endpoint, plan).await
+    }
+
+    async fn precheck_replicas(&self, plan: &PrecheckPlan) -> Option<PrecheckItem> {
+        Box::pin(check_replicas(
+            &self.endpoint,
+            &self.failover_hosts,
+            self.standby.as_ref(),
+            plan,
+        ))
+        .await
+    }
+
+    async fn new_primary(&self) -> Result<Option<Address>, Failure> {
+        let found = find_primary(&self.endpoint, &self.failover_hosts).await?;
+        Ok(found.map(|server| Address {
+            host: server.host.clone(),
+            port: server.port,
+        }))
     }
 
     async fn loop_test(&self, writer: ClaimToken, side: PrecheckSide, tables: &[TableName]) -> PrecheckItem {

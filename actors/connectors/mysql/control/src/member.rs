@@ -15,8 +15,13 @@ pub trait FamilyMember: Connector {
     /// What such a server calls itself.
     fn flavor(&self) -> Flavor;
 
-    /// As [`oms_connector::SourceDatabase::source`].
-    fn source(&self, endpoint: Endpoint, options: SourceOptions) -> Result<Arc<dyn Source>, Failure>;
+    /// As [`oms_connector::SourceDatabase::source`]. There is a `standby` only if the kind may name one and it is to be read.
+    fn source(
+        &self,
+        endpoint: Endpoint,
+        standby: Option<Endpoint>,
+        options: SourceOptions,
+    ) -> Result<Arc<dyn Source>, Failure>;
 
     /// As [`oms_connector::DestinationDatabase::sink`].
     fn sink(&self, endpoint: Endpoint, settings: SinkSettings) -> Arc<dyn Sink>;

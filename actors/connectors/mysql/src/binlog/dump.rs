@@ -50,6 +50,9 @@ const COM_QUERY: u8 = 0x03;
 const COM_BINLOG_DUMP: u8 = 0x12;
 const COM_REGISTER_SLAVE: u8 = 0x15;
 
+/// `ER_UNKNOWN_SYSTEM_VARIABLE`.
+const UNKNOWN_VARIABLE: u16 = 1193;
+
 /// A connection on which a server sends its log.
 #[derive(Debug)]
 pub(crate) struct Dump {
@@ -112,11 +115,13 @@ impl Dump {
     ) -> Result<(), Failure> {
         let heartbeat = options.heartbeat.as_nanos();
         // The names changed with MySQL 8.0; a server looks for the ones it knows.
-        self.query(
-            "SET @master_binlog_checksum = @@global.binlog_checksum, \
-             @source_binlog_checksum = @@global.binlog_checksum",
-        )
-        .await?;
+        let checksums = "SET @master_binlog_checksum = @@global.binlog_checksum, \
+                         @source_binlog_checksum = @@global.binlog_checksum";
+        let answer = self.ask(checksums).await?;
+        // MySQL 5.5 has no checksums.
+        if answer.first() != Some(&0xff) || login::server_error(&answer).code != UNKNOWN_VARIABLE {
+            expect_ok(&answer, "SET @master_binlog_checksum")?;
+        }
         self.query(&format!(
             "SET @master_heartbeat_period = {heartbeat}, @source_heartbeat_period = {heartbeat}"
         ))
@@ -135,7 +140,8 @@ impl Dump {
             GtidState::Mysql(set) => dump_by_gtid(options.server_id, set)?,
             GtidState::MariaDb(position) => {
                 self.query(&mariadb_start(position)).await?;
-                self.query("SET @slave_gtid_strict_mode = 0, @slave_gtid_ignore_duplicates = 0")
+                // Otherwise a server whose log begins after the position starts there without a word.
+                self.query("SET @slave_gtid_strict_mode = 1, @slave_gtid_ignore_duplicates = 0")
                     .await?;
                 by_file("", 4)?
             }
@@ -145,10 +151,14 @@ impl Dump {
         self.packets.command(&command).await.map_err(login::broken)
     }
 
-    async fn query(&mut self, sql: &str) -> Result<(), Failure> {
+    async fn ask(&mut self, sql: &str) -> Result<Bytes, Failure> {
         let command = [&[COM_QUERY], sql.as_bytes()].concat();
         self.packets.command(&command).await.map_err(login::broken)?;
-        self.expect_ok(sql.split('=').next().unwrap_or_default()).await
+        self.packets.read().await.map_err(login::broken)
+    }
+
+    async fn query(&mut self, sql: &str) -> Result<(), Failure> {
+        expect_ok(&self.ask(sql).await?, sql.split('=').next().unwrap_or_default())
     }
 
     /// Shows up in the source's list of replicas.
@@ -157,19 +167,19 @@ impl Dump {
         command.extend(server_id.to_le_bytes());
         command.extend([0; 3 + 2 + 4 + 4]);
         self.packets.command(&command).await.map_err(login::broken)?;
-        self.expect_ok("registering as a replica").await
+        let answer = self.packets.read().await.map_err(login::broken)?;
+        expect_ok(&answer, "registering as a replica")
     }
+}
 
-    async fn expect_ok(&mut self, what: &str) -> Result<(), Failure> {
-        let packet = self.packets.read().await.map_err(login::broken)?;
-        match packet.first() {
-            Some(0x00) => Ok(()),
-            Some(0xff) => Err(login::refusal(&packet).context(what.trim())),
-            _ => Err(Failure::new(
-                codes::src::WRONG_PROTOCOL,
-                format!("unexpected answer to {}", what.trim()),
-            )),
-        }
+fn expect_ok(packet: &[u8], what: &str) -> Result<(), Failure> {
+    match packet.first() {
+        Some(0x00) => Ok(()),
+        Some(0xff) => Err(login::refusal(packet).context(what.trim())),
+        _ => Err(Failure::new(
+            codes::src::WRONG_PROTOCOL,
+            format!("unexpected answer to {}", what.trim()),
+        )),
     }
 }
 

@@ -1,22 +1,40 @@
 //! When the server removes its binary log.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::Conn;
 use oms_core::Failure;
 
-use crate::connection::{Side, failure};
+use super::managed_retention::{self, ManagedRetention};
+use crate::connection::{Side, failure, variables};
 
-/// The age at which files are removed; `None`: they are not.
-pub(crate) async fn expiry(conn: &mut Conn) -> Result<Option<Duration>, Failure> {
-    let query = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('binlog_expire_logs_seconds', 'expire_logs_days', 'binlog_expire_logs_auto_purge')";
-    let settings: Vec<(String, String)> = conn.query(query).await.map_err(|e| failure(e, Side::Source))?;
-    let setting = |name: &str| {
-        settings
-            .iter()
-            .find(|(known, _)| known == name)
-            .map(|(_, value)| value.as_str())
-    };
+const VARIABLES: [&str; 3] = [
+    "binlog_expire_logs_seconds",
+    "expire_logs_days",
+    "binlog_expire_logs_auto_purge",
+];
+
+/// The age at which files are removed; `None`: they are not, or a managed service does not tell.
+///
+/// `unmanaged` remembers that no service answers, so that a server does not audit a refused call twice a minute.
+pub(crate) async fn expiry(conn: &mut Conn, unmanaged: &AtomicBool) -> Result<Option<Duration>, Failure> {
+    let refused = |error| failure(error, Side::Source);
+    let names = [VARIABLES, managed_retention::VARIABLES].concat();
+    let settings = variables(conn, &names).await.map_err(refused)?;
+    if !unmanaged.load(Ordering::Relaxed) {
+        match managed_retention::ask(conn, &settings).await.map_err(refused)? {
+            Some(ManagedRetention::Hours(hours)) => {
+                return Ok(Some(Duration::from_secs(u64::from(hours) * 3_600)));
+            }
+            Some(ManagedRetention::Unset) => return Ok(Some(Duration::ZERO)),
+            Some(ManagedRetention::Unknown(_)) => return Ok(None),
+            None => unmanaged.store(true, Ordering::Relaxed),
+        }
+    }
+    let setting = |name: &str| settings.get(name).map(String::as_str);
     let seconds = |name: &str, unit: f64| {
         Some(setting(name)?.parse::<f64>().ok()? * unit).filter(|seconds| *seconds > 0.0)
     };

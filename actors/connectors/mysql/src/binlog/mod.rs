@@ -1,4 +1,4 @@
-//! Following and decoding the binary log of MySQL (5.6 and later) and MariaDB.
+//! Following and decoding the binary log of MySQL (5.5 and later) and MariaDB.
 //!
 //! [`BinlogCapture`] speaks the replication protocol on a connection of its own and yields records:
 //! the events as logged, with transaction borders and positions ([`LogFollower`] finds them, without
@@ -29,6 +29,7 @@ mod inspector;
 mod json;
 mod log_file;
 mod log_stream;
+pub(crate) mod managed_retention;
 mod outcome;
 mod own_writes;
 mod owned;
@@ -61,4 +62,5 @@ pub use log_file::{decode_bytes, events_of_file};
 pub use own_writes::OwnWrites;
 pub(crate) use owned::owned;
 pub use place::{check_position, current_position, start_position};
+pub(crate) use place::{gtid_mode, parse as parse_gtids, variable as global_variable};
 pub(crate) use start_time::position_at;

@@ -8,7 +8,10 @@ use oms_core::{BinlogPosition, Failure, GtidState, MysqlGtidSet, Position, codes
 use tokio::time::sleep;
 
 use super::owned::owned;
-use crate::connection::{Flavor, ServerInfo, Side, failure};
+use crate::{
+    connection::{Flavor, ServerInfo, Side, failure},
+    replicas::check_mariadb_successor,
+};
 
 /// The end of the log now. Everything committed before the call is before it.
 ///
@@ -84,7 +87,7 @@ pub async fn start_position(conn: &mut Conn, info: &ServerInfo) -> Result<Positi
     }))
 }
 
-async fn variable(conn: &mut Conn, name: &str) -> Result<String, Failure> {
+pub(crate) async fn variable(conn: &mut Conn, name: &str) -> Result<String, Failure> {
     let text: Option<Option<String>> = conn
         .query_first(format!("SELECT @@global.{name}"))
         .await
@@ -128,9 +131,11 @@ pub(crate) async fn start(
             check_mysql_gtids(conn, info, &from, set).await?;
         }
         // Whether a MariaDB server can start from here is only known when it is asked.
-        GtidState::MariaDb(_) if info.flavor == Flavor::MariaDb => {
+        GtidState::MariaDb(position) if info.flavor == Flavor::MariaDb => {
             if same_server {
                 check_files_if_listed(conn, &from).await?;
+            } else if let Some(why) = check_mariadb_successor(conn, position).await? {
+                return Err(other_server(info, &from, &why));
             }
         }
         _ if same_server => {
@@ -278,7 +283,7 @@ async fn status(conn: &mut Conn) -> Result<(String, u64, String), Failure> {
 }
 
 /// Whether every transaction of the log has a GTID.
-pub(super) async fn gtid_mode(conn: &mut Conn) -> Result<bool, Failure> {
+pub(crate) async fn gtid_mode(conn: &mut Conn) -> Result<bool, Failure> {
     let row: Option<(String, String)> = conn
         .query_first("SHOW GLOBAL VARIABLES LIKE 'gtid_mode'")
         .await
@@ -286,7 +291,7 @@ pub(super) async fn gtid_mode(conn: &mut Conn) -> Result<bool, Failure> {
     Ok(row.is_some_and(|(_, value)| value.eq_ignore_ascii_case("ON")))
 }
 
-pub(super) fn parse<T: std::str::FromStr<Err = oms_core::GtidParseError>>(text: &str) -> Result<T, Failure> {
+pub(crate) fn parse<T: std::str::FromStr<Err = oms_core::GtidParseError>>(text: &str) -> Result<T, Failure> {
     text.parse()
         .map_err(|e| Failure::new(codes::src::STATEMENT_FAILED, "the server's GTID state").with_source(e))
 }

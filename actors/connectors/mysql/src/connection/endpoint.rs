@@ -19,6 +19,13 @@ pub struct Endpoint {
     pub tls_ca_pem: String,
 }
 
+impl Endpoint {
+    /// `host:port`, for messages.
+    pub fn place(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+}
+
 /// Whether and how a connection is encrypted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TlsMode {

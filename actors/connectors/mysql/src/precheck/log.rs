@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use mysql_async::{Conn, Error, Row, prelude::Queryable};
-use oms_core::{PrecheckPlan, PrecheckSide, codes};
+use oms_core::{Failure, PrecheckPlan, PrecheckSide, PrecheckStatus, codes};
 
-use super::{
-    ledger::{Ledger, listed},
-    managed_retention::{self, ManagedRetention},
+use super::ledger::{Ledger, listed};
+use crate::{
+    binlog::managed_retention::{self, ManagedRetention},
+    connection::{Flavor, ServerInfo, Side, failure, variables},
 };
-use crate::connection::{Flavor, ServerInfo, variables};
 
 const KEY: &str = "DB_INCR_LOG";
 const SOURCE: PrecheckSide = PrecheckSide::Source;
@@ -88,6 +88,29 @@ pub(super) async fn check(
     };
     judge(info, &v, &found, ledger);
     Ok(())
+}
+
+/// Whether a server that no precheck has seen logs these databases.
+///
+/// # Errors
+/// `OMS-SRC-0023` names those that it leaves out.
+pub(crate) async fn check_filters(
+    conn: &mut Conn,
+    info: &ServerInfo,
+    databases: &[&str],
+) -> Result<(), Failure> {
+    let mut ledger = Ledger::default();
+    if let Some(filters) = log_status(conn).await.map_err(|e| failure(e, Side::Source))? {
+        judge_filters(info, &filters, databases, &mut ledger);
+    }
+    match ledger
+        .into_items()
+        .into_iter()
+        .find(|item| item.status == PrecheckStatus::Failed)
+    {
+        Some(item) => Err(Failure::new(codes::src::LOG_FILTERED, item.message)),
+        None => Ok(()),
+    }
 }
 
 /// Whether the server logs what it replicates.

@@ -20,7 +20,10 @@ use super::{
     sql_condition,
     statement::{self, KeyEnd, View},
 };
-use crate::connection::{Endpoint, Flavor, Side, connect, failure};
+use crate::{
+    connection::{Endpoint, Flavor, Side, connect, failure},
+    replicas::Standby,
+};
 
 /// Reads rows over one connection, by prepared statements, because only the binary protocol carries
 /// floats and temporal values exactly.
@@ -54,6 +57,8 @@ pub struct MysqlSnapshotReader {
     as_of: Option<u64>,
     /// Where the types in JSON documents are wanted.
     json_types: Option<Box<JsonTypes>>,
+    /// Where the server is one: it admits each connection.
+    standby: Option<Arc<Standby>>,
 }
 
 /// What was started.
@@ -81,7 +86,22 @@ impl MysqlSnapshotReader {
         side: Side,
         source: Option<Arc<dyn Source>>,
     ) -> Result<Self, Failure> {
-        let mut reader = Self {
+        let mut reader = Self::unconnected(endpoint, side, source);
+        reader.conn().await?;
+        Ok(reader)
+    }
+
+    /// Opens a reader of a standby, which has no consistent snapshots.
+    pub(crate) async fn of_standby(standby: Arc<Standby>) -> Result<Self, Failure> {
+        let mut reader = Self::unconnected(standby.endpoint().clone(), Side::Source, None);
+        reader.standby = Some(standby);
+        reader.conn().await?;
+        Ok(reader)
+    }
+
+    /// As [`Self::open`], but it connects when it is used.
+    pub(crate) fn unconnected(endpoint: Endpoint, side: Side, source: Option<Arc<dyn Source>>) -> Self {
+        Self {
             endpoint,
             side,
             flavor: Flavor::Mysql,
@@ -97,9 +117,16 @@ impl MysqlSnapshotReader {
             only: BTreeMap::new(),
             as_of: None,
             json_types: None,
-        };
-        reader.conn().await?;
-        Ok(reader)
+            standby: None,
+        }
+    }
+
+    /// Ends what is being read, and lends the connection.
+    pub(crate) async fn idle(&mut self) -> Result<(&mut Conn, Flavor), Failure> {
+        self.stop_reading().await?;
+        self.conn().await?;
+        let flavor = self.flavor;
+        Ok((self.conn().await?, flavor))
     }
 
     /// From the next read on, rows, keys and counts are those of this system change number. Only OceanBase can. `None`:
@@ -128,6 +155,9 @@ impl MysqlSnapshotReader {
                 return Err(self.fail(Error::Driver(mysql_async::DriverError::ConnectionClosed)));
             }
             let mut conn = connect(&self.endpoint, self.side).await?;
+            if let Some(standby) = &self.standby {
+                Box::pin(standby.admit(&mut conn)).await?;
+            }
             self.flavor = prepare(&mut conn).await.map_err(|e| failure(e, self.side))?;
             self.conn = Some(conn);
             // Another server may answer at the same address.

@@ -42,7 +42,7 @@ area! {
         "Nothing: the component retries.";
     SERVER_CHANGED = "OMS-SRC-0014", StopAndAsk, "another server answers at the source's address",
         "The server's identity differs from the one the position belongs to, and the position cannot be translated.",
-        "Point the data source at the original server and resume, or go on with this one: `omsnode project recopy PROJECT --all`.";
+        "If it is a promoted replica that still applies its relay log, wait and resume. Otherwise point the data source at the original server, or at a replica that has all its transactions, and resume; or go on with this one: `omsnode project recopy PROJECT --all`. Only with GTIDs can a project go on at another server.";
     ROW_IMAGE = "OMS-SRC-0015", StopAndAsk, "the source logs partial rows",
         "binlog_row_image is not FULL and the project's policy refuses partial rows.",
         "Set binlog_row_image=FULL at the source.";
@@ -85,4 +85,16 @@ area! {
     SLOT_BUSY = "OMS-SRC-0028", Retry, "no replication slot or connection is free",
         "max_replication_slots or max_wal_senders is reached, or another connection still holds the slot.",
         "If it lasts, drop unused slots (pg_replication_slots), or raise max_replication_slots and max_wal_senders.";
+    PRIMARY_MOVED = "OMS-SRC-0029", Retry, "another server is the source's primary",
+        "The server at the data source's address is read-only or does not answer, and one of its failover hosts is writable.",
+        "Nothing: the data source follows within seconds. It does not while a project writes to it; then use `omsnode datasource update NAME --host HOST`.";
+    SEVERAL_PRIMARIES = "OMS-SRC-0030", StopAndAsk, "several servers of the source are writable",
+        "More than one of the data source's host and failover hosts has read_only=OFF, so it cannot be told which one applications write to.",
+        "Set read_only=ON at all but the primary, or take them out with `omsnode datasource update NAME --failover-hosts LIST`; then resume. What was written to another server than the primary is not migrated.";
+    STANDBY_BEHIND = "OMS-SRC-0031", Retry, "the standby lags behind the primary",
+        "The standby has not yet applied transactions that a read must see.",
+        "Nothing: the component waits. If it lasts, start replication at the standby, or read the primary: `omsnode datasource update NAME --standby-host ''`.";
+    STANDBY_UNUSABLE = "OMS-SRC-0032", StopAndAsk, "the standby cannot be read in place of the primary",
+        "It is no replica of the primary, filters what it replicates, has transactions of its own, or the servers have no GTIDs.",
+        "Correct what the message names, or read the primary: `omsnode datasource update NAME --standby-host ''`; then resume.";
 }

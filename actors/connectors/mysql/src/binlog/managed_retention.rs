@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
 
 /// The variables by which services are recognised.
-pub(super) const VARIABLES: [&str; 3] = ["basedir", "aurora_version", "rds_release_date"];
+pub(crate) const VARIABLES: [&str; 3] = ["basedir", "aurora_version", "rds_release_date"];
 
 /// What a service says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ManagedRetention {
+pub(crate) enum ManagedRetention {
     /// Amazon's `binlog retention hours`.
     Hours(u32),
     /// It is not set: files go as soon as the service has no use for them.
@@ -19,7 +19,7 @@ pub(super) enum ManagedRetention {
 }
 
 /// `None`: nothing shows that the server is managed.
-pub(super) async fn ask(
+pub(crate) async fn ask(
     conn: &mut Conn,
     variables: &BTreeMap<String, String>,
 ) -> Result<Option<ManagedRetention>, Error> {

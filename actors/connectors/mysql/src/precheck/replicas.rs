@@ -1,0 +1,89 @@
+//! The failover hosts and the standby of a source.
+
+use oms_core::{Failure, GtidState, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, codes};
+
+use super::{ledger::Ledger, log};
+use crate::{
+    connection::{Endpoint, ServerInfo, Side, connect, failure},
+    replicas::{Standby, find_primary, logged},
+};
+
+const KEY: &str = "DB_MASTER_SLAVE";
+const SOURCE: PrecheckSide = PrecheckSide::Source;
+
+/// Whether the standby can be read, and whether capture could go on at each failover host. `None`: the source names neither.
+pub async fn check_replicas(
+    primary: &Endpoint,
+    failover_hosts: &[Endpoint],
+    standby: Option<&Endpoint>,
+    plan: &PrecheckPlan,
+) -> Option<PrecheckItem> {
+    if failover_hosts.is_empty() && standby.is_none() {
+        return None;
+    }
+    let failed = |failure: &Failure| PrecheckItem::failed(KEY, SOURCE, failure, failure.code().action());
+    if let Err(failure) = find_primary(primary, failover_hosts).await {
+        return Some(failed(&failure));
+    }
+    let mut sound = Vec::new();
+    if let Some(standby) = standby {
+        if let Err(failure) = Standby::new(primary.clone(), standby.clone()).check().await {
+            return Some(failed(&failure));
+        }
+        sound.push(format!("rows are read at the standby {}", standby.place()));
+    }
+    let (mut unfit, mut unknown) = (Vec::new(), Vec::new());
+    for host in failover_hosts {
+        match Box::pin(obstacle(host, plan)).await {
+            Ok(None) => sound.push(format!("{} can take over", host.place())),
+            Ok(Some(why)) => unfit.push(format!("{}: {why}", host.place())),
+            Err(failure) => unknown.push(failure.text()),
+        }
+    }
+    let action = "Correct that, or take the server out of the data source's failover hosts.";
+    Some(if !unfit.is_empty() {
+        let words = format!("a project could not go on at {}", unfit.join("; "));
+        PrecheckItem::failed(
+            KEY,
+            SOURCE,
+            &Failure::new(codes::src::SERVER_CHANGED, words),
+            action,
+        )
+        .skippable()
+    } else if !unknown.is_empty() {
+        let message = format!("a failover host cannot be checked: {}", unknown.join("; "));
+        PrecheckItem {
+            status: PrecheckStatus::Warning,
+            action: action.to_owned(),
+            ..PrecheckItem::passed(KEY, SOURCE, message)
+        }
+    } else {
+        PrecheckItem::passed(KEY, SOURCE, sound.join("; "))
+    })
+}
+
+/// What would keep the project from going on at this server.
+async fn obstacle(host: &Endpoint, plan: &PrecheckPlan) -> Result<Option<String>, Failure> {
+    let mut conn = connect(host, Side::Source).await?;
+    let refused = |error| failure(error, Side::Source).context(host.place());
+    let mut why = None;
+    if plan.steps.incr {
+        let info = ServerInfo::probe(&mut conn, Side::Source).await?;
+        let mut ledger = Ledger::default();
+        log::check(&mut conn, &info, plan, &mut ledger)
+            .await
+            .map_err(refused)?;
+        let is_bad =
+            |item: &PrecheckItem| matches!(item.status, PrecheckStatus::Failed | PrecheckStatus::NotChecked);
+        why = ledger
+            .into_items()
+            .into_iter()
+            .find(is_bad)
+            .map(|item| item.message);
+        if why.is_none() && logged(&mut conn, info.flavor).await? == GtidState::None {
+            why = Some("gtid_mode is not ON".to_owned());
+        }
+    }
+    let _ = conn.disconnect().await;
+    Ok(why)
+}

@@ -1,0 +1,192 @@
+//! Reading rows at a standby, and at the primary where the standby would not do.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use oms_core::{
+    ChunkDigest, ChunkRange, DigestColumn, Failure, GtidState, KeyOrder, Position, Row, RowBatch,
+    RowCondition, RowDigest, SnapshotReader, TableName, TableRead, TableSchema,
+};
+use tokio::sync::Semaphore;
+
+use super::{History, logged};
+use crate::snapshot::MysqlSnapshotReader;
+
+/// How long the standby may take to catch up before the primary is read instead: some rows by key, or a whole table.
+const FOR_KEYS: Duration = Duration::from_millis(100);
+const FOR_TABLE: Duration = Duration::from_secs(5);
+
+/// Chunks come from the standby, and may be as old as [`super::Standby`] allows. Rows by key, whole tables and counts, from
+/// which verification concludes that rows differ, hold all that the primary had committed before the call. Consistent
+/// snapshots are the primary's: only there are they at a place in its log.
+#[derive(Debug)]
+pub(crate) struct StandbyReader {
+    standby: MysqlSnapshotReader,
+    primary: MysqlSnapshotReader,
+    /// Where the last read was started.
+    at_primary: bool,
+    consistent: bool,
+}
+
+impl StandbyReader {
+    pub(crate) fn new(standby: MysqlSnapshotReader, primary: MysqlSnapshotReader) -> Self {
+        Self {
+            standby,
+            primary,
+            at_primary: false,
+            consistent: false,
+        }
+    }
+
+    fn current(&mut self) -> &mut MysqlSnapshotReader {
+        match self.at_primary {
+            true => &mut self.primary,
+            false => &mut self.standby,
+        }
+    }
+
+    /// One of the two; what the other has not read is dropped.
+    async fn turn_to(&mut self, primary: bool) -> Result<&mut MysqlSnapshotReader, Failure> {
+        if self.at_primary != primary {
+            self.current().end_consistent().await?;
+            self.at_primary = primary;
+        }
+        Ok(self.current())
+    }
+
+    /// For a read that may lag.
+    async fn lagging(&mut self) -> Result<&mut MysqlSnapshotReader, Failure> {
+        self.turn_to(self.consistent).await
+    }
+
+    /// For a read that may not.
+    async fn up_to_date(&mut self, within: Duration) -> Result<&mut MysqlSnapshotReader, Failure> {
+        let primary = self.consistent || !self.catches_up(within).await?;
+        self.turn_to(primary).await
+    }
+
+    async fn catches_up(&mut self, within: Duration) -> Result<bool, Failure> {
+        let (conn, flavor) = self.primary.idle().await?;
+        let present = logged(conn, flavor).await?;
+        if present == GtidState::None {
+            return Ok(false);
+        }
+        let (conn, flavor) = self.standby.idle().await?;
+        Ok(History::wait_for(conn, flavor, &present, within).await?.is_none())
+    }
+}
+
+#[async_trait]
+impl SnapshotReader for StandbyReader {
+    async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
+        self.lagging().await?.key_span(table).await
+    }
+
+    async fn estimate_rows(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+    ) -> Result<Option<u64>, Failure> {
+        self.lagging().await?.estimate_rows(table, range).await
+    }
+
+    async fn key_near(
+        &mut self,
+        table: &TableSchema,
+        after: &Row,
+        before: &Row,
+        guess: &Row,
+    ) -> Result<Option<Row>, Failure> {
+        self.lagging().await?.key_near(table, after, before, guess).await
+    }
+
+    async fn chunk_end(
+        &mut self,
+        table: &TableSchema,
+        after: Option<&Row>,
+        rows: u64,
+    ) -> Result<Option<Row>, Failure> {
+        self.lagging().await?.chunk_end(table, after, rows).await
+    }
+
+    async fn read_chunk(
+        &mut self,
+        table: Arc<TableSchema>,
+        range: &ChunkRange,
+        order: KeyOrder,
+    ) -> Result<(), Failure> {
+        self.lagging().await?.read_chunk(table, range, order).await
+    }
+
+    fn restrict(&mut self, table: &TableName, condition: Option<&RowCondition>) {
+        self.standby.restrict(table, condition);
+        self.primary.restrict(table, condition);
+    }
+
+    async fn digest_chunk(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+        columns: &[DigestColumn],
+    ) -> Result<Option<ChunkDigest>, Failure> {
+        self.lagging().await?.digest_chunk(table, range, columns).await
+    }
+
+    async fn digest_rows(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+        columns: &[DigestColumn],
+    ) -> Result<Option<Vec<RowDigest>>, Failure> {
+        self.lagging().await?.digest_rows(table, range, columns).await
+    }
+
+    async fn digested_key(
+        &mut self,
+        table: &TableSchema,
+        after: Option<&Row>,
+        rows: u64,
+        columns: &[DigestColumn],
+    ) -> Result<Option<(Row, RowDigest)>, Failure> {
+        let reader = self.lagging().await?;
+        reader.digested_key(table, after, rows, columns).await
+    }
+
+    async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
+        self.up_to_date(FOR_KEYS).await?.read_keys(table, keys).await
+    }
+
+    fn share_room(&mut self, room: Arc<Semaphore>, permits: u32) {
+        self.standby.share_room(room.clone(), permits);
+        self.primary.share_room(room, permits);
+    }
+
+    fn mark_json_types(&mut self) {
+        self.standby.mark_json_types();
+        self.primary.mark_json_types();
+    }
+
+    async fn begin_consistent(&mut self, tables: &[TableName]) -> Result<Position, Failure> {
+        self.consistent = false;
+        let position = self.turn_to(true).await?.begin_consistent(tables).await?;
+        self.consistent = true;
+        Ok(position)
+    }
+
+    async fn end_consistent(&mut self) -> Result<(), Failure> {
+        self.consistent = false;
+        self.current().end_consistent().await
+    }
+
+    async fn read_all(&mut self, table: Arc<TableSchema>) -> Result<TableRead, Failure> {
+        self.up_to_date(FOR_TABLE).await?.read_all(table).await
+    }
+
+    async fn next_batch(&mut self, max_bytes: usize) -> Result<Option<RowBatch>, Failure> {
+        self.current().next_batch(max_bytes).await
+    }
+
+    async fn count(&mut self, table: &TableSchema) -> Result<u64, Failure> {
+        self.up_to_date(FOR_TABLE).await?.count(table).await
+    }
+}

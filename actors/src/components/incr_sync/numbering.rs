@@ -1,0 +1,111 @@
+//! Whether the numbers of a checkpoint still name the same transactions after the source's primary was replaced.
+
+use oms_apply::EventSource;
+use oms_core::{ApplyCheckpoint, BinlogPosition, Failure, GtidState, LogEvent, Position, Source, codes};
+
+/// Bytes of rows that are read at a time.
+const BATCH: usize = 1 << 20;
+
+/// Transactions above the watermark are known only by their numbers in the log of its server. If the change log has lost them and
+/// was captured again from a promoted replica, it must have that server's next transactions there, in their order. This is looked
+/// at before anything is applied, because afterwards the watermark no longer names that server.
+///
+/// # Errors
+/// `OMS-APPLY-0009` when it has others.
+pub(super) async fn check(
+    checkpoint: &ApplyCheckpoint,
+    source: &dyn Source,
+    log: &dyn EventSource,
+) -> Result<(), Failure> {
+    let watermark = &checkpoint.watermark;
+    let (Position::Binlog(from), Some((_, last))) = (&watermark.position, checkpoint.above.ranges().last())
+    else {
+        return Ok(());
+    };
+    if matches!(source.current_position().await?, Position::Binlog(now) if now.server == from.server) {
+        return Ok(());
+    }
+    let (mut number, mut before) = (watermark.applied, from.clone());
+    let mut feed = log.open(&watermark.position).await?;
+    while let Some(events) = feed.next(BATCH).await? {
+        for event in &events {
+            let position = match event {
+                LogEvent::Commit { position, .. } | LogEvent::Heartbeat { position, .. } => position,
+                LogEvent::Ddl(ddl) => &ddl.position,
+                _ => continue,
+            };
+            let Position::Binlog(at) = position else { continue };
+            if at.server != from.server && at.gtid != before.gtid && !is_next(&from.server, &before, at) {
+                let words = format!(
+                    "some transactions after {from} were applied from the log of server {}; that of server {} has others in \
+                     their place, at {at}",
+                    from.server, at.server
+                );
+                return Err(Failure::new(codes::apply::POSITION_NOT_COMPARABLE, words));
+            }
+            before = at.clone();
+            number += u64::from(matches!(event, LogEvent::Commit { .. }));
+            if number >= *last {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Whether what lies between the positions is the one transaction that the server of this identity made next.
+fn is_next(server: &str, before: &BinlogPosition, after: &BinlogPosition) -> bool {
+    match (&before.gtid, &after.gtid) {
+        (GtidState::Mysql(before), GtidState::Mysql(after)) => {
+            let own = before
+                .iter()
+                .find(|(uuid, tag, _)| *uuid == server && tag.is_empty());
+            // An interval ends before its second number.
+            let next = own
+                .and_then(|(_, _, intervals)| intervals.last())
+                .map_or(1, |last| last.1);
+            let mut expected = before.clone();
+            expected.insert(server, "", next);
+            expected == *after
+        }
+        (GtidState::MariaDb(before), GtidState::MariaDb(after)) => {
+            let id = server.split('@').next().and_then(|id| id.parse::<u32>().ok());
+            before.iter().any(|(domain, _, sequence)| {
+                let mut expected = before.clone();
+                expected.set(domain, id.unwrap_or_default(), sequence.saturating_add(1));
+                expected == *after
+            })
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(gtid: GtidState) -> BinlogPosition {
+        BinlogPosition {
+            server: String::new(),
+            file: "b.000001".into(),
+            offset: 4,
+            gtid,
+        }
+    }
+
+    #[test]
+    fn only_the_former_primarys_next_transaction_keeps_its_number() {
+        let (a, b) = (
+            "8f55295b-e4c4-11f1-a147-02fc00000001",
+            "8f55295b-e4c4-11f1-a147-02fc00000002",
+        );
+        let mysql = |text: String| at(GtidState::Mysql(text.parse().unwrap()));
+        let before = mysql(format!("{a}:1-5"));
+        assert!(is_next(a, &before, &mysql(format!("{a}:1-6"))));
+        assert!(!is_next(a, &before, &mysql(format!("{a}:1-5:7"))));
+        assert!(!is_next(a, &before, &mysql(format!("{a}:1-5,{b}:1"))));
+        let mariadb = |text: &str| at(GtidState::MariaDb(text.parse().unwrap()));
+        assert!(is_next("1@db", &mariadb("0-1-5"), &mariadb("0-1-6")));
+        assert!(!is_next("1@db", &mariadb("0-1-5"), &mariadb("0-2-6")));
+    }
+}

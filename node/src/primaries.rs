@@ -1,0 +1,52 @@
+//! The leader's look at data sources with failover hosts. Stores look too, but not every data source has one that runs.
+
+use std::sync::Arc;
+
+use futures::{StreamExt as _, stream};
+use oms_actors::PrimaryWatch;
+use tokio_util::sync::CancellationToken;
+
+use crate::wiring::Wiring;
+
+/// Data sources that are looked at together.
+const AT_ONCE: usize = 16;
+
+/// Keeps their addresses at their primaries, while this node leads.
+pub(crate) async fn follow(wiring: Arc<Wiring>, cancel: CancellationToken) {
+    let rounds = async {
+        loop {
+            tokio::time::sleep(PrimaryWatch::PAUSE).await;
+            let look = |data_source| {
+                let metadata = wiring.clone();
+                async move {
+                    let watch = PrimaryWatch {
+                        metadata,
+                        data_source,
+                    };
+                    if let Err(failure) = watch.look().await {
+                        tracing::debug!(data_source = watch.data_source, "{failure}");
+                    }
+                }
+            };
+            stream::iter(watched(&wiring))
+                .for_each_concurrent(AT_ONCE, look)
+                .await;
+        }
+    };
+    cancel.run_until_cancelled(rounds).await;
+}
+
+fn watched(wiring: &Wiring) -> Vec<String> {
+    let leads = wiring.metadata.leader() == Some(wiring.metadata.node_id());
+    let Some(state) = wiring.metadata.state().ok().filter(|_| leads) else {
+        return Vec::new();
+    };
+    let all = state.data_sources().filter_map(|record| record.public.as_ref());
+    all.filter(|d| {
+        d.connection
+            .as_ref()
+            .is_some_and(|c| !c.failover_hosts.is_empty())
+    })
+    .map(|d| d.id.clone())
+    .collect()
+}

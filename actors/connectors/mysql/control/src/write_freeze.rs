@@ -17,6 +17,8 @@ const WAIT: Duration = Duration::from_secs(30);
 const READ_ONLY: u16 = 1290;
 /// `ER_UNKNOWN_SYSTEM_VARIABLE`.
 const UNKNOWN_VARIABLE: u16 = 1193;
+/// `ER_PARSE_ERROR`.
+const SYNTAX_ERROR: u16 = 1064;
 
 #[async_trait]
 impl WriteFreeze for FamilyDatabase {
@@ -81,6 +83,8 @@ async fn may_write(conn: &mut Conn) -> Result<(), Failure> {
             .query_drop("ROLLBACK")
             .await
             .map_err(|e| failure(e, Side::Source)),
+        // MySQL 5.5, where who may set read_only may also write.
+        Err(Error::Server(e)) if e.code == SYNTAX_ERROR => Ok(()),
         Err(Error::Server(e)) if e.code == READ_ONLY => Err(Failure::new(
             codes::switchover::CANNOT_STOP_WRITES,
             "the source is read-only now, also for the account by which changes are to come back: grant it READ_ONLY ADMIN \

@@ -256,7 +256,7 @@ impl LogFollower {
                     "the checksum of the format description is wrong",
                 ));
             }
-            event.truncate(event.len().saturating_sub(CHECKSUM_LENGTH));
+            event.truncate(event.len().saturating_sub(description.trailer));
             return Ok(());
         }
         // From MariaDB 11.4 on the events inside a transaction have no end position either.

@@ -11,6 +11,8 @@ use super::{
 pub(crate) struct FormatDescription {
     /// Whether the events of the file end with a CRC32.
     pub(crate) checksums: bool,
+    /// Bytes at its own end that are no part of it: room for a checksum, used or not.
+    pub(crate) trailer: usize,
     /// The server's version text.
     pub(crate) server_version: String,
 }
@@ -49,15 +51,20 @@ impl FormatDescription {
                 "event headers of {header_length} bytes"
             )));
         }
+        let server_version = String::from_utf8_lossy(name).into_owned();
         // Behind the lengths: one byte for the checksum algorithm and four for a checksum, which
         // are there even if the other events have none.
         let rest = r.rest();
-        let lengths_end = rest.len().checked_sub(1 + CHECKSUM_LENGTH).ok_or_else(|| {
-            EventError::unknown("a format description without checksum algorithm (before MySQL 5.6)")
-        })?;
+        let knows_checksums = knows_checksums(&server_version);
+        let lengths_end = match knows_checksums {
+            true => rest.len().checked_sub(1 + CHECKSUM_LENGTH),
+            false => Some(rest.len()),
+        };
+        let lengths_end = lengths_end
+            .ok_or_else(|| EventError::unknown("a format description without checksum algorithm"))?;
         let (lengths, tail) = rest.split_at(lengths_end);
         let checksums = match tail.first() {
-            Some(0) => false,
+            None | Some(0) => false,
             Some(1) => true,
             other => return Err(EventError::unknown(format!("checksum algorithm {other:?}"))),
         };
@@ -73,7 +80,20 @@ impl FormatDescription {
         }
         Ok(Self {
             checksums,
-            server_version: String::from_utf8_lossy(name).into_owned(),
+            trailer: if knows_checksums { CHECKSUM_LENGTH } else { 0 },
+            server_version,
         })
     }
+}
+
+/// Only the version tells whether a description ends with a checksum algorithm: from MySQL 5.6.1 and MariaDB 5.3 on.
+fn knows_checksums(version: &str) -> bool {
+    let numbers = version.split(|c: char| !c.is_ascii_digit()).take(3);
+    let numbers: Vec<u32> = numbers.map_while(|n| n.parse().ok()).collect();
+    let first = if version.contains("MariaDB") {
+        [5, 3, 0]
+    } else {
+        [5, 6, 1]
+    };
+    numbers.len() < 3 || numbers.as_slice() >= first.as_slice()
 }

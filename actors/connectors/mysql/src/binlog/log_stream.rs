@@ -246,7 +246,7 @@ fn now_us() -> i64 {
 /// How far the source's clock is ahead of ours.
 async fn clock_difference(conn: &mut Conn) -> Result<i64, Failure> {
     let text: Option<String> = conn
-        .query_first("SELECT CAST(UNIX_TIMESTAMP(NOW(6)) * 1000000 AS CHAR)")
+        .query_first("SELECT CAST(UNIX_TIMESTAMP(NOW(/*!50604 6 */)) * 1000000 AS CHAR)")
         .await
         .map_err(|e| failure(e, Side::Source))?;
     let theirs = text

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use mysql_async::{Row, prelude::Queryable};
+use mysql_async::{Error, Row, prelude::Queryable};
 use oms_core::{Column, Failure, Generated, Key, KeyPart, TableName, TableSchema, codes};
 
 use super::{
@@ -15,6 +15,9 @@ use crate::connection::{Side, failure};
 /// Up to this many tables of a database are asked for one by one: MySQL 5.6 opens every table of a
 /// database for a query that does not name one by equality.
 const FEW_TABLES: usize = 12;
+
+/// `ER_BAD_FIELD_ERROR`.
+const UNKNOWN_COLUMN: u16 = 1054;
 
 const COLUMNS: &str = "SELECT table_name AS a, column_name AS b, data_type AS c, column_type AS d, \
     character_maximum_length AS e, numeric_precision AS f, numeric_scale AS g, datetime_precision AS h, \
@@ -156,7 +159,15 @@ impl Catalog<'_> {
             found.tables.insert(text(&row, 0), entry);
         }
         let query = format!("{COLUMNS}{more} ORDER BY table_name, ordinal_position");
-        for row in self.rows(&query, params.clone()).await? {
+        let rows = match self.conn.exec::<Row, _, _>(&query, params.clone()).await {
+            // MySQL 5.5 has no fractions of seconds.
+            Err(Error::Server(e)) if e.code == UNKNOWN_COLUMN => {
+                self.rows(&query.replace("datetime_precision", "0"), params.clone())
+                    .await?
+            }
+            rows => rows.map_err(|e| failure(e, self.side).context("reading definitions"))?,
+        };
+        for row in rows {
             let column = self.column(&row);
             found.columns.entry(text(&row, 0)).or_default().push(column);
         }

@@ -23,9 +23,14 @@ pub(super) struct End {
 impl End {
     pub(super) async fn read(conn: &mut Conn, info: ServerInfo, now_us: i64) -> Result<Self, Error> {
         // Microseconds since the epoch, computed without the session's zone.
-        let clock: Option<i64> = conn
-            .query_first("SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01 00:00:00', UTC_TIMESTAMP(6))")
-            .await?;
+        let since_epoch = |now| format!("SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01 00:00:00', {now})");
+        let clock: Option<i64> = match conn.query_first(since_epoch("UTC_TIMESTAMP(6)")).await {
+            // MySQL 5.5 has no fractions of seconds.
+            Err(Error::Server(e)) if e.code == 1064 => {
+                conn.query_first(since_epoch("UTC_TIMESTAMP()")).await?
+            }
+            clock => clock?,
+        };
         let zone: Option<Option<i64>> = {
             let global: Option<String> = conn.query_first("SELECT @@global.time_zone").await?;
             let system: Option<String> = conn.query_first("SELECT @@system_time_zone").await?;

@@ -110,11 +110,7 @@ async fn mariadb_position(conn: &mut Conn, server: String) -> Result<Position, F
 async fn mysql(conn: &mut Conn, source: &dyn Source, schemas: Vec<TableSchema>) -> Result<Position, Failure> {
     let info = ServerInfo::probe(conn, Side::Source).await?;
     let gap = gap(source, schemas);
-    let mode: Option<String> = conn
-        .query_first("SELECT @@global.gtid_mode")
-        .await
-        .map_err(at_source)?;
-    if mode.is_some_and(|m| m.eq_ignore_ascii_case("ON")) {
+    if crate::binlog::gtid_mode(conn).await? {
         by_gtid::begin(conn, &info, &gap).await
     } else {
         by_engine::begin(conn, &info, &gap).await

@@ -81,10 +81,12 @@ impl DdlPorts for Definitions {
             .into_iter()
             .filter_map(|c| Some((u16::try_from(c.id?).ok()?, (c.charset?, c.name))))
             .collect();
-        let explicit: Option<i64> = conn
-            .query_first("SELECT @@global.explicit_defaults_for_timestamp + 0")
-            .await
-            .map_err(of_source)?;
+        let explicit = "SELECT @@global.explicit_defaults_for_timestamp + 0";
+        let explicit: Option<i64> = match conn.query_first(explicit).await {
+            // MySQL 5.5 acts as if it were off.
+            Err(mysql_async::Error::Server(e)) if e.code == 1193 => None,
+            explicit => explicit.map_err(of_source)?,
+        };
         let system_zone: Option<String> = conn
             .query_first("SELECT @@system_time_zone")
             .await

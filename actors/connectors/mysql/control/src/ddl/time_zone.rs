@@ -17,7 +17,9 @@ pub(super) async fn read(conn: &mut Conn, zone: &str, times: &[String]) -> Resul
     }
     let mut instants = BTreeMap::new();
     for time in times {
-        let query = "SELECT CAST(UNIX_TIMESTAMP(CAST(? AS DATETIME(6))) * 1000000 AS SIGNED)";
+        // MySQL 5.5 has no fractions of seconds.
+        let digits = if time.contains('.') { "(6)" } else { "" };
+        let query = format!("SELECT CAST(UNIX_TIMESTAMP(CAST(? AS DATETIME{digits})) * 1000000 AS SIGNED)");
         let at: Option<Option<i64>> = conn.exec_first(query, (time,)).await?;
         // NULL or 0: not a time that a TIMESTAMP holds.
         instants.extend(at.flatten().filter(|at| *at > 0).map(|at| (time.clone(), at)));

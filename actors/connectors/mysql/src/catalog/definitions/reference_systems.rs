@@ -84,6 +84,8 @@ impl Catalog<'_> {
         match self.conn.query_drop(query).await {
             Ok(()) => Ok(true),
             Err(Error::Server(e)) if e.code == 3548 => Ok(false),
+            // MySQL 5.5 takes the functions for stored ones of no database, and stores any SRID.
+            Err(Error::Server(e)) if matches!(e.code, 1046 | 1305) => Ok(true),
             Err(error) => Err(failure(error, self.side)),
         }
     }

@@ -178,19 +178,40 @@ async fn a_source_that_is_lost_before_its_log_begins() {
     server.thaw().unwrap();
 }
 
-#[tokio::test]
-async fn an_ed25519_account_is_refused_with_what_to_do() {
-    let server = Server::start(ServerKind::MariaDb, ServerOptions::source())
-        .await
-        .unwrap();
+/// So many logins that some nonces end in a zero byte: 2,000 miss that once in 2,500 times.
+async fn signing_account_always_logs_in(kind: ServerKind, library: &str, method: &str) {
+    let server = Server::start(kind, ServerOptions::source()).await.unwrap();
     let setup = [
-        "INSTALL SONAME 'auth_ed25519'",
-        "CREATE USER ed IDENTIFIED VIA ed25519 USING PASSWORD('secret')",
+        format!("INSTALL SONAME '{library}'"),
+        format!("CREATE USER signer IDENTIFIED VIA {method} USING PASSWORD('secret')"),
+        "GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO signer".to_owned(),
     ];
     server.client().await.unwrap().run_all(&setup).await.unwrap();
-    let account = endpoint(server.host(), server.port(), "ed", "secret", TlsMode::Prefer);
-    let failure = connect(&account, Side::Source).await.unwrap_err();
-    assert_eq!(failure.code(), codes::src::ACCESS_DENIED);
-    let advice = "ed25519, which is not supported; give it mysql_native_password";
-    assert!(failure.to_string().contains(advice), "{failure}");
+    let account = |password| endpoint(server.host(), server.port(), "signer", password, TlsMode::Disable);
+    assert_eq!(code(&account("wrong")).await, codes::src::ACCESS_DENIED);
+    let account = account("secret");
+    for _ in 0..2_000 {
+        let conn = connect(&account, Side::Source).await.unwrap();
+        conn.disconnect().await.unwrap();
+    }
+    // The log is read by a client of our own.
+    let mut conn = connect(&account, Side::Source).await.unwrap();
+    let info = ServerInfo::probe(&mut conn, Side::Source).await.unwrap();
+    let from = current_position(&mut conn, &info).await.unwrap();
+    let options = CaptureOptions {
+        server_id: 77,
+        ..CaptureOptions::default()
+    };
+    let mut capture = BinlogCapture::open(&account, &options, &from).await.unwrap();
+    while !capture.next().await.unwrap().flags.has(RecordFlags::HEARTBEAT) {}
+}
+
+#[tokio::test]
+async fn an_ed25519_account_always_logs_in() {
+    signing_account_always_logs_in(ServerKind::MariaDb, "auth_ed25519", "ed25519").await;
+}
+
+#[tokio::test]
+async fn a_parsec_account_always_logs_in() {
+    signing_account_always_logs_in(ServerKind::MariaDb118, "auth_parsec", "parsec").await;
 }

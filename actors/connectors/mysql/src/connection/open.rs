@@ -13,6 +13,7 @@ use super::{
     greeting::{Answer, ask},
     session,
 };
+use crate::wire::login;
 
 /// How long opening a connection may take, from name resolution to the end of the login.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -24,6 +25,12 @@ const PROTOCOL_PACKET_LIMIT: usize = 1 << 30;
 
 /// Statements that one connection keeps prepared. OceanBase refuses more than 50 (`open_cursors`).
 const PREPARED_STATEMENTS: usize = 24;
+
+/// `ER_ACCESS_DENIED_ERROR`.
+const ACCESS_DENIED: u16 = 1045;
+
+/// How often a login that the driver spoils is tried; all fail once in 2^48 times.
+const LOGINS: usize = 6;
 
 /// Opens a connection and prepares its session.
 ///
@@ -52,10 +59,10 @@ pub async fn connect(endpoint: &Endpoint, side: Side) -> Result<Conn, Failure> {
 
 /// `None` instead of an error: the time was up.
 async fn open(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<Conn, Option<Error>> {
-    match tokio::time::timeout(CONNECT_TIMEOUT, log_in(options(endpoint, tls, side))).await {
+    match tokio::time::timeout(CONNECT_TIMEOUT, log_in(endpoint, tls, side)).await {
         Err(_) => Err(None),
         Ok(Err(Error::Driver(DriverError::NoClientSslFlagFromServer))) if tls == TlsMode::Prefer => {
-            let plain = log_in(options(endpoint, TlsMode::Disable, side));
+            let plain = log_in(endpoint, TlsMode::Disable, side);
             match tokio::time::timeout(CONNECT_TIMEOUT, plain).await {
                 Err(_) => Err(None),
                 Ok(result) => result.map_err(Some),
@@ -65,21 +72,28 @@ async fn open(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<Conn, Opt
     }
 }
 
-/// The driver panics when a server asks for MariaDB's ed25519 or parsec. Its features for them stay off: it cuts a zero byte off
-/// the end of their random nonce, so one login in 256 would be refused.
-async fn log_in(options: OptsBuilder) -> Result<Conn, Error> {
-    let panic = match AssertUnwindSafe(Conn::new(options)).catch_unwind().await {
-        Ok(result) => return result,
-        Err(panic) => panic,
-    };
-    let text = (panic.downcast_ref::<&str>().copied()).or(panic.downcast_ref::<String>().map(String::as_str));
-    match ["ed25519", "parsec"]
-        .into_iter()
-        .find(|name| text.is_some_and(|text| text.contains(name)))
-    {
-        Some(name) => Err(DriverError::UnknownAuthPlugin { name: name.into() }.into()),
-        None => std::panic::resume_unwind(panic),
+/// The driver cuts a zero byte off the end of the random nonce of MariaDB's ed25519 and parsec, so one such login in 256 fails:
+/// with ed25519 as if the password were wrong, with parsec by a panic. These are tried again. Our own client tells whether the
+/// password is right, so that a wrong one is sent only once more.
+async fn log_in(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<Conn, Error> {
+    for _ in 0..LOGINS {
+        let login = Conn::new(options(endpoint, tls, side));
+        match AssertUnwindSafe(login).catch_unwind().await {
+            Ok(Err(Error::Server(refusal))) if refusal.code == ACCESS_DENIED => {
+                let same = Endpoint {
+                    tls,
+                    ..endpoint.clone()
+                };
+                if !Box::pin(login::succeeds_by_signature(&same)).await {
+                    return Err(Error::Server(refusal));
+                }
+            }
+            Ok(result) => return result,
+            Err(_) => {}
+        }
     }
+    let words = "the driver cannot log in to this account; with ed25519 or parsec it needs a password that is not empty";
+    Err(Error::Other(words.into()))
 }
 
 fn options(endpoint: &Endpoint, tls: TlsMode, side: Side) -> OptsBuilder {
@@ -137,7 +151,7 @@ async fn explain(endpoint: &Endpoint, side: Side, error: Option<Error>, begun: I
     };
     if let Error::Server(server) = &error {
         // Accounts with REQUIRE SSL are refused with the same number as a wrong password.
-        if server.code == 1045
+        if server.code == ACCESS_DENIED
             && endpoint.tls == TlsMode::Disable
             && open(endpoint, TlsMode::Require, side).await.is_ok()
         {

@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use mysql_common::{crypto, scramble};
+use mysql_common::{crypto, packets::parse_parsec_salt, scramble};
 use oms_core::{Failure, codes};
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -15,6 +15,8 @@ pub(crate) enum Method {
     NativePassword,
     CachingSha2,
     ClearPassword,
+    Ed25519,
+    Parsec,
 }
 
 impl Method {
@@ -23,6 +25,8 @@ impl Method {
             b"mysql_native_password" => Some(Self::NativePassword),
             b"caching_sha2_password" => Some(Self::CachingSha2),
             b"mysql_clear_password" => Some(Self::ClearPassword),
+            b"client_ed25519" => Some(Self::Ed25519),
+            b"parsec" => Some(Self::Parsec),
             _ => None,
         }
     }
@@ -32,7 +36,14 @@ impl Method {
             Self::NativePassword => "mysql_native_password",
             Self::CachingSha2 => "caching_sha2_password",
             Self::ClearPassword => "mysql_clear_password",
+            Self::Ed25519 => "client_ed25519",
+            Self::Parsec => "parsec",
         }
+    }
+
+    /// Whether the answer is a signature. The nonce of these methods is random bytes without a terminator.
+    pub(crate) fn signs(self) -> bool {
+        matches!(self, Self::Ed25519 | Self::Parsec)
     }
 
     /// The first answer to the server's nonce.
@@ -46,6 +57,9 @@ impl Method {
             Self::CachingSha2 => scramble::scramble_sha256(nonce, secret)
                 .map(|s| s.to_vec())
                 .unwrap_or_default(),
+            Self::Ed25519 => scramble::create_response_for_ed25519(secret, nonce).to_vec(),
+            // Asks for the salt.
+            Self::Parsec => Vec::new(),
             Self::ClearPassword if encrypted => [secret, b"\0"].concat(),
             Self::ClearPassword => {
                 return Err(Failure::new(
@@ -79,12 +93,23 @@ impl Method {
                 check_public_key(key)?;
                 packets.write(&crypto::encrypt(&clear, key)).await
             }
-            _ => Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "the server's authentication data is not understood",
-            )),
+            (Self::Parsec, salt) => {
+                let (iterations, salt) = parse_parsec_salt(salt).ok_or_else(not_understood)?;
+                let nonce = nonce.try_into().map_err(|_| not_understood())?;
+                let answer =
+                    scramble::create_response_for_parsec(password.as_bytes(), nonce, iterations, salt);
+                packets.write(&answer).await
+            }
+            _ => Err(not_understood()),
         }
     }
+}
+
+fn not_understood() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        "the server's authentication data is not understood",
+    )
 }
 
 /// Whether the key is one the encryption can read: a PEM of a sane length with base64 inside.

@@ -122,7 +122,7 @@ pub(crate) async fn open(
 ) -> Result<(PacketStream<Stream>, Abilities), Failure> {
     let place = format!("{}:{}", endpoint.host, endpoint.port);
     match tokio::time::timeout(within, log_in(endpoint, limit, wanted)).await {
-        Ok(Ok(opened)) => Ok(opened),
+        Ok(Ok((packets, able, _))) => Ok((packets, able)),
         Ok(Err(failure)) => Err(failure.context(place)),
         Err(_) => Err(Failure::new(
             codes::src::UNREACHABLE,
@@ -131,11 +131,22 @@ pub(crate) async fn open(
     }
 }
 
+/// Whether the account logs in, and by a signature.
+pub(crate) async fn succeeds_by_signature(endpoint: &Endpoint) -> bool {
+    const COM_QUIT: u8 = 0x01;
+    let Ok((mut packets, _, method)) = log_in(endpoint, 1 << 16, Abilities::default()).await else {
+        return false;
+    };
+    // What was asked is known; how the farewell ends changes nothing.
+    let _ = packets.command(&[COM_QUIT]).await;
+    method.signs()
+}
+
 async fn log_in(
     endpoint: &Endpoint,
     limit: usize,
     wanted: Abilities,
-) -> Result<(PacketStream<Stream>, Abilities), Failure> {
+) -> Result<(PacketStream<Stream>, Abilities, Method), Failure> {
     let tcp = TcpStream::connect((endpoint.host.as_str(), endpoint.port))
         .await
         .map_err(broken)?;
@@ -199,9 +210,11 @@ async fn log_in(
         })?;
         packets = PacketStream::new(stream, limit).with_sequence(sequence);
     }
-    let method = Method::of(&greeting.method).unwrap_or(Method::NativePassword);
-    authenticate(endpoint, &mut packets, head, greeting, method, encrypted).await?;
-    Ok((packets, able))
+    // A greeting has no room for the nonce of a signature: the server then asks again.
+    let method = Method::of(&greeting.method).filter(|method| !method.signs());
+    let method = method.unwrap_or(Method::NativePassword);
+    let method = authenticate(endpoint, &mut packets, head, greeting, method, encrypted).await?;
+    Ok((packets, able, method))
 }
 
 async fn authenticate(
@@ -211,7 +224,7 @@ async fn authenticate(
     greeting: Greeting,
     mut method: Method,
     encrypted: bool,
-) -> Result<(), Failure> {
+) -> Result<Method, Failure> {
     let password = endpoint.password.expose();
     let mut nonce = greeting.nonce;
     let answer = method.answer(&nonce, password, encrypted)?;
@@ -226,7 +239,7 @@ async fn authenticate(
     for _ in 0..6 {
         let packet = packets.read().await.map_err(broken)?;
         match packet.first() {
-            Some(0x00) => return Ok(()),
+            Some(0x00) => return Ok(method),
             Some(0xff) => return Err(refusal(&packet)),
             Some(0xfe) => {
                 let mut r = Reader::new(packet.get(1..).unwrap_or_default());
@@ -242,12 +255,14 @@ async fn authenticate(
                         ),
                     )
                 })?;
-                nonce = r.rest().strip_suffix(b"\0").unwrap_or(r.rest()).to_vec();
+                let unterminated = r.rest().strip_suffix(b"\0").filter(|_| !method.signs());
+                nonce = unterminated.unwrap_or(r.rest()).to_vec();
                 let answer = method.answer(&nonce, password, encrypted)?;
                 packets.write(&answer).await.map_err(broken)?;
             }
-            Some(0x01) => {
-                let data: Bytes = packet.slice(1..);
+            // The first servers with parsec send its salt without the marker.
+            Some(&first) if first == 0x01 || method == Method::Parsec => {
+                let data: Bytes = packet.slice(usize::from(first == 0x01)..);
                 method
                     .more(&data, &nonce, password, encrypted, packets)
                     .await

@@ -114,8 +114,15 @@ impl Locker {
                 "ending a session of an earlier owner that holds a lock"
             );
             match session.run(format!("KILL {connection}").as_bytes()).await {
-                // It ended by itself.
-                Err(error) if error.number == Some(1094) => {}
+                // It ended by itself, or the answer is that of a proxy, which knows sessions by numbers of its own.
+                Err(error) if error.number == Some(1094) => {
+                    if session.sessions(&sql).await?.contains(&(connection,)) {
+                        tracing::warn!(
+                            connection,
+                            "a proxy does not pass KILL on; waiting until the server ends the earlier owner's transaction"
+                        );
+                    }
+                }
                 other => {
                     other?;
                 }

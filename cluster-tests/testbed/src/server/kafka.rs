@@ -358,7 +358,11 @@ impl KafkaCluster {
                 return Err(TestbedError::program("kafka ended while starting", detail));
             }
             let port = self.port(number, Listener::Plain)?;
-            let known = tokio::time::timeout(Duration::from_secs(5), known_brokers(port, self.release)).await;
+            let known = tokio::time::timeout(
+                Duration::from_secs(5),
+                known_brokers((self.host, port), self.release),
+            )
+            .await;
             // Brokers that were ended on purpose are not waited for.
             if matches!(known, Ok(Ok(Some(known))) if known + down >= count) {
                 return Ok(());
@@ -474,7 +478,7 @@ impl KafkaCluster {
 
     /// How many brokers a broker knows of; `None` while there is no controller.
     pub async fn known_brokers(&self, number: usize) -> Result<Option<usize>> {
-        known_brokers(self.port(number, Listener::Plain)?, self.release)
+        known_brokers((self.host, self.port(number, Listener::Plain)?), self.release)
             .await
             .map_err(|e| TestbedError::program("asking a kafka broker for its metadata", e))
     }

@@ -1,5 +1,7 @@
 //! The little of Kafka's protocol that the testbed speaks itself.
 
+use std::net::Ipv4Addr;
+
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -34,8 +36,8 @@ async fn ask(stream: &mut TcpStream, (key, version): (i16, i16), body: &[u8]) ->
 }
 
 /// How many brokers a broker knows of; `None` while there is no controller.
-pub(super) async fn known_brokers(port: u16, release: KafkaRelease) -> Wire<Option<usize>> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
+pub(super) async fn known_brokers(address: (Ipv4Addr, u16), release: KafkaRelease) -> Wire<Option<usize>> {
+    let mut stream = TcpStream::connect(address).await?;
     if release == KafkaRelease::V0_9 {
         // It names no controller.
         let answer = ask(&mut stream, (METADATA.0, 0), &0i32.to_be_bytes()).await?;

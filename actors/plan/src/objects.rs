@@ -65,7 +65,11 @@ pub fn deferred(objects: &[SchemaObject]) -> usize {
 /// Whether a constraint that waits for the switchover may be created while changes are still applied: appliers do not check
 /// foreign keys, and every row of the source fulfils a check. Not so one that depends on the time zone, or that the user wrote.
 pub fn can_be_prepared(object: &SchemaObject) -> bool {
-    let sets_zone = object.statements.iter().any(|s| s.starts_with("SET time_zone"));
-    let is_constraint = matches!(object.kind(), ObjectKind::ForeignKey | ObjectKind::Check);
-    object.at_switchover && is_constraint && !sets_zone && !object.edited
+    let is_plain = match object.kind() {
+        ObjectKind::ForeignKey => true,
+        // Further statements set the time zone.
+        ObjectKind::Check => object.statements.len() <= 1,
+        _ => false,
+    };
+    object.at_switchover && is_plain && !object.edited
 }

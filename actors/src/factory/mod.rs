@@ -13,6 +13,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use oms_connector::{DataSource, SourceOptions};
 use oms_core::{ComponentId, ComponentKind, Failure};
+use oms_meta::prepares_constraints;
 use oms_plan::{
     mappings, message_options, options::incremental::applies_partial_rows, server_id, spec_of, table_name,
 };
@@ -136,6 +137,7 @@ impl Assignment<'_> {
             recorded: self.project.objects.clone(),
             phase: match self.component.step() {
                 StepKind::IndexTransfer => Phase::AfterRows,
+                StepKind::TransferAppSwitch if prepares_constraints(self.project) => Phase::BeforeWriteStop,
                 StepKind::TransferAppSwitch => Phase::Switchover,
                 _ => Phase::First,
             },

@@ -95,6 +95,7 @@ async fn update(
         .await?
         .ensure_at(destination)
         .await?;
+    project.pause(node).await?.context("pausing")?;
     project.release(node).await?.context("releasing")?;
     project.wait_released(node).await?;
     Ok(seconds)

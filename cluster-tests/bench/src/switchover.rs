@@ -159,7 +159,11 @@ impl Case<'_> {
             .await?
             .ensure_at(&self.destination)
             .await?;
-        for name in [format!("{database} (reverse)"), project.name] {
+        let reverse = ProjectClient {
+            name: format!("{database} (reverse)"),
+        };
+        reverse.pause(&self.node).await?.context("pausing")?;
+        for name in [reverse.name, project.name] {
             let project = ProjectClient { name: name.clone() };
             project.release(&self.node).await?.context("releasing")?;
             project.wait_released(&self.node).await?;

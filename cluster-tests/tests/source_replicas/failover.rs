@@ -1,11 +1,14 @@
 //! The source's primary is replaced.
 
-use oms_proto::v1::{FullOptions, PrecheckStatus, StepKind, StepState};
+use oms_proto::v1::{
+    FullOptions, PrecheckStatus, StartSwitchoverRequest, StepKind, StepState, SwitchStepKind, SwitchStepState,
+};
 use oms_testbed::{Scenario, Server, ServerKind, ServerOptions};
 
 use super::replica_set::{
     ReplicaSet, address, catch_up, load, more, promote, replicate, run, until, use_shared_account,
 };
+use crate::switchover;
 
 async fn wait_followed(set: &ReplicaSet, primary: &Server) {
     let port = u32::from(primary.port());
@@ -233,4 +236,57 @@ async fn mysql57_without_gtids_has_no_other_server() {
     let (code, message) = project.wait_failed(node).await.unwrap();
     assert_eq!(code, "OMS-SRC-0014", "{message}");
     assert!(message.contains("names no transactions"), "{message}");
+}
+
+/// What a switchover has verified are the rows of the former primary.
+#[tokio::test]
+async fn a_prepared_switchover_compares_all_rows_of_a_promoted_replica() {
+    let (kind, logged) = (ServerKind::MariaDb, || ServerOptions::source().gtid(true));
+    let scenario = Scenario::start_with(kind, logged(), kind, logged())
+        .await
+        .unwrap();
+    let replica = Server::start(kind, ServerOptions::source()).await.unwrap();
+    use_shared_account(&scenario).await;
+    run(&scenario.destination, &["GRANT ALL ON *.* TO 'oms'@'%'"]).await;
+    let table = [
+        "CREATE DATABASE d",
+        "CREATE TABLE d.t (id INT PRIMARY KEY, v INT)",
+        "INSERT INTO d.t VALUES (1, 1)",
+    ];
+    run(&scenario.source, &table).await;
+    replicate(&replica, &scenario.source).await;
+    catch_up(&replica, &scenario.source).await;
+    run(&replica, &["SET sql_log_bin = 0", "UPDATE d.t SET v = 2"]).await;
+    let set = ReplicaSet { scenario, replica };
+    set.update(&["--failover-hosts", &address(&set.replica)]).unwrap();
+    let scenario = &set.scenario;
+    scenario.launch(scenario.spec(&["d"])).await.unwrap();
+    set.wait_step(StepKind::FullVerifier, StepState::Finished).await;
+    let request = StartSwitchoverRequest {
+        without_way_back: "not needed".to_owned(),
+        ..Default::default()
+    };
+    switchover::start(&scenario.node, request).await.unwrap();
+    let waits = switchover::wait_at(
+        scenario,
+        SwitchStepKind::WritesStopped,
+        SwitchStepState::NeedsUser,
+    )
+    .await;
+    assert_eq!(
+        switchover::last(&waits).unwrap().change_verification,
+        Some(Default::default())
+    );
+
+    run(&scenario.source, &["SET GLOBAL read_only = ON"]).await;
+    promote(&set.replica).await;
+    wait_followed(&set, &set.replica).await;
+    switchover::decide(&scenario.node, switchover::confirmation())
+        .await
+        .unwrap();
+    let failed = switchover::wait_at(scenario, SwitchStepKind::Verified, SwitchStepState::Failed).await;
+    assert_eq!(
+        switchover::present(&failed).unwrap().error.as_ref().unwrap().code,
+        "OMS-SWITCH-0003"
+    );
 }

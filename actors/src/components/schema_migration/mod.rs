@@ -10,6 +10,7 @@ use std::{
 
 use async_trait::async_trait;
 use decisions::{Key, begun, is, is_due, is_there, key_of, overlay, plain, stop_at_losses};
+use futures::{StreamExt as _, stream};
 use oms_connector::{CreateError, DataSource, DdlWait, Route, SchemaPlan};
 use oms_core::{Failure, TableName, codes};
 use oms_meta::MetaCommand;
@@ -23,6 +24,9 @@ use crate::{Behavior, Completion, Context, Metadata, components::plural::counted
 
 /// A session that was killed is looked for when a statement takes this long, and again whenever as much time has passed.
 const LOOK_EVERY: Duration = Duration::from_secs(15);
+
+/// Tables whose indexes are built at the same time.
+const INDEX_SESSIONS: usize = 4;
 
 /// Objects of one metadata command: keeps a command far below its limit.
 const BATCH_BYTES: usize = 512 << 10;
@@ -170,50 +174,23 @@ impl SchemaMigration {
         }
         Ok(())
     }
-}
 
-#[async_trait]
-impl Behavior for SchemaMigration {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
-        self.wait_for_ddl(context).await?;
-        if context.cancel.is_cancelled() {
-            return Ok(Completion::Stopped);
+    /// Creates the objects in their order, over one session, until the component is cancelled. What the server refuses is recorded.
+    async fn create(
+        &self,
+        context: &Context,
+        objects: Vec<&mut SchemaObject>,
+        tables: &BTreeSet<TableName>,
+    ) -> Result<(), Failure> {
+        if objects.is_empty() || context.cancel.is_cancelled() {
+            return Ok(());
         }
-        let SchemaPlan {
-            objects: planned,
-            existing_tables: tables,
-        } = self.route.plan_schema(&self.spec, &self.selection).await?;
-        // A run that follows a transient failure must know what the one before it created.
-        let project = context.id.project();
-        let latest = self
-            .metadata
-            .state()?
-            .project(project.as_str())
-            .map(|p| p.objects.clone());
-        let earlier = latest.as_ref().unwrap_or(&self.recorded);
-        let recorded: BTreeMap<Key, &SchemaObject> = earlier.iter().map(|o| (key_of(o), o)).collect();
-        let mut objects = planned;
-        objects.extend(self.route.triggers(&self.selection).await?);
-        if let Some(only) = &self.only {
-            objects.retain(|o| o.table.is_empty() || only.contains(&TableName::new(&o.database, &o.table)));
-        }
-        for object in &mut objects {
-            overlay(object, &recorded, &tables);
-        }
-        if stops_at_losses(&self.spec) {
-            stop_at_losses(&mut objects, &recorded, context.clock.now_ms());
-        }
-        self.record(context, objects.clone(), self.only.is_none()).await?;
-        let total = objects.iter().filter(|o| is_due(o, self.phase)).count() as u64;
-        context.progress.update(|p| p.total_objects = total);
-        context.log.info(counted(total, "object"));
-
         let mut session = self.destination.as_destination()?.schema_session().await?;
         let mut changed = Vec::new();
-        for object in objects.iter_mut().filter(|o| is_due(o, self.phase)) {
+        for object in objects {
             if context.cancel.is_cancelled() {
                 self.record(context, changed, false).await?;
-                return Ok(Completion::Stopped);
+                return Ok(());
             }
             context.progress.update(|p| p.detail = label(object));
             if object.kind() == v1::ObjectKind::View
@@ -226,7 +203,7 @@ impl Behavior for SchemaMigration {
             }
             if object.state() == ObjectState::Ready {
                 // Of several statements it would not be known how many ran: those are all tried again.
-                if object.edited && object.statements.len() == 1 && !is_there(object, &tables) {
+                if object.edited && object.statements.len() == 1 && !is_there(object, tables) {
                     let begun = begun(object, context.clock.now_ms());
                     self.record(context, vec![begun], false).await?;
                 }
@@ -242,7 +219,7 @@ impl Behavior for SchemaMigration {
                     self.wait_for_ddl(context).await?;
                     if context.cancel.is_cancelled() {
                         self.record(context, changed, false).await?;
-                        return Ok(Completion::Stopped);
+                        return Ok(());
                     }
                     executed = if self.came_meanwhile(object).await? {
                         Ok(())
@@ -287,7 +264,71 @@ impl Behavior for SchemaMigration {
             }
             context.progress.update(|p| p.objects += 1);
         }
-        self.record(context, changed, false).await?;
+        self.record(context, changed, false).await
+    }
+}
+
+#[async_trait]
+impl Behavior for SchemaMigration {
+    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+        self.wait_for_ddl(context).await?;
+        if context.cancel.is_cancelled() {
+            return Ok(Completion::Stopped);
+        }
+        let SchemaPlan {
+            objects: planned,
+            existing_tables: tables,
+        } = self.route.plan_schema(&self.spec, &self.selection).await?;
+        // A run that follows a transient failure must know what the one before it created.
+        let project = context.id.project();
+        let latest = self
+            .metadata
+            .state()?
+            .project(project.as_str())
+            .map(|p| p.objects.clone());
+        let earlier = latest.as_ref().unwrap_or(&self.recorded);
+        let recorded: BTreeMap<Key, &SchemaObject> = earlier.iter().map(|o| (key_of(o), o)).collect();
+        let mut objects = planned;
+        objects.extend(self.route.triggers(&self.selection).await?);
+        if let Some(only) = &self.only {
+            objects.retain(|o| o.table.is_empty() || only.contains(&TableName::new(&o.database, &o.table)));
+        }
+        for object in &mut objects {
+            overlay(object, &recorded, &tables);
+        }
+        if stops_at_losses(&self.spec) {
+            stop_at_losses(&mut objects, &recorded, context.clock.now_ms());
+        }
+        self.record(context, objects.clone(), self.only.is_none()).await?;
+        let total = objects.iter().filter(|o| is_due(o, self.phase)).count() as u64;
+        context.progress.update(|p| p.total_objects = total);
+        context.log.info(counted(total, "object"));
+
+        // A server builds an index on one core. The foreign keys that wait for indexes come after all of them.
+        let mut indexes: BTreeMap<TableName, Vec<&mut SchemaObject>> = BTreeMap::new();
+        let mut others = Vec::new();
+        for object in objects.iter_mut().filter(|o| is_due(o, self.phase)) {
+            if self.phase == Phase::AfterRows && object.kind() == v1::ObjectKind::Index {
+                let table = TableName::new(&object.destination_database, &object.destination_table);
+                indexes.entry(table).or_default().push(object);
+            } else {
+                others.push(object);
+            }
+        }
+        let building: Vec<_> = indexes
+            .into_values()
+            .map(|of_table| self.create(context, of_table, &tables))
+            .collect();
+        // All to their ends, so that what each has created is recorded.
+        let built: Vec<_> = stream::iter(building)
+            .buffer_unordered(INDEX_SESSIONS)
+            .collect()
+            .await;
+        built.into_iter().collect::<Result<(), Failure>>()?;
+        self.create(context, others, &tables).await?;
+        if context.cancel.is_cancelled() {
+            return Ok(Completion::Stopped);
+        }
         finish(&objects, self.phase)
     }
 

@@ -96,7 +96,7 @@ impl Switchover {
         context.progress.update(|p| p.detail = started);
         let report = match &order.work {
             SwitchoverWork::Precheck => {
-                self.can_come_back(ends).await?;
+                self.can_come_back(context, ends).await?;
                 Box::pin(precheck::look(ends)).await?
             }
             SwitchoverWork::StopWrites {
@@ -191,13 +191,16 @@ impl Switchover {
     }
 
     /// Refuses a switchover whose reverse project would not start, while nothing has been stopped.
-    async fn can_come_back(&self, ends: &Ends) -> Result<(), Failure> {
+    async fn can_come_back(&self, context: &Context, ends: &Ends) -> Result<(), Failure> {
         if !ends.scope.has_reverse() {
             return Ok(());
         }
         let state = self.metadata.latest().await?;
         let now_us = self.metadata.now_ms().saturating_mul(1_000);
-        let missing = reverse_missing(&state, ends, now_us).await;
+        let mut missing = reverse_missing(&state, ends, now_us).await;
+        if missing.is_empty() {
+            missing.extend(reverse::loop_test(context, ends).await?);
+        }
         if missing.is_empty() {
             return Ok(());
         }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use oms_core::{Failure, codes};
+use oms_core::{ClaimToken, Failure, PrecheckSide, codes};
 use oms_meta::{MetaCommand, MetaState, switched_over};
 use oms_plan::{ReverseStart, WantedReverse, check_spec, reverse_record, server_id};
 use oms_proto::{
@@ -11,7 +11,7 @@ use oms_proto::{
 };
 
 use super::{Ends, Report};
-use crate::{Metadata, precheck_items};
+use crate::{Context, Metadata, precheck_items};
 
 /// The item about triggers on tables that are written. Those at the source are guarded at the end of `objects`, not before.
 const TRIGGERS: &str = "DB_TRIGGER";
@@ -58,6 +58,30 @@ pub async fn missing(state: &MetaState, ends: &Ends, now_us: i64) -> Vec<String>
             format!("{} at {place}: {}. {}", i.key, i.message, i.action)
         })
         .collect()
+}
+
+/// Why the reverse project's loop test would fail at the destination. It writes there, so a dry run leaves it out.
+pub(super) async fn loop_test(context: &Context, ends: &Ends) -> Result<Option<String>, Failure> {
+    if ends.scope.is_read_back || ends.destination.capabilities().needs_slot {
+        return Ok(None);
+    }
+    let writer = ClaimToken {
+        component: context.id.clone(),
+        epoch: context.epoch,
+    };
+    let (_, tables, _) = ends.destination_log(&context.id).await?;
+    let item = ends
+        .destination
+        .as_source()?
+        .loop_test(writer, PrecheckSide::Source, &tables)
+        .await;
+    let failed = item.status == oms_core::PrecheckStatus::Failed;
+    Ok(failed.then(|| {
+        format!(
+            "{} at the destination: {}. {}",
+            item.key, item.message, item.action
+        )
+    }))
 }
 
 /// The record of the reverse project of a project's switchover.

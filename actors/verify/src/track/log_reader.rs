@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use oms_core::{
     Capture, DecodeProgress, Failure, LogDecoder, LogEvent, LoggedDdl, Position, Row, RowBuilder, RowChange,
-    Source, TableMap, TableName, TableSchema, Value,
+    Source, TableMap, TableName, TableSchema, Value, codes,
 };
 
 use super::{
@@ -123,6 +123,13 @@ impl LogReader {
         round: u64,
     ) -> Result<(), Failure> {
         let end = self.log.current_position().await?;
+        // What was compared are the rows of one server. A promoted replica may have others.
+        if let (Position::Binlog(read), Position::Binlog(now)) = (&self.position, &end)
+            && read.server != now.server
+        {
+            let words = format!("server {} has taken the place of {}", now.server, read.server);
+            return Err(Failure::new(codes::src::SERVER_CHANGED, words));
+        }
         // A connection of its own, which ends with this call: a polled source would pause before its next cycle.
         let mut cycle = None;
         let mut events = Vec::new();

@@ -404,8 +404,13 @@ impl<'a> Running<'a> {
     /// Notes a transaction that is not written: nothing of it is wanted, or it is at the
     /// destination already.
     pub(super) fn pass(&mut self, number: u64) {
+        let is_first = self.tracker.time_us().is_none();
         if self.tracker.complete(number) {
             self.publish();
+            // The lag is known from now on; a switchover waits for that with writes stopped.
+            if is_first {
+                self.show();
+            }
         }
     }
 

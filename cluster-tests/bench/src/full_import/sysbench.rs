@@ -5,7 +5,7 @@ use oms_proto::v1::SchemaOptions;
 use oms_testbed::{OmsNode, Role, ServerKind, Sysbench};
 
 use super::{Case, DATABASE, OURS, PEER, PEER_GOAL};
-use crate::{BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures};
+use crate::{BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures, Meter};
 
 pub(super) const CASE: &str = "sysbench's tables, 128 MB cache";
 const TABLES: [&str; 4] = ["sbtest1", "sbtest2", "sbtest3", "sbtest4"];
@@ -40,6 +40,14 @@ pub(super) async fn measure(
         .enumerate()
     {
         case.clear().await?;
+        let meter = Meter::start(&[
+            ("source", source.pid().context("the source has ended")?),
+            (
+                "destination",
+                case.destination.pid().context("the destination has ended")?,
+            ),
+            (OURS, case.node.pid().context("the node has ended")?),
+        ])?;
         let (seconds, of_import) = if turn.name == PEER {
             (case.peer(peer).await?.0, String::new())
         } else {
@@ -50,8 +58,13 @@ pub(super) async fn measure(
             let took = case.ours(&format!("bulk{number}"), schema).await?;
             (took.whole, format!(", {:.2} s of them for rows", took.import))
         };
+        let used = meter
+            .stop()?
+            .into_iter()
+            .map(|p| format!("{} {:.1} s", p.name, p.cpu_s));
+        let used = used.collect::<Vec<_>>().join(", ");
         progress(format!(
-            "{CASE}, round {}: {}: {seconds:.2} s{of_import}",
+            "{CASE}, round {}: {}: {seconds:.2} s{of_import} ({used})",
             turn.round, turn.name
         ));
         figures.record(turn, content.rows() as f64 / seconds);

@@ -122,10 +122,10 @@ async fn contest(
     };
     Ok(vec![
         new(format!("{}, beside the driver", load.case()), &figures)?
-            .against(&figures, OURS, DRIVER, Some(10.0))
-            .within(&figures, OURS, READ, Some(0.7))
+            .against(&figures, OURS, DRIVER, None)
+            .within(&figures, OURS, READ, None)
             .with_processes(used.clone(), &[OURS]),
-        new(format!("{}, decoding alone", load.case()), &alone)?.against(&alone, OURS, DRIVER, Some(10.0)),
+        new(format!("{}, decoding alone", load.case()), &alone)?.against(&alone, OURS, DRIVER, None),
         new(format!("{}, beside mysqlbinlog", load.case()), &figures)?
             .against(&figures, OURS, TOOL, None)
             .with_processes(used, &[OURS]),

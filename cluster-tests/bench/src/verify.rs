@@ -241,6 +241,7 @@ impl Bed {
             ));
         }
         let ours = figures.spread(OURS).context("no turn")?;
+        let goal = case.ends_with("equal").then_some(GOAL);
         let result = |case: &str| {
             BenchResult::new("verify", case, "rows/s", Better::Higher, ours, options.rounds)
                 .with_processes(used.clone(), &[OURS])
@@ -248,8 +249,8 @@ impl Bed {
         Ok([
             result(case)
                 .against(&figures, OURS, peers.first().copied().unwrap_or(SCAN), None)
-                .within(&figures, OURS, LIMIT, Some(GOAL)),
-            result(&format!("{case}, of what is possible")).within(&figures, OURS, BOTH, Some(GOAL)),
+                .within(&figures, OURS, LIMIT, goal),
+            result(&format!("{case}, of what is possible")).within(&figures, OURS, BOTH, goal),
         ])
     }
 

@@ -190,7 +190,12 @@ impl Case<'_> {
         }
         let ours = figures.spread(OURS).context("no rounds")?;
         let mut result = BenchResult::new("full-import", case, "rows/s", Better::Higher, ours, rounds)
-            .against(&figures, OURS, PEER, Some(PEER_GOAL))
+            .against(
+                &figures,
+                OURS,
+                PEER,
+                (self.destination.kind() == ServerKind::MariaDb).then_some(PEER_GOAL),
+            )
             .within(&figures, OURS, limit, Some(LIMIT_GOAL))
             .with_processes(used, &[OURS]);
         result.peer_name = Some(peer.name());

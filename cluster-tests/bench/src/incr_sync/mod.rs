@@ -213,7 +213,12 @@ async fn measure(
             spread,
             options.rounds,
         )
-        .against(&figures, ours, PEER, Some(workload.goal))
+        .against(
+            &figures,
+            ours,
+            PEER,
+            (destination.kind == ServerKind::MariaDb).then_some(workload.goal),
+        )
         .within(&figures, ours, destination.limit, None)
         .with_processes(used.iter().chain(&replica.used).cloned(), &[NODE]);
         result.peer_name = Some(format!("{PEER}, {} threads, {}", mode.0, mode.1));

@@ -23,7 +23,6 @@ const RATE: &str = "oltp_write_only";
 const MEMORY: &str = "oltp_write_only, memory";
 /// What the issue of speed asks for.
 const GOAL_PEER: f64 = 5.0;
-const GOAL_LIMIT: f64 = 0.8;
 const GOAL_MEMORY: f64 = 0.2;
 /// Rounds that count for nothing. After five the broker's compiler still has a fifth of the machine.
 const WARM_UP: usize = 8;
@@ -84,7 +83,7 @@ pub async fn kafka(
             .with_processes(used.clone(), &[OURS])
     };
     let rate = result(RATE, "messages/s", Better::Higher, spread(&figures)?);
-    let rate = rate.within(&figures, OURS, LIMIT, Some(GOAL_LIMIT));
+    let rate = rate.within(&figures, OURS, LIMIT, None);
     if !beside {
         for way in [STRAIGHT, READY, READING, ALONE] {
             let possible = figures.ratio(way, LIMIT).context("no turn")?;

@@ -283,10 +283,11 @@ async fn sequences_and_merged_counters_are_advanced_and_a_cancellation_enables_e
         .await
         .unwrap();
 
-    // A row that the source does not have fails the verification.
+    // A row that the source does not have fails the verification in the write stop.
     let options = ["--set-read-only", "--no-reverse", "merged"];
     ends.new.query_drop("INSERT INTO d.a VALUES (1)").await.unwrap();
-    let failed = ends.switch("start", "p", &options).await;
+    let at_rest = [&options[..], &["--verify-at-rest"]].concat();
+    let failed = ends.switch("start", "p", &at_rest).await;
     assert!(!failed.forward_stopped, "{failed:#?}");
     assert_eq!(answer(&mut ends.old, EVENT).await, "DISABLED");
     ends.switch("cancel", "p", &[]).await;

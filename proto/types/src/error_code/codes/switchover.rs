@@ -10,8 +10,8 @@ area! {
          message names tables and positions. Synchronization goes on, so that these changes arrive, too.",
         "Find and stop the writer (jobs, events, consoles), then confirm again: `omsnode project switchover confirm PROJECT \
          writes-stopped`, or `retry` where the source is set read-only.";
-    DIFFERENT = "OMS-SWITCH-0003", StopAndAsk, "both sides differ at rest",
-        "The verification after the drain found differences, or could not compare all tables.",
+    DIFFERENT = "OMS-SWITCH-0003", StopAndAsk, "both sides differ",
+        "The verification before or after the stop of writes found differences, or could not compare all tables.",
         "Look at them (`omsnode project diff`), correct the destination, and `omsnode project switchover retry`; or cancel the \
          switchover.";
     CANNOT_STOP_WRITES = "OMS-SWITCH-0004", StopAndAsk, "the source could not be set read-only",

@@ -14,6 +14,7 @@ use crate::{
     error::CliError,
     kafka_login::KafkaLoginArgs,
     password::PasswordArgs,
+    source_settings::SourceSettingArgs,
 };
 
 /// A connection as options, which complete a URL where there is one.
@@ -25,8 +26,8 @@ pub(crate) struct ConnectionArgs {
     /// Host name or address, with or without :PORT
     #[arg(long, requires = "kind")]
     host: Option<String>,
-    /// Port [default: 3306, for oceanbase 2881, for postgres 5432, for kafka that of brokers without one: 9092, for
-    /// rocketmq that of name servers without one: 9876]
+    /// Port [default: 3306, for oceanbase 2881, for postgres 5432, for tidb 4000, for hbase that of ZooKeeper servers without one:
+    /// 2181, for kafka that of brokers without one: 9092, for rocketmq that of name servers without one: 9876]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
     /// Account; for OceanBase with tenant and cluster: user@tenant#cluster [default: root, for postgres postgres, for kafka and
@@ -36,7 +37,7 @@ pub(crate) struct ConnectionArgs {
     /// How kafka is told the password [default with a user: scram_sha_512]
     #[arg(long, value_parser = sasl_parser())]
     sasl: Option<SaslMechanism>,
-    /// Encryption of connections [default: prefer, for kafka and rocketmq disable]
+    /// Encryption of connections [default: prefer, for hbase, kafka and rocketmq disable]
     #[arg(long, value_parser = tls_parser())]
     tls: Option<TlsMode>,
     /// File of PEM certificates that sign the server's [default: the usual roots]
@@ -56,6 +57,8 @@ pub(crate) struct ConnectionArgs {
     /// Of mysql and mariadb: a replica from which full import and verification read
     #[arg(long, value_name = "HOST[:PORT]")]
     standby_host: Option<String>,
+    #[command(flatten)]
+    settings: SourceSettingArgs,
 }
 
 impl ConnectionArgs {
@@ -115,6 +118,7 @@ impl ConnectionArgs {
             ..Connection::default()
         };
         self.kafka.complete(&mut connection)?;
+        self.settings.complete(&mut connection);
         Ok((connection, url.password))
     }
 }

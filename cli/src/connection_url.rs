@@ -140,6 +140,8 @@ mod tests {
             ("mysql", "[::1]:3307", "::1", Some(3307)),
             ("mysql", "::1", "::1", None),
             ("kafka", "a:9093", "a:9093", None),
+            ("tidb", "db:4001", "db", Some(4001)),
+            ("hbase", "a,b:2181", "a,b:2181", None),
         ] {
             assert_eq!(split_host(kind(name), text, None), Ok((host.to_owned(), port)));
         }

@@ -40,8 +40,8 @@ struct Wanted {
     component: ComponentRecord,
 }
 
-/// Host, port, failover hosts and standby of a source.
-type Servers = (String, u32, String, String);
+/// Host, port, failover hosts, standby and changefeed of a source.
+type Servers = (String, u32, String, String, [String; 3]);
 
 fn servers_of(state: &MetaState, project: &ProjectRecord) -> Option<Servers> {
     let c = state
@@ -55,6 +55,7 @@ fn servers_of(state: &MetaState, project: &ProjectRecord) -> Option<Servers> {
         c.port,
         c.failover_hosts.clone(),
         c.standby_host.clone(),
+        [&c.changefeed_kafka, &c.changefeed_topic, &c.changefeed_time_zone].map(String::clone),
     ))
 }
 

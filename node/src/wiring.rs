@@ -5,10 +5,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use oms_actors::MetadataStore;
-use oms_connector::{DataSource, Descriptor};
+use oms_connector::{DataSource, Descriptor, Login};
 use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, MetaState};
-use oms_proto::meta::DataSourceCapabilities;
+use oms_proto::{meta::DataSourceCapabilities, v1::Connection};
 
 use crate::{CONNECTORS, metadata::Metadata, secrets::Vault};
 
@@ -47,13 +47,40 @@ impl MetadataStore for Wiring {
         };
         let record = state.data_source(id).ok_or_else(missing)?;
         let public = record.public.clone().ok_or_else(missing)?;
-        let credentials = self.vault.unseal_credentials(&public.id, record)?;
+        let mut credentials = self.vault.unseal_credentials(&public.id, record)?;
+        if let Some(connection) = &public.connection {
+            credentials.changefeed = changefeed_login(state, &self.vault, connection)?;
+        }
         CONNECTORS.open(public, credentials)
     }
 
     fn now_ms(&self) -> i64 {
         self.metadata.now_ms()
     }
+}
+
+/// The login of the data source that a connection names for its changefeed, if it names one.
+///
+/// # Errors
+/// `OMS-API-0002` when the state has no data source of that name.
+pub(crate) fn changefeed_login(
+    state: &MetaState,
+    vault: &Vault,
+    connection: &Connection,
+) -> Result<Option<Box<Login>>, Failure> {
+    let name = &connection.changefeed_kafka;
+    if name.is_empty() {
+        return Ok(None);
+    }
+    let found = state.data_source(name);
+    let Some((record, public)) = found.and_then(|record| Some((record, record.public.as_ref()?))) else {
+        let words = format!("changefeed_kafka: data source {name:?} does not exist");
+        return Err(Failure::new(codes::api::NOT_FOUND, words));
+    };
+    Ok(Some(Box::new(Login {
+        connection: public.connection.clone().unwrap_or_default(),
+        credentials: vault.unseal_credentials(&public.id, record)?,
+    })))
 }
 
 /// What the state machine is told of a kind of data source.

@@ -19,6 +19,10 @@ pub struct ConnectionConventions {
     pub replicas: bool,
     /// Where a connection is to one database and projects select its schemas: the schema when none is named.
     pub schema: Option<&'static str>,
+    /// Whether a connection may name a changefeed.
+    pub changefeed: bool,
+    /// Whether a connection may name a path in ZooKeeper.
+    pub zookeeper: bool,
 }
 
 impl Connection {
@@ -38,6 +42,25 @@ impl Connection {
             .find(|(_, is_set)| *is_set)
             .map(|(name, _)| name)
     }
+
+    /// The name of the first setting of a changefeed or of ZooKeeper that is given although this kind does not take it.
+    pub fn misplaced_setting(&self) -> Option<&'static str> {
+        let usual = self.kind().conventions();
+        let settings = [
+            ("zookeeper_path", &self.zookeeper_path, usual.zookeeper),
+            ("changefeed_kafka", &self.changefeed_kafka, usual.changefeed),
+            ("changefeed_topic", &self.changefeed_topic, usual.changefeed),
+            (
+                "changefeed_time_zone",
+                &self.changefeed_time_zone,
+                usual.changefeed,
+            ),
+        ];
+        settings
+            .into_iter()
+            .find(|(_, value, is_taken)| !value.is_empty() && !is_taken)
+            .map(|(name, ..)| name)
+    }
 }
 
 impl DataSourceKind {
@@ -51,6 +74,8 @@ impl DataSourceKind {
             host_list: false,
             replicas: false,
             schema: None,
+            changefeed: false,
+            zookeeper: false,
         };
         let queue = |port, sasl| ConnectionConventions {
             port,
@@ -60,6 +85,8 @@ impl DataSourceKind {
             host_list: true,
             replicas: false,
             schema: None,
+            changefeed: false,
+            zookeeper: false,
         };
         match self {
             Self::Unspecified | Self::Mysql | Self::Mariadb => ConnectionConventions {
@@ -67,6 +94,14 @@ impl DataSourceKind {
                 ..database(3306)
             },
             Self::Oceanbase => database(2881),
+            Self::Tidb => ConnectionConventions {
+                changefeed: true,
+                ..database(4000)
+            },
+            Self::Hbase => ConnectionConventions {
+                zookeeper: true,
+                ..queue(2181, false)
+            },
             Self::Postgres => ConnectionConventions {
                 user: "postgres",
                 schema: Some("public"),

@@ -1,6 +1,7 @@
 //! The secrets of a data source.
 
 use oms_core::Secret;
+use oms_proto::v1::Connection;
 
 /// The secrets of a data source. Those that it does not have are empty.
 #[derive(Clone, Debug, Default)]
@@ -11,6 +12,17 @@ pub struct Credentials {
     pub tls_key: Secret,
     /// The password at the schema registry.
     pub registry_password: Secret,
+    /// The login of the data source that `changefeed_kafka` names. It is stored with that one.
+    pub changefeed: Option<Box<Login>>,
+}
+
+/// How another data source is reached.
+#[derive(Clone, Debug)]
+pub struct Login {
+    /// Where it is.
+    pub connection: Connection,
+    /// Its secrets.
+    pub credentials: Credentials,
 }
 
 impl From<Secret> for Credentials {

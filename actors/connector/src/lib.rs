@@ -22,7 +22,7 @@ mod source;
 pub use address::Address;
 pub use column_changes::{ColumnChange, ColumnChanges, ColumnPlan};
 pub use connector::{Connector, Database, Descriptor, WriteFreeze};
-pub use credentials::Credentials;
+pub use credentials::{Credentials, Login};
 pub use data_source::DataSource;
 pub use ddl_ports::{DdlPorts, SourceDefinitions, SourceFacts, ZoneFacts};
 pub use destination::{CreateError, DdlWait, DestinationDatabase, SchemaSession, SinkSettings};

@@ -1,6 +1,6 @@
 //! A database as a source.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
@@ -8,6 +8,7 @@ use oms_core::{
     PrecheckSide, ProjectId, Source, SqlDialect, TableName, TableSchema,
 };
 use oms_plan::MessageOrigin;
+use oms_proto::v1::HbaseOptions;
 use oms_schema::ConvertOptions;
 
 use crate::{Address, DataSource, DdlPorts};
@@ -32,6 +33,12 @@ pub struct SourceOptions {
     /// Chunks and their checksums come from the data source's standby, if it names one. They hold at least what the primary had
     /// committed when this source's first reader was opened. All other reads are as recent as the primary's.
     pub standby: bool,
+    /// Rows are read for a full import. Without `as_of`, a source that can shows all its readers the rows of one moment.
+    pub imports: bool,
+    /// Where a capture may keep temporary files; `None`: in the system's directory for them.
+    pub spill_dir: Option<PathBuf>,
+    /// How a source with cells is read.
+    pub hbase: HbaseOptions,
 }
 
 impl Default for SourceOptions {
@@ -45,6 +52,9 @@ impl Default for SourceOptions {
             loop_filter: None,
             lock_tables: false,
             standby: false,
+            imports: false,
+            spill_dir: None,
+            hbase: HbaseOptions::default(),
         }
     }
 }

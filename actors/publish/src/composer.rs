@@ -229,6 +229,7 @@ fn offset(position: &Position) -> u64 {
     match position {
         Position::Binlog(at) => at.offset,
         Position::Lsn(at) => at.lsn,
+        Position::Tso(at) => at.tso,
         _ => 0,
     }
 }

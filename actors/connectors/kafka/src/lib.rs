@@ -1,4 +1,4 @@
-//! Kafka as destination of messages.
+//! Kafka as destination of messages, and a reader of topics for sources whose changes come through one.
 //!
 //! [`KafkaSettings`] say where and as whom. With the feature `client` (librdkafka, which is C) [`KafkaSink`] writes: exactly
 //! once for consumers that read committed messages, in order per partition. [`AtLeastOnceSink`] writes to brokers without transactions.
@@ -10,7 +10,9 @@ mod client;
 mod settings;
 
 #[cfg(feature = "client")]
-pub use client::{AtLeastOnceSink, HttpRegistry, KafkaConnector, KafkaFacts, KafkaSink};
+pub use client::{
+    AtLeastOnceSink, HttpRegistry, KafkaConnector, KafkaFacts, KafkaSink, Topic, TopicMessage, TopicReader,
+};
 #[cfg(feature = "measure")]
 pub use client::{BareKafka, BareSink, ReadyMessage, Watermarks};
 pub use settings::{

@@ -83,6 +83,8 @@ impl Projects {
             codes::src::LOG_PURGED,
             codes::src::SERVER_CHANGED,
             codes::apply::POSITION_BEHIND_STORE,
+            codes::hbase::PEER_LOST,
+            codes::hbase::BULK_LOAD,
         ];
         let wrong = |words: String| {
             Err(Failure::new(
@@ -99,6 +101,18 @@ impl Projects {
         if synchronizes && source.capabilities().net_changes {
             return wrong(format!(
                 "single tables of {} cannot be copied while it is polled for changes",
+                source.capabilities().product
+            ));
+        }
+        if synchronizes && source.capabilities().as_of_reads {
+            return wrong(format!(
+                "single tables of {} cannot be copied, because rows are read as of the start of capture",
+                source.capabilities().product
+            ));
+        }
+        if synchronizes && !repair && source.capabilities().cells {
+            return wrong(format!(
+                "single tables of {} cannot be copied while it replicates, only repaired",
                 source.capabilities().product
             ));
         }

@@ -74,7 +74,7 @@ impl Clients {
 }
 
 /// What a reader is told beside its messages it is told again instead of one: the end of a partition, which is no error, among them.
-pub(crate) struct Quiet(Clients);
+pub(crate) struct Quiet(pub(super) Clients);
 
 impl ClientContext for Quiet {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;

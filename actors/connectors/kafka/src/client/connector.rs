@@ -183,7 +183,7 @@ fn old_brokers(connection: &Connection) -> Result<Option<OldBrokers>, Failure> {
 const TRANSACTION_MS: u32 = 600_000;
 
 /// The settings of a Kafka cluster's connection.
-fn settings(connection: &Connection, credentials: &Credentials) -> Result<KafkaSettings, Failure> {
+pub(super) fn settings(connection: &Connection, credentials: &Credentials) -> Result<KafkaSettings, Failure> {
     let mut settings = KafkaSettings::new(server_list(connection, "a broker")?.join(","));
     settings.transaction_timeout_ms = TRANSACTION_MS;
     settings.old_brokers = old_brokers(connection)?;

@@ -21,6 +21,7 @@ mod probe;
 mod producer;
 mod registry;
 mod sink;
+mod topic;
 
 pub use at_least_once::AtLeastOnceSink;
 #[cfg(feature = "measure")]
@@ -31,3 +32,4 @@ pub use measure::{BareKafka, ReadyMessage, Watermarks};
 pub use probe::KafkaFacts;
 pub use registry::HttpRegistry;
 pub use sink::KafkaSink;
+pub use topic::{Topic, TopicMessage, TopicReader};

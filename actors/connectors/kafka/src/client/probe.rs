@@ -113,7 +113,7 @@ fn refusal(code: Code, reason: &str) -> Option<Failure> {
     Some(Failure::new(code, format!("{advice}: {reason}")))
 }
 
-/// Connects anew and asks for the brokers, for at most `bound`. Blocks.
+/// Opens a new connection and asks for the brokers, for at most `bound`. Blocks.
 pub(super) fn look(clients: &Clients, bound: Duration) -> Result<KafkaFacts, Failure> {
     let mut config = connect::base(&clients.settings);
     config

@@ -99,7 +99,7 @@ impl KafkaSink {
         }
     }
 
-    /// Runs what blocks and connects anew.
+    /// Runs what blocks and opens a new connection.
     async fn connecting<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
@@ -138,7 +138,7 @@ impl KafkaSink {
     }
 
     /// The settings of a topic; none if the brokers do not tell them.
-    async fn topic_settings(&self, topic: &str) -> Result<Vec<ConfigEntry>, Failure> {
+    pub(super) async fn topic_settings(&self, topic: &str) -> Result<Vec<ConfigEntry>, Failure> {
         if self.clients.settings.old_brokers.is_some() {
             return Ok(Vec::new());
         }

@@ -17,6 +17,18 @@ pub(super) struct TypeText {
     pub(super) collation: Option<String>,
 }
 
+impl TypeText {
+    /// TiDB keeps the text of every character set as UTF-8, and TiCDC sends it so.
+    pub(super) fn present_as_utf8(&mut self) {
+        if let Some("latin1" | "gbk" | "gb18030") = self.charset.as_deref() {
+            self.charset = Some("utf8mb4".to_owned());
+        }
+        if self.collation.as_deref() == Some("latin1_bin") {
+            self.collation = Some("utf8mb4_bin".to_owned());
+        }
+    }
+}
+
 /// The type, or `None` when its values cannot be read exactly (unknown types; VECTOR, arrays).
 pub(super) fn parse(t: &TypeText, flavor: Flavor) -> Option<ColumnType> {
     let data_type = t.data_type.to_ascii_lowercase();

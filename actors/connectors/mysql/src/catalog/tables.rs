@@ -10,7 +10,7 @@ use super::{
     column_type::{TypeText, parse},
     number, optional_text, quoted, text,
 };
-use crate::connection::{Side, failure};
+use crate::connection::{Flavor, Side, failure};
 
 /// Up to this many tables of a database are asked for one by one: MySQL 5.6 opens every table of a
 /// database for a query that does not name one by equality.
@@ -79,7 +79,8 @@ impl Catalog<'_> {
                 missing.push(name.to_string());
                 continue;
             };
-            let database = if fold {
+            // TiDB compares names without regard to case, and keeps them as they were written.
+            let database = if fold && self.flavor != Flavor::TiDb {
                 name.database.to_lowercase()
             } else {
                 name.database.clone()
@@ -184,7 +185,7 @@ impl Catalog<'_> {
 
     /// A column, and its type's text if that type cannot be read.
     fn column(&self, row: &Row) -> (Column, Option<String>) {
-        let kind = TypeText {
+        let mut kind = TypeText {
             data_type: text(row, 2),
             column_type: text(row, 3),
             characters: number(row, 4),
@@ -194,6 +195,9 @@ impl Catalog<'_> {
             charset: optional_text(row, 8),
             collation: optional_text(row, 9),
         };
+        if self.flavor == Flavor::TiDb {
+            kind.present_as_utf8();
+        }
         let extra = text(row, 11).to_ascii_uppercase();
         // `DEFAULT_GENERATED` is MySQL's word for an expression default, which is not generated.
         let generated = if extra.contains("VIRTUAL GENERATED") || extra == "VIRTUAL" {

@@ -153,6 +153,11 @@ pub(crate) fn server_meaning(e: &ServerError) -> Meaning {
         6231 if has("replica") => Meaning::Transient,
         4653 | 4719 | 4723 | 5150 => Meaning::Transient,
         6001 | 6002 | 6004..=6006 | 6210 | 6211 | 6213 | 6224..=6226 => Meaning::Transient,
+        // TiDB: a write conflict, a schema that has just changed, or PD, TiKV or a region that does not answer.
+        8002 | 8005 | 8022 | 8027 | 8028 | 9007 if has("retry") || has("conflict") || has("schema") => {
+            Meaning::Transient
+        }
+        9001..=9005 | 9010 | 9011 if has("timeout") || has("tikv") || has("region") => Meaning::Transient,
         _ => Meaning::StatementFailed,
     }
 }

@@ -62,6 +62,10 @@ async fn find(
     info: &ServerInfo,
     tables: &[TableName],
 ) -> Result<Vec<HiddenPrograms>, Error> {
+    // It has no triggers, routines or events.
+    if info.flavor == Flavor::TiDb {
+        return Ok(Vec::new());
+    }
     let grants = Grants::of(conn).await?;
     let account: Option<String> = conn.query_first("SELECT CURRENT_USER()").await?;
     let account = account_name(&account.unwrap_or_default());

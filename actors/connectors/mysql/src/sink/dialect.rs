@@ -82,6 +82,11 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
         false
     }
 
+    /// Whether the server has SAVEPOINT. Without it every statement is sent alone.
+    fn has_savepoints(&self, _server: &ServerInfo) -> bool {
+        true
+    }
+
     /// Whether the server executes one INSERT for many rows of parameters at once.
     fn executes_in_bulk(&self, _server: &ServerInfo) -> bool {
         false

@@ -143,7 +143,7 @@ impl Session {
         let facts = SessionFacts {
             statement_log: value("log_bin") == Some("ON") && value("binlog_format") == Some("STATEMENT"),
         };
-        session.one_by_one = facts.statement_log;
+        session.one_by_one = facts.statement_log || !shared.dialect.has_savepoints(&session.server);
         // A log of statements would carry the text as a file, which not every reader of the log follows.
         let logged_by_row = value("log_bin") != Some("ON") || value("binlog_format") == Some("ROW");
         session.loads = shared.dialect.loads_text() && value("local_infile") == Some("ON") && logged_by_row;

@@ -55,6 +55,8 @@ pub struct MysqlSnapshotReader {
     only: BTreeMap<TableName, String>,
     /// The moment whose rows are read, where it is not now.
     as_of: Option<u64>,
+    /// The `tidb_snapshot` that the connection has.
+    session_as_of: Option<u64>,
     /// Where the types in JSON documents are wanted.
     json_types: Option<Box<JsonTypes>>,
     /// Where the server is one: it admits each connection.
@@ -116,21 +118,22 @@ impl MysqlSnapshotReader {
             digested: None,
             only: BTreeMap::new(),
             as_of: None,
+            session_as_of: None,
             json_types: None,
             standby: None,
         }
     }
 
     /// Ends what is being read, and lends the connection.
-    pub(crate) async fn idle(&mut self) -> Result<(&mut Conn, Flavor), Failure> {
+    pub async fn idle(&mut self) -> Result<(&mut Conn, Flavor), Failure> {
         self.stop_reading().await?;
         self.conn().await?;
         let flavor = self.flavor;
         Ok((self.conn().await?, flavor))
     }
 
-    /// From the next read on, rows, keys and counts are those of this system change number. Only OceanBase can. `None`:
-    /// as they are when they are asked for.
+    /// From the next read on, rows, keys and counts are those of this moment: a system change number of OceanBase, or a TSO of
+    /// TiDB. No other server can. `None`: as they are when they are asked for.
     pub fn read_as_of(&mut self, scn: Option<u64>) {
         self.as_of = scn;
     }
@@ -143,7 +146,7 @@ impl MysqlSnapshotReader {
     fn view(&self) -> View {
         View {
             flavor: self.flavor,
-            as_of: self.as_of,
+            as_of: self.as_of.filter(|_| self.flavor != Flavor::TiDb),
         }
     }
 
@@ -163,6 +166,17 @@ impl MysqlSnapshotReader {
             // Another server may answer at the same address.
             self.digests = None;
             self.digested = None;
+            self.session_as_of = None;
+        }
+        if self.flavor == Flavor::TiDb
+            && self.session_as_of != self.as_of
+            // Taken, so that a dropped call leaves no connection whose snapshot is not known.
+            && let Some(mut conn) = self.conn.take()
+        {
+            let tso = self.as_of.map(|tso| tso.to_string()).unwrap_or_default();
+            let set = conn.query_drop(format!("SET @@tidb_snapshot = '{tso}'")).await;
+            set.map_err(|e| self.fail(e))?;
+            (self.conn, self.session_as_of) = (Some(conn), self.as_of);
         }
         match &mut self.conn {
             Some(conn) => Ok(conn),
@@ -470,8 +484,12 @@ pub(super) async fn prepare(conn: &mut Conn) -> Result<Flavor, Error> {
     let version: Option<String> = conn
         .query_first("SELECT CONCAT(VERSION(), ' ', @@version_comment)")
         .await?;
-    conn.query_drop("SET character_set_results = NULL").await?;
-    Ok(Flavor::of(&version.unwrap_or_default()))
+    let flavor = Flavor::of(&version.unwrap_or_default());
+    // TiDB stores UTF-8, and would convert it to the column's character set.
+    if flavor != Flavor::TiDb {
+        conn.query_drop("SET character_set_results = NULL").await?;
+    }
+    Ok(flavor)
 }
 
 /// Ends a connection whose result is not wanted any more: its thread at the server is killed from

@@ -24,7 +24,7 @@ area! {
         "If the message names a GRANT, run it and resume. Otherwise set binlog_format=ROW for all sessions at the source, then copy the tables that the statement changed again: `omsnode project recopy PROJECT --table DB.TABLE`, or `--all` if you cannot tell which.";
     LOG_PURGED = "OMS-SRC-0008", StopAndAsk, "the source no longer has the log after the position",
         "The binary log files that hold the next changes were purged, or the replication slot was lost.",
-        "Keep the log longer at the source (binlog_expire_logs_seconds, expire_logs_days; of OceanBase undo_retention; of PostgreSQL max_slot_wal_keep_size), then `omsnode project recopy PROJECT --all`. A project from OceanBase can instead compare all rows: `omsnode project set PROJECT incremental.lost_changes=reconcile`, then `omsnode project resume PROJECT`.";
+        "Keep the log longer at the source (binlog_expire_logs_seconds, expire_logs_days; of OceanBase undo_retention; of PostgreSQL max_slot_wal_keep_size; of TiDB the topic's retention.ms), then `omsnode project recopy PROJECT --all`. A project from OceanBase or TiDB can instead compare all rows: `omsnode project set PROJECT incremental.lost_changes=reconcile`, then `omsnode project resume PROJECT`.";
     UNKNOWN_EVENT = "OMS-SRC-0009", StopAndAsk, "an event of the log is not known",
         "The log holds an event, a type or a flag that this version cannot decode; going on could lose rows.",
         "Report the position and the event type; exclude the table if the event belongs to one.";
@@ -97,4 +97,10 @@ area! {
     STANDBY_UNUSABLE = "OMS-SRC-0032", StopAndAsk, "the standby cannot be read in place of the primary",
         "It is no replica of the primary, filters what it replicates, has transactions of its own, or the servers have no GTIDs.",
         "Correct what the message names, or read the primary: `omsnode datasource update NAME --standby-host ''`; then resume.";
+    NO_BINLOG_SERVICE = "OMS-SRC-0033", StopAndAsk, "the Binlog Service of OceanBase cannot be used",
+        "No Binlog Service answers for the tenant at this address, the account may not write markers to omsnode_meta, or the service cannot log a selected table.",
+        "Do what the message says. To poll instead, release the data source's projects and run `omsnode datasource update NAME --capture polling`.";
+    BINLOG_SERVICE_BEHIND = "OMS-SRC-0034", Retry, "the Binlog Service of OceanBase lags or is away",
+        "ODP cannot reach the service, or the service has not yet converted a transaction that the tenant has committed.",
+        "Nothing: the component waits. If it lasts, run SHOW BINLOG STATUS at the service.";
 }

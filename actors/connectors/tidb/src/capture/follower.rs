@@ -1,0 +1,186 @@
+//! Following the topic, on a thread that may block.
+
+use std::{
+    collections::HashSet,
+    time::{Duration, Instant},
+};
+
+use oms_core::{CapturedRecord, CapturedTables, Failure, TableName, codes};
+use oms_kafka::{TopicMessage, TopicReader};
+use tokio::{runtime::Handle, sync::mpsc::Sender};
+
+use super::{lookup::Lookup, sorter::Sorter};
+use crate::{
+    changefeed::Changefeed,
+    entry,
+    message::{self, Body, Event},
+};
+
+const POLL: Duration = Duration::from_millis(50);
+/// Between two releases while messages keep coming. Each costs a question to the brokers.
+const RELEASE: Duration = Duration::from_millis(200);
+const HEARTBEAT: Duration = Duration::from_secs(1);
+/// How long the partition with the lowest mark may be waited for. TiCDC sends a mark every second, unless its
+/// checkpoint stands still.
+const SILENCE: Duration = Duration::from_secs(15);
+
+/// How one partition is being read.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Reading {
+    paused: bool,
+    /// For how long it was waited for since its last message. Time in which the Store takes nothing does not count.
+    waited: Duration,
+}
+
+pub(super) struct Follower {
+    pub(super) changefeed: Changefeed,
+    pub(super) reader: TopicReader,
+    pub(super) partitions: Vec<Reading>,
+    pub(super) sorter: Sorter,
+    pub(super) lookup: Lookup,
+    /// The captured tables, in lower case; `None`: all.
+    pub(super) tables: Option<HashSet<TableName>>,
+    pub(super) records: Sender<Result<CapturedRecord, Failure>>,
+    pub(super) runtime: Handle,
+}
+
+/// The names of a fixed list of tables, as [`Follower::tables`] has them.
+pub(super) fn folded(tables: &CapturedTables) -> Option<HashSet<TableName>> {
+    match tables {
+        CapturedTables::These(names) => Some(names.iter().map(crate::decoder::folded).collect()),
+        CapturedTables::Selected { .. } => None,
+    }
+}
+
+impl Follower {
+    /// Returns when the capture was dropped, or has been told a failure.
+    pub(super) fn run(mut self) {
+        if let Err(failure) = self.follow() {
+            // Nobody may be listening any more.
+            let _ = self.records.blocking_send(Err(failure));
+        }
+    }
+
+    fn follow(&mut self) -> Result<(), Failure> {
+        let records = self.records.clone();
+        let mut emit = |record| records.blocking_send(Ok(record)).map_err(|_| dropped());
+        let (mut looked, mut told) = (Instant::now(), Instant::now());
+        while !records.is_closed() {
+            let is_idle = !self.read_one()?;
+            if !is_idle && looked.elapsed() < RELEASE {
+                continue;
+            }
+            if self.sorter.can_release() {
+                self.expect_same_partitions()?;
+                self.sorter.release(&mut emit)?;
+                told = Instant::now();
+            } else if told.elapsed() >= HEARTBEAT {
+                emit(self.sorter.heartbeat())?;
+                told = Instant::now();
+            }
+            self.pace()?;
+            looked = Instant::now();
+        }
+        Ok(())
+    }
+
+    /// Whether a message came.
+    fn read_one(&mut self) -> Result<bool, Failure> {
+        let zone = &self.changefeed.zone;
+        let read = |m: TopicMessage<'_>| (m.partition, m.offset, message::events(m.key, m.value, zone));
+        let Some((partition, offset, events)) = self.reader.poll(POLL, read)? else {
+            let waiting = self.partitions.iter_mut().filter(|reading| !reading.paused);
+            waiting.for_each(|reading| reading.waited += POLL);
+            return Ok(false);
+        };
+        // During a large transaction no partition gets a mark, and only some get rows.
+        let all_wait = self.sorter.is_lowest(partition);
+        for (number, reading) in self.partitions.iter_mut().enumerate() {
+            if number == partition || all_wait {
+                reading.waited = Duration::ZERO;
+            }
+        }
+        let taken = self
+            .sorter
+            .read(partition, offset)
+            .and(events)
+            .and_then(|events| {
+                let mut events = events.into_iter();
+                events.try_for_each(|event| self.take(partition, event))
+            });
+        taken.map(|()| true).map_err(|failure| {
+            failure.context(format!(
+                "after {}: topic `{}`, partition {partition}, offset {offset}",
+                self.sorter.position(),
+                self.changefeed.topic.name()
+            ))
+        })
+    }
+
+    fn take(&mut self, partition: usize, Event { tso, body }: Event) -> Result<(), Failure> {
+        let entries = match body {
+            Body::Resolved => {
+                self.sorter.resolve(partition, tso);
+                return Ok(());
+            }
+            _ if !self.sorter.wants(tso, matches!(body, Body::Ddl { .. })) => return Ok(()),
+            Body::Ddl { table, statement } => vec![entry::of_ddl(&table, &statement)],
+            Body::Row(row) if !self.captures(&row.table) => vec![entry::of_foreign_table()],
+            Body::Row(mut row) => {
+                if row.is_incomplete {
+                    self.runtime.block_on(async {
+                        tokio::select! {
+                            completed = Box::pin(self.lookup.complete(&mut row, tso)) => completed,
+                            () = self.records.closed() => Err(dropped()),
+                        }
+                    })?;
+                }
+                entry::of_row(&row)
+            }
+        };
+        let mut entries = entries.into_iter();
+        entries.try_for_each(|entry| self.sorter.hold(partition, tso, entry))
+    }
+
+    fn captures(&self, table: &TableName) -> bool {
+        let tables = self.tables.as_ref();
+        tables.is_none_or(|tables| tables.contains(&crate::decoder::folded(table)))
+    }
+
+    /// A partition that was added before the marks were written may hold rows below them.
+    fn expect_same_partitions(&self) -> Result<(), Failure> {
+        let count = self.reader.partitions()?;
+        if count == self.partitions.len() {
+            return Ok(());
+        }
+        let topic = self.changefeed.topic.name();
+        let words = format!("topic `{topic}` has {count} partitions now; reading begins again with all");
+        Err(Failure::new(codes::src::TRANSIENT, words))
+    }
+
+    /// Pauses partitions that are far ahead until the others have caught up, and gives up on one that stays silent.
+    fn pace(&mut self) -> Result<(), Failure> {
+        for (partition, reading) in self.partitions.iter_mut().enumerate() {
+            let is_lowest = self.sorter.is_lowest(partition);
+            if is_lowest && reading.waited >= SILENCE {
+                let words = format!(
+                    "partition {partition} of topic `{}` has had no message for {} s; changes are captured up to {}",
+                    self.changefeed.topic.name(),
+                    SILENCE.as_secs(),
+                    self.sorter.position()
+                );
+                return Err(Failure::new(codes::tidb::CHANGEFEED_SILENT, words));
+            }
+            let pauses = !is_lowest && (reading.paused || self.sorter.is_far_ahead(partition));
+            if pauses != reading.paused {
+                self.reader.pause(partition, pauses)?;
+                reading.paused = pauses;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn dropped() -> Failure {
+    Failure::new(codes::src::TRANSIENT, "the capture has ended")
+}

@@ -1,0 +1,80 @@
+//! Capture from a changefeed's topic. The argument is in `node/docs/design/tidb-source.md`.
+
+mod follower;
+mod lookup;
+mod sorter;
+mod spool;
+
+use std::path::PathBuf;
+
+use async_trait::async_trait;
+use follower::{Follower, Reading};
+use lookup::Lookup;
+use oms_core::{Capture, CapturedRecord, CapturedTables, Failure, Position, TsoPosition, codes};
+use oms_mysql::connection::Endpoint;
+use sorter::Sorter;
+use spool::Spool;
+use tokio::{runtime::Handle, sync::mpsc};
+
+use crate::changefeed::Changefeed;
+
+/// Bytes of changes that wait for a resolved mark in memory.
+const HELD_BYTES: usize = 32 << 20;
+/// Records between the thread that reads and the Store.
+const QUEUED_RECORDS: usize = 32;
+
+/// The records of a thread that follows the topic. The thread ends when this is dropped.
+pub(crate) struct TopicCapture {
+    records: mpsc::Receiver<Result<CapturedRecord, Failure>>,
+}
+
+impl TopicCapture {
+    /// Begins behind a position.
+    ///
+    /// # Errors
+    /// As [`Changefeed::offsets_behind`].
+    pub(crate) async fn start(
+        changefeed: &Changefeed,
+        endpoint: Endpoint,
+        tables: &CapturedTables,
+        spill_dir: PathBuf,
+        from: TsoPosition,
+    ) -> Result<Self, Failure> {
+        let offsets = changefeed.offsets_behind(&from).await?;
+        let (sender, records) = mpsc::channel(QUEUED_RECORDS);
+        let (changefeed, tables) = (changefeed.clone(), follower::folded(tables));
+        let runtime = Handle::current();
+        tokio::task::spawn_blocking(move || {
+            let opened = changefeed.topic.reader();
+            let reader = match opened.and_then(|reader| reader.start(&offsets).map(|()| reader)) {
+                Ok(reader) => reader,
+                Err(failure) => return drop(sender.blocking_send(Err(failure))),
+            };
+            let spool = Spool::new(HELD_BYTES, spill_dir);
+            let follower = Follower {
+                sorter: Sorter::new(from, changefeed.topic.name(), &offsets, spool),
+                partitions: vec![Reading::default(); offsets.len()],
+                lookup: Lookup::new(endpoint),
+                records: sender,
+                changefeed,
+                reader,
+                tables,
+                runtime,
+            };
+            follower.run();
+        });
+        Ok(Self { records })
+    }
+}
+
+#[async_trait]
+impl Capture for TopicCapture {
+    async fn next(&mut self) -> Result<CapturedRecord, Failure> {
+        let ended = || Err(Failure::new(codes::src::TRANSIENT, "reading the topic has ended"));
+        self.records.recv().await.unwrap_or_else(ended)
+    }
+
+    async fn acknowledge(&mut self, _: &Position) -> Result<(), Failure> {
+        Ok(())
+    }
+}

@@ -1,0 +1,115 @@
+//! The connector of TiDB.
+
+use std::sync::Arc;
+
+use oms_connector::{
+    AccountRole, Connector, Credentials, Database, Descriptor, GrantRequest, Registry, SinkSettings,
+    SourceOptions,
+};
+use oms_core::{Capabilities, Failure, Sink, Source};
+use oms_mysql::{
+    connection::{Endpoint, Flavor},
+    precheck::account_name,
+    sink::{MetaTables, MysqlSink},
+};
+use oms_mysql_control::{FamilyMember, is_system_database};
+use oms_plan::MessageOrigin;
+use oms_proto::v1::{self, Connection, DataSourceKind};
+use oms_sql::quote_identifier;
+
+use crate::{changefeed::Changefeed, database::TidbDatabase, dialect::TidbDialect, source::TidbSource};
+
+const DESCRIPTOR: Descriptor = Descriptor {
+    kind: DataSourceKind::Tidb,
+    feature_level: 7,
+    capabilities: Capabilities {
+        product: "TiDB",
+        as_of_reads: true,
+        upserts: true,
+        is_system_database: |name| is_system_database(name) || name.eq_ignore_ascii_case("inspection_schema"),
+        ..Capabilities::NONE
+    },
+};
+
+/// The connector of TiDB.
+#[derive(Clone, Copy, Debug)]
+pub struct TidbConnector;
+
+impl Connector for TidbConnector {
+    fn descriptor(&self) -> &Descriptor {
+        &DESCRIPTOR
+    }
+
+    fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
+        let record = v1::DataSource {
+            connection: Some(connection.clone()),
+            ..Default::default()
+        };
+        let family = Registry(&[&SqlLayer]).open(record, credentials.clone())?;
+        let (sql, changefeed) = (
+            SqlLayer.open(connection, credentials)?,
+            Changefeed::of(connection, credentials)?,
+        );
+        Ok(Arc::new(TidbDatabase::new(family, sql, changefeed)?))
+    }
+
+    fn grants(&self, request: &GrantRequest) -> Option<Vec<String>> {
+        let (privileges, other) = match request.role {
+            AccountRole::Source => ("SELECT, SHOW VIEW", "SELECT ON `mysql`.`tidb`"),
+            AccountRole::Destination => (
+                "SELECT, INSERT, UPDATE, DELETE",
+                "SELECT, INSERT, UPDATE, DELETE, CREATE ON `omsnode_meta`.*",
+            ),
+        };
+        let databases = request.databases.iter();
+        let own = databases.map(|database| format!("{privileges} ON {}.*", quote_identifier(database)));
+        let account = account_name(&request.account);
+        let all = own.chain([other.to_owned()]);
+        Some(all.map(|what| format!("GRANT {what} TO {account};")).collect())
+    }
+}
+
+/// TiDB without its changefeed: a member of the MySQL family.
+#[derive(Clone, Copy, Debug)]
+struct SqlLayer;
+
+impl Connector for SqlLayer {
+    fn descriptor(&self) -> &Descriptor {
+        &DESCRIPTOR
+    }
+
+    fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
+        oms_mysql_control::open(Arc::new(Self), connection, &credentials.password)
+    }
+}
+
+impl FamilyMember for SqlLayer {
+    fn descriptor(&self) -> &Descriptor {
+        &DESCRIPTOR
+    }
+
+    fn flavor(&self) -> Flavor {
+        Flavor::TiDb
+    }
+
+    fn source(
+        &self,
+        endpoint: Endpoint,
+        _: Option<Endpoint>,
+        options: SourceOptions,
+    ) -> Result<Arc<dyn Source>, Failure> {
+        Ok(Arc::new(TidbSource::new(endpoint, None, options)?))
+    }
+
+    fn sink(&self, endpoint: Endpoint, _: SinkSettings) -> Arc<dyn Sink> {
+        Arc::new(MysqlSink::with_dialect(
+            endpoint,
+            Arc::new(TidbDialect),
+            MetaTables::default(),
+        ))
+    }
+
+    fn message_origin(&self, _: &Endpoint) -> MessageOrigin {
+        MessageOrigin::default()
+    }
+}

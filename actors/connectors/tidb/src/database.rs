@@ -1,0 +1,150 @@
+//! One TiDB cluster, in its roles.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use async_trait::async_trait;
+use oms_connector::{
+    Catalog, DataSource, Database, DestinationDatabase, LinkProbe, PreparedTransactions, Route, Routine,
+    SourceDatabase, SourceOptions,
+};
+use oms_core::{
+    CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
+    TableName, TableSchema, codes,
+};
+use oms_mysql::{MysqlSql, connection::Endpoint, precheck::run_source};
+use oms_mysql_control::FamilyDestination;
+use oms_plan::MessageOrigin;
+use oms_proto::v1::ServerFacts;
+
+use crate::{changefeed::Changefeed, precheck, route::FromTidb, source::TidbSource};
+
+/// A cluster and its changefeed. What needs only SQL is done by the MySQL family's code.
+pub(crate) struct TidbDatabase {
+    /// The cluster as a member of the family, and that member's roles.
+    family: DataSource,
+    sql: Arc<dyn Database>,
+    endpoint: Endpoint,
+    changefeed: Option<Changefeed>,
+}
+
+impl TidbDatabase {
+    pub(crate) fn new(
+        family: DataSource,
+        sql: Arc<dyn Database>,
+        changefeed: Option<Changefeed>,
+    ) -> Result<Self, Failure> {
+        let member = FamilyDestination::of(&family)
+            .ok_or_else(|| Failure::new(codes::api::INTERNAL, "TiDB is no member of the MySQL family"))?;
+        Ok(Self {
+            endpoint: member.endpoint().clone(),
+            family,
+            sql,
+            changefeed,
+        })
+    }
+
+    fn family_catalog(&self) -> Result<&dyn Catalog, Failure> {
+        Ok(self.family.as_source()?.catalog())
+    }
+}
+
+#[async_trait]
+impl Database for TidbDatabase {
+    async fn probe(&self) -> Result<ServerFacts, Failure> {
+        let facts = self.sql.probe().await?;
+        if let Some(changefeed) = &self.changefeed {
+            changefeed.watermarks().await?;
+        }
+        Ok(facts)
+    }
+
+    async fn link_probe(&self) -> Result<Option<Box<dyn LinkProbe>>, Failure> {
+        self.sql.link_probe().await
+    }
+
+    fn as_source(&self) -> Option<&dyn SourceDatabase> {
+        Some(self)
+    }
+
+    fn as_destination(&self) -> Option<&dyn DestinationDatabase> {
+        self.sql.as_destination()
+    }
+
+    fn route(&self, source: &DataSource, destination: &DataSource) -> Option<Arc<dyn Route>> {
+        let Some(tidb) = source.downcast::<Self>() else {
+            return self.sql.route(source, &self.family);
+        };
+        Some(Arc::new(FromTidb {
+            family: tidb.sql.route(&tidb.family, destination)?,
+            source: tidb.endpoint.clone(),
+            changefeed: tidb.changefeed.clone(),
+            destination: FamilyDestination::of(destination)?,
+        }))
+    }
+}
+
+#[async_trait]
+impl SourceDatabase for TidbDatabase {
+    fn source(&self, options: SourceOptions) -> Result<Arc<dyn Source>, Failure> {
+        let source = TidbSource::new(self.endpoint.clone(), self.changefeed.clone(), options)?;
+        Ok(Arc::new(source))
+    }
+
+    fn catalog(&self) -> &dyn Catalog {
+        self
+    }
+
+    fn dialect(&self) -> Arc<dyn SqlDialect> {
+        Arc::new(MysqlSql)
+    }
+
+    fn message_origin(&self) -> MessageOrigin {
+        MessageOrigin::default()
+    }
+
+    async fn precheck(&self, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
+        let items = Box::pin(run_source(&self.endpoint, plan)).await;
+        precheck::amend(items, &self.endpoint, self.changefeed.as_ref(), plan).await
+    }
+
+    async fn loop_test(&self, _: ClaimToken, side: PrecheckSide, _: &[TableName]) -> PrecheckItem {
+        let words = "the other direction has stopped before changes come back, so none can go in a loop";
+        PrecheckItem::passed("LOOP_TEST", side, words)
+    }
+
+    async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure> {
+        // TiDB has no XA.
+        Ok(PreparedTransactions::None)
+    }
+}
+
+#[async_trait]
+impl Catalog for TidbDatabase {
+    async fn databases(&self) -> Result<Vec<String>, Failure> {
+        self.family_catalog()?.databases().await
+    }
+
+    async fn objects(&self, databases: &[String]) -> Result<BTreeMap<String, Vec<CatalogObject>>, Failure> {
+        self.family_catalog()?.objects(databases).await
+    }
+
+    async fn routines(&self, _: &[String]) -> Result<Vec<Routine>, Failure> {
+        // TiDB has no triggers, stored routines or events.
+        Ok(Vec::new())
+    }
+
+    async fn folds_names(&self) -> Result<bool, Failure> {
+        Ok(false)
+    }
+
+    async fn have_common_keys(
+        &self,
+        table: &TableSchema,
+        tables: &[TableName],
+        sample: u32,
+    ) -> Result<bool, Failure> {
+        self.family_catalog()?
+            .have_common_keys(table, tables, sample)
+            .await
+    }
+}

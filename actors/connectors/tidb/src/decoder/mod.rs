@@ -1,0 +1,233 @@
+//! From captured records to events.
+
+mod any_message;
+mod ddl;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::HashMap, sync::Arc};
+
+use oms_core::{
+    CapturedRecord, DdlContext, Failure, Generated, LogDecoder, LogEvent, LoggedDdl, Position, RecordFlags,
+    Row, RowBuilder, RowChange, TableMap, TableName, TableSchema, Value, codes,
+};
+
+use crate::{
+    entry::{Fields, Kind, damaged},
+    value,
+};
+pub use any_message::decode_any;
+
+/// A name as TiDB compares it.
+pub(crate) fn folded(name: &TableName) -> TableName {
+    TableName::new(name.database.to_lowercase(), name.table.to_lowercase())
+}
+
+/// A table of the project.
+struct Table {
+    number: u32,
+    schema: Arc<TableSchema>,
+    /// By their names as the definition writes them.
+    columns: HashMap<String, usize>,
+    key: Option<Vec<usize>>,
+}
+
+pub(crate) struct EntryDecoder {
+    /// By their names in lower case.
+    tables: HashMap<TableName, Table>,
+    builder: RowBuilder,
+}
+
+impl EntryDecoder {
+    pub(crate) fn new(tables: &TableMap) -> Self {
+        let table = |(number, schema): (u32, &Arc<TableSchema>)| {
+            let names = schema.columns.iter().map(|column| column.name.clone());
+            let table = Table {
+                number,
+                schema: schema.clone(),
+                columns: names.zip(0..).collect(),
+                key: schema.row_key_columns(),
+            };
+            (folded(&schema.name), table)
+        };
+        Self {
+            tables: (0..).zip(tables.iter()).map(table).collect(),
+            builder: RowBuilder::new(),
+        }
+    }
+
+    fn rows(&mut self, mut entries: Fields<'_>, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
+        while !entries.is_empty() {
+            let (kind, mut fields) = split(entries.bytes()?)?;
+            if kind == Kind::Foreign {
+                continue;
+            }
+            let name = folded(&TableName::new(fields.text()?, fields.text()?));
+            if let Some(table) = self.tables.get(&name) {
+                let change = table.change(kind, fields, &mut self.builder);
+                out.extend(
+                    change
+                        .map_err(|e| e.context(&table.schema.name))?
+                        .map(LogEvent::Row),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// The statements of one commit time count as one.
+    fn statements(&self, mut entries: Fields<'_>, record: &CapturedRecord) -> Result<LogEvent, Failure> {
+        let (mut database, mut statements) = ("", Vec::new());
+        while !entries.is_empty() {
+            let (_, mut fields) = split(entries.bytes()?)?;
+            let (of, table, statement) = (fields.text()?, fields.text()?, fields.text()?);
+            let named = folded(&TableName::new(of, table));
+            if self
+                .tables
+                .keys()
+                .any(|ours| ddl::concerns(&named, statement, ours))
+            {
+                database = of;
+                statements.push(statement);
+            }
+        }
+        statements.dedup();
+        let (position, source_time_us) = (position(record)?, record.source_time_us);
+        Ok(match statements.is_empty() {
+            true => LogEvent::Heartbeat {
+                position,
+                source_time_us,
+            },
+            false => LogEvent::Ddl(Box::new(LoggedDdl {
+                database: database.to_owned(),
+                statement: statements.join("; "),
+                position,
+                source_time_us,
+                context: DdlContext {
+                    exact: true,
+                    ..DdlContext::default()
+                },
+            })),
+        })
+    }
+}
+
+impl LogDecoder for EntryDecoder {
+    fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
+        let (flags, source_time_us) = (record.flags, record.source_time_us);
+        if flags.has(RecordFlags::TXN_ABORT) {
+            out.push(LogEvent::Abort);
+            return Ok(());
+        }
+        if flags.has(RecordFlags::HEARTBEAT) {
+            out.push(LogEvent::Heartbeat {
+                position: position(record)?,
+                source_time_us,
+            });
+            return Ok(());
+        }
+        let entries = Fields(&record.payload);
+        if split({ entries }.bytes()?)?.0 == Kind::Ddl {
+            out.push(self.statements(entries, record)?);
+            return Ok(());
+        }
+        if flags.has(RecordFlags::TXN_FIRST) {
+            out.push(LogEvent::Begin { id: None });
+        }
+        self.rows(entries, out).map_err(|e| match &record.position {
+            Some(position) => e.context(position),
+            None => e,
+        })?;
+        if flags.has(RecordFlags::TXN_LAST) {
+            out.push(LogEvent::Commit {
+                position: position(record)?,
+                source_time_us,
+            });
+        }
+        Ok(())
+    }
+}
+
+fn position(record: &CapturedRecord) -> Result<Position, Failure> {
+    record.position.clone().ok_or_else(damaged)
+}
+
+fn split(entry: &[u8]) -> Result<(Kind, Fields<'_>), Failure> {
+    let kind = Kind::of(entry).ok_or_else(damaged)?;
+    Ok((kind, Fields(entry.get(1..).unwrap_or_default())))
+}
+
+fn differs(words: impl Into<String>) -> Failure {
+    Failure::new(codes::schema::DEFINITION_DIFFERS, words)
+}
+
+impl Table {
+    /// `None`: the other half of the update says all.
+    fn change(
+        &self,
+        kind: Kind,
+        mut images: Fields<'_>,
+        builder: &mut RowBuilder,
+    ) -> Result<Option<RowChange>, Failure> {
+        let key = self.key.as_ref().ok_or_else(|| {
+            differs("the table has no key, so a replayed change cannot be told from another one")
+        })?;
+        let mut next = || self.row(Fields(images.bytes()?), kind == Kind::Delete, builder);
+        let (before, after) = match kind {
+            Kind::Insert => (None, Some(next()?)),
+            Kind::Delete => (Some(next()?), None),
+            Kind::Update | Kind::MoveOut | Kind::MoveIn => {
+                let (before, after) = (next()?, next()?);
+                match (kind, key.iter().any(|i| before.cell(*i) != after.cell(*i))) {
+                    (Kind::MoveOut, true) => (Some(before), None),
+                    (Kind::MoveOut, false) => return Ok(None),
+                    (Kind::MoveIn, true) => (None, Some(after)),
+                    (_, true) => return Err(differs("an update changes a key that TiCDC does not name")),
+                    (_, false) => (Some(before), Some(after)),
+                }
+            }
+            Kind::Foreign | Kind::Ddl => return Err(damaged()),
+        };
+        Ok(Some(RowChange {
+            table: self.number,
+            before,
+            after,
+            cascades: false,
+        }))
+    }
+
+    /// Virtual columns are absent, and so is what a delete leaves out besides the key.
+    fn row(&self, mut image: Fields<'_>, is_delete: bool, builder: &mut RowBuilder) -> Result<Row, Failure> {
+        let columns = &self.schema.columns;
+        let mut values = vec![None; columns.len()];
+        while !image.is_empty() {
+            let (name, value) = (image.text()?, image.value()?);
+            let index = self
+                .columns
+                .get(name)
+                .copied()
+                .or_else(|| self.schema.column_index(name));
+            let slot = index.and_then(|index| values.get_mut(index));
+            *slot.ok_or_else(|| differs(format!("a change has column `{name}`, which the table lacks")))? =
+                Some(value);
+        }
+        builder.begin(u16::try_from(columns.len()).map_err(|_| differs("too many columns"))?);
+        for (index, (column, value)) in columns.iter().zip(values).enumerate() {
+            let is_key = || self.key.iter().flatten().any(|i| *i == index);
+            match value {
+                _ if column.generated == Some(Generated::Virtual) && !is_key() => builder.push(Value::Absent),
+                Some(text) => value::push(builder, column, text)?,
+                None if is_delete && !is_key() => builder.push(Value::Absent),
+                None => {
+                    return Err(differs(format!(
+                        "a change lacks column `{}`: the table was altered, or the changefeed has column-selectors",
+                        column.name
+                    )));
+                }
+            }
+        }
+        builder
+            .finish()
+            .map_err(|e| differs("a row cannot be held").with_source(e))
+    }
+}

@@ -1,0 +1,84 @@
+//! TiDB as the destination of a reverse project.
+
+use oms_core::{ErrorCode, Failure, codes};
+use oms_mysql::{
+    connection::{Flavor, ServerInfo},
+    sink::{Dialect, MysqlDialect, SessionFacts},
+};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TidbDialect;
+
+/// Major and minor release in a version such as `8.0.11-TiDB-v7.5.1`.
+fn release(version: &str) -> Option<(u32, u32)> {
+    let mut numbers = version.split_once("-TiDB-v")?.1.split('.').map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+}
+
+impl Dialect for TidbDialect {
+    fn accept(&self, server: &ServerInfo) -> Result<(), Failure> {
+        if server.flavor == Flavor::TiDb {
+            return Ok(());
+        }
+        let words = format!(
+            "the data source is registered as TiDB, but the server is {} ({})",
+            server.flavor.name(),
+            server.version
+        );
+        Err(Failure::new(codes::dst::STATEMENT_FAILED, words))
+    }
+
+    fn session(&self, _: &SessionFacts) -> Vec<String> {
+        let statements = [
+            // The fence is a row lock, which optimistic transactions do not take.
+            "SET SESSION tidb_txn_mode = 'pessimistic'",
+            "SET SESSION allow_auto_random_explicit_insert = 1",
+            "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
+        ];
+        statements.map(str::to_owned).into()
+    }
+
+    fn lock_wait(&self, seconds: u32) -> String {
+        MysqlDialect.lock_wait(seconds)
+    }
+
+    fn meaning(&self, _: u16, _: &str) -> Option<ErrorCode> {
+        None
+    }
+
+    fn rows_per_insert(&self) -> usize {
+        256
+    }
+
+    fn bytes_per_insert(&self) -> usize {
+        MysqlDialect.bytes_per_insert()
+    }
+
+    fn keys_per_delete(&self) -> usize {
+        256
+    }
+
+    fn statements_per_packet(&self) -> usize {
+        MysqlDialect.statements_per_packet()
+    }
+
+    fn row_constructors(&self) -> bool {
+        true
+    }
+
+    fn keeps_negative_zero(&self, _: &ServerInfo) -> bool {
+        true
+    }
+
+    fn longest_literal(&self) -> Option<usize> {
+        None
+    }
+
+    fn counts_duplicates(&self) -> bool {
+        false
+    }
+
+    fn has_savepoints(&self, server: &ServerInfo) -> bool {
+        release(&server.version).is_some_and(|release| release >= (6, 2))
+    }
+}

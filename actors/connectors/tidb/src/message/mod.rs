@@ -1,0 +1,90 @@
+//! The messages of TiCDC, as events that no longer depend on their protocol.
+
+mod canal;
+mod go_string;
+mod open;
+#[cfg(test)]
+mod tests;
+mod time_zone;
+
+use std::collections::BTreeMap;
+
+use jiff::tz::TimeZone;
+use oms_core::{Failure, TableName, codes};
+
+pub(crate) use time_zone::parse_zone;
+
+/// The values of a row by column name: numbers, dates and times as text, TIMESTAMP in UTC, ENUM, SET and BIT as numbers, text as
+/// UTF-8, binary strings as they are. `None` is NULL.
+pub(crate) type Image = BTreeMap<String, Option<Vec<u8>>>;
+
+/// What a message tells, with its commit time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Event {
+    pub(crate) tso: u64,
+    pub(crate) body: Body,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Body {
+    /// The partition has everything that was committed before.
+    Resolved,
+    /// A DDL statement. The table's name is empty in one about a database.
+    Ddl {
+        table: TableName,
+        statement: String,
+    },
+    Row(RowEvent),
+}
+
+/// The net change of one row by one transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RowEvent {
+    pub(crate) table: TableName,
+    /// Of a delete it may hold the key alone. Without old values an update has none.
+    pub(crate) before: Option<Image>,
+    pub(crate) after: Option<Image>,
+    /// An update that may have changed the row's key.
+    pub(crate) may_move: bool,
+    /// The images lack values, which TiDB must be asked for.
+    pub(crate) is_incomplete: bool,
+}
+
+/// The protocols that can be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Open,
+    CanalJson,
+}
+
+impl Protocol {
+    /// The only one that a message with this key can be of.
+    pub(crate) fn of(key: &[u8]) -> Self {
+        match key.starts_with(&open::VERSION) {
+            true => Self::Open,
+            false => Self::CanalJson,
+        }
+    }
+}
+
+/// The events of one Kafka message. `zone` is TiCDC's.
+///
+/// # Errors
+/// `OMS-TIDB-0001` for whatever is not understood. It never quotes the message.
+pub(crate) fn events(key: &[u8], value: &[u8], zone: &TimeZone) -> Result<Vec<Event>, Failure> {
+    let read = match Protocol::of(key) {
+        Protocol::Open => open::events(key, value, zone),
+        Protocol::CanalJson => canal::event(value, zone).map(|event| vec![event]),
+    };
+    read.map_err(|words| Failure::new(codes::tidb::FOREIGN_MESSAGE, words))
+}
+
+/// Why a message cannot be read.
+type Unreadable = &'static str;
+
+/// The image before an update, of which the message may hold only the columns that changed.
+fn completed(changed: Image, after: &Image) -> Image {
+    let mut before = after.clone();
+    before.extend(changed);
+    before
+}

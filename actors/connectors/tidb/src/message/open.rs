@@ -1,0 +1,170 @@
+//! TiCDC's open protocol: a batch of events, with their keys in the message's key and their values in its value.
+
+use std::collections::BTreeMap;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use jiff::tz::TimeZone;
+use oms_core::TableName;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::{Body, Event, Image, RowEvent, Unreadable, completed, go_string, time_zone};
+
+/// What every key begins with.
+pub(super) const VERSION: [u8; 8] = 1u64.to_be_bytes();
+
+const BINARY: u64 = 1;
+/// The flags of the chosen key, the primary key and unique keys.
+const KEYS: u64 = 2 | 8 | 16;
+
+const NOT_JSON: Unreadable = "the value of an event of the open protocol is not its JSON; a changefeed with \
+                              large-message-handle-compression cannot be read";
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Key {
+    pub(super) ts: u64,
+    #[serde(rename = "t")]
+    pub(super) kind: u8,
+    #[serde(default, rename = "scm")]
+    database: String,
+    #[serde(default, rename = "tbl")]
+    pub(super) table: String,
+    #[serde(default, rename = "ohk")]
+    only_handle_key: bool,
+    #[serde(default, rename = "ccl")]
+    claim_check_location: String,
+}
+
+type Columns<'m> = BTreeMap<String, Column<'m>>;
+
+#[derive(Deserialize)]
+struct RowValue<'m> {
+    #[serde(borrow, rename = "u")]
+    new: Option<Columns<'m>>,
+    #[serde(borrow, rename = "p")]
+    old: Option<Columns<'m>>,
+    #[serde(borrow, rename = "d")]
+    deleted: Option<Columns<'m>>,
+}
+
+#[derive(Deserialize)]
+struct Column<'m> {
+    #[serde(rename = "t")]
+    code: u8,
+    #[serde(rename = "f")]
+    flags: Option<u64>,
+    /// Raw, so that no number is rounded on the way.
+    #[serde(borrow, rename = "v")]
+    value: &'m RawValue,
+}
+
+#[derive(Deserialize)]
+struct DdlValue {
+    #[serde(rename = "q")]
+    statement: String,
+}
+
+/// The events of a batch.
+pub(super) fn events(key: &[u8], value: &[u8], zone: &TimeZone) -> Result<Vec<Event>, Unreadable> {
+    let event = |(key, value): (Key, &[u8])| {
+        let table = TableName::new(key.database, key.table);
+        let body = match key.kind {
+            1 => {
+                let key_only = key.only_handle_key || !key.claim_check_location.is_empty();
+                Body::Row(row(table, value, key_only, zone)?)
+            }
+            2 => {
+                let DdlValue { statement } = serde_json::from_slice(value).map_err(|_| NOT_JSON)?;
+                Body::Ddl { table, statement }
+            }
+            3 => Body::Resolved,
+            _ => return Err("an event of the open protocol is of an unknown type"),
+        };
+        Ok(Event { tso: key.ts, body })
+    };
+    batch(key, value)?.into_iter().map(event).collect()
+}
+
+/// The keys of a batch, each with its value.
+pub(super) fn batch<'m>(key: &[u8], mut value: &'m [u8]) -> Result<Vec<(Key, &'m [u8])>, Unreadable> {
+    const BROKEN: Unreadable = "the keys and values of a batch of the open protocol do not match";
+    let mut keys = key.strip_prefix(&VERSION).ok_or(BROKEN)?;
+    let mut all = Vec::new();
+    while !keys.is_empty() {
+        let key = serde_json::from_slice(frame(&mut keys).ok_or(BROKEN)?);
+        let key = key.map_err(|_| "the key of an event of the open protocol is not its JSON")?;
+        all.push((key, frame(&mut value).ok_or(BROKEN)?));
+    }
+    value.is_empty().then_some(all).ok_or(BROKEN)
+}
+
+fn frame<'m>(rest: &mut &'m [u8]) -> Option<&'m [u8]> {
+    let (length, behind) = rest.split_first_chunk()?;
+    let (frame, behind) = behind.split_at_checked(u64::from_be_bytes(*length).try_into().ok()?)?;
+    *rest = behind;
+    Some(frame)
+}
+
+pub(super) fn row(
+    table: TableName,
+    value: &[u8],
+    key_only: bool,
+    zone: &TimeZone,
+) -> Result<RowEvent, Unreadable> {
+    let RowValue { new, old, deleted } = serde_json::from_slice(value).map_err(|_| NOT_JSON)?;
+    let mut is_incomplete = key_only;
+    let mut read = |columns: &Columns<'_>| image(columns, zone, &mut is_incomplete);
+    let (before, after, may_move) = match (new, old, deleted) {
+        (None, None, Some(deleted)) => (Some(read(&deleted)?), None, false),
+        (Some(new), None, None) => (None, Some(read(&new)?), false),
+        (Some(new), Some(old), None) => {
+            let after = read(&new)?;
+            let before = completed(read(&old)?, &after);
+            let mut keys = new.iter().filter(|(_, c)| c.flags.is_some_and(|f| f & KEYS != 0));
+            let may_move = keys.any(|(name, _)| before.get(name) != after.get(name));
+            (Some(before), Some(after), may_move)
+        }
+        _ => return Err("a row of the open protocol is neither written nor deleted"),
+    };
+    Ok(RowEvent {
+        table,
+        before,
+        after,
+        may_move,
+        is_incomplete,
+    })
+}
+
+fn image(columns: &Columns<'_>, zone: &TimeZone, is_incomplete: &mut bool) -> Result<Image, Unreadable> {
+    const WRONG: Unreadable = "a value of the open protocol is not of its column's type";
+    let mut image = Image::new();
+    for (name, column) in columns {
+        let flags = column
+            .flags
+            .ok_or("a row has no column flags, as from TiCDC before 4.0.5: upgrade TiCDC")?;
+        let raw = column.value.get();
+        let text = || serde_json::from_str::<String>(raw).map_err(|_| WRONG);
+        let value = match column.code {
+            _ if raw == "null" => None,
+            // Integers, FLOAT, DOUBLE, YEAR, BIT, ENUM and SET.
+            1..=5 | 8 | 9 | 13 | 16 | 247 | 248 => {
+                let is_number = raw.starts_with(|c: char| c == '-' || c.is_ascii_digit());
+                Some(is_number.then(|| raw.as_bytes().to_vec()).ok_or(WRONG)?)
+            }
+            7 => match time_zone::to_utc(&text()?, zone)? {
+                Some(utc) => Some(utc.into_bytes()),
+                None => {
+                    *is_incomplete = true;
+                    continue;
+                }
+            },
+            15 | 253 | 254 if flags & BINARY != 0 => Some(go_string::unescape(&text()?).ok_or(WRONG)?),
+            // Dates, times, characters, VECTOR, JSON and DECIMAL.
+            10..=12 | 14 | 15 | 253 | 254 | 225 | 245 | 246 => Some(text()?.into_bytes()),
+            249..=252 => Some(STANDARD.decode(text()?).map_err(|_| WRONG)?),
+            _ => return Err("a column of the open protocol is of an unknown type"),
+        };
+        image.insert(name.clone(), value);
+    }
+    Ok(image)
+}

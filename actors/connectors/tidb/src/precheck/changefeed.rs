@@ -1,0 +1,122 @@
+//! Whether the changefeed runs, in a protocol that can be read.
+
+use std::time::{Duration, Instant};
+
+use oms_core::{Failure, PrecheckItem, PrecheckPlan, codes};
+use oms_kafka::TopicMessage;
+
+use super::{SIDE, warning};
+use crate::{
+    changefeed::{self, Changefeed, blocking},
+    message::{self, Body, Protocol},
+    tso,
+};
+
+const KEY: &str = "DB_CHANGEFEED";
+/// Messages at the end of each partition that are read.
+const TAIL: i64 = 16;
+/// How long marks are waited for. TiCDC sends one every second.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Seconds by which the marks may be behind.
+const MOST_LAG: i64 = 60;
+
+/// What the end of the topic shows.
+struct Seen {
+    /// The highest mark of each partition.
+    marks: Vec<Option<u64>>,
+    protocol: Option<Protocol>,
+}
+
+pub(super) async fn item(changefeed: Option<&Changefeed>, plan: &PrecheckPlan, now: u64) -> PrecheckItem {
+    let failed = |e: Failure| PrecheckItem::failed(KEY, SIDE, &e, e.code().action());
+    let Some(changefeed) = changefeed else {
+        return failed(changefeed::missing());
+    };
+    let Seen { marks, protocol } = match look(changefeed).await {
+        Ok(seen) => seen,
+        Err(e) if e.code() == codes::tidb::FOREIGN_MESSAGE => {
+            let action = "Create the changefeed on a topic of its own, with protocol=open-protocol, or with protocol=canal-json \
+                          and enable-tidb-extension=true.";
+            return PrecheckItem::failed(KEY, SIDE, &e, action);
+        }
+        Err(e) => return failed(e),
+    };
+    let topic = changefeed.topic.name();
+    let silent = |words| failed(Failure::new(codes::tidb::CHANGEFEED_SILENT, words)).skippable();
+    if let Some(partition) = marks.iter().position(Option::is_none) {
+        return silent(format!(
+            "partition {partition} of topic `{topic}` has no resolved mark"
+        ));
+    }
+    let lowest = marks.iter().flatten().min().copied().unwrap_or_default();
+    let lag = (tso::micros(now) - tso::micros(lowest)) / 1_000_000;
+    if lag > MOST_LAG {
+        return silent(format!(
+            "the resolved marks of topic `{topic}` are {lag} s behind"
+        ));
+    }
+    let name = match protocol {
+        Some(Protocol::Open) => "the open protocol",
+        _ => "canal-json",
+    };
+    let message = format!(
+        "all {} partitions of topic `{topic}` have recent marks in {name}; the changefeed's filter cannot be seen, and must \
+         include every selected table",
+        marks.len()
+    );
+    match protocol == Some(Protocol::Open) && !plan.needs_old_rows.is_empty() {
+        true => warning(
+            KEY,
+            format!(
+                "{message}; row filters and messages need old values, which the open protocol may leave out"
+            ),
+            "Make sure that enable-old-value and output-old-value are on: without them an update is taken for an insert.",
+        ),
+        false => PrecheckItem::passed(KEY, SIDE, message),
+    }
+}
+
+async fn look(changefeed: &Changefeed) -> Result<Seen, Failure> {
+    let watermarks = changefeed.watermarks().await?;
+    let (topic, zone) = (changefeed.topic.clone(), changefeed.zone.clone());
+    blocking(move || {
+        let mut next: Vec<i64> = watermarks
+            .iter()
+            .map(|(low, high)| *low.max(&(high - TAIL)))
+            .collect();
+        let mut seen = Seen {
+            marks: vec![None; next.len()],
+            protocol: None,
+        };
+        let reader = topic.reader()?;
+        reader.start(&next)?;
+        let end = Instant::now() + PATIENCE;
+        while Instant::now() < end {
+            let is_read = next.iter().zip(&watermarks).all(|(next, (_, high))| next >= high);
+            if is_read && seen.marks.iter().all(Option::is_some) {
+                break;
+            }
+            let take = |m: TopicMessage<'_>| {
+                let place = || {
+                    format!(
+                        "topic `{}`, partition {}, offset {}",
+                        topic.name(),
+                        m.partition,
+                        m.offset
+                    )
+                };
+                let events = message::events(m.key, m.value, &zone).map_err(|e| e.context(place()))?;
+                let marks = events.iter().filter(|e| e.body == Body::Resolved).map(|e| e.tso);
+                if let (Some(mark), Some(next)) = (seen.marks.get_mut(m.partition), next.get_mut(m.partition))
+                {
+                    (*mark, *next) = (marks.max().max(*mark), m.offset + 1);
+                }
+                seen.protocol = Some(Protocol::of(m.key));
+                Ok::<_, Failure>(())
+            };
+            reader.poll(Duration::from_millis(100), take)?.transpose()?;
+        }
+        Ok(seen)
+    })
+    .await
+}

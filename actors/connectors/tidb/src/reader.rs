@@ -1,0 +1,143 @@
+//! Reading rows at a TSO.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use oms_core::{
+    ChunkRange, Failure, KeyOrder, Position, Row, RowBatch, RowCondition, SnapshotReader, TableName,
+    TableRead, TableSchema, TsoPosition,
+};
+use oms_mysql::snapshot::MysqlSnapshotReader;
+use tokio::sync::Semaphore;
+
+use crate::tso;
+
+/// Which reads see the TSO that the readers of a source share. The others see the present.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pinned {
+    Nothing,
+    /// For verification, which reads a row that differs again as it is now.
+    Chunks,
+    All,
+}
+
+/// The reader of the MySQL family under `tidb_snapshot`.
+///
+/// It gives no estimates, so the ends of chunks are found by reading keys, however AUTO_RANDOM has scattered them.
+#[derive(Debug)]
+pub(crate) struct TidbReader {
+    inner: MysqlSnapshotReader,
+    pinned: Pinned,
+    shared: u64,
+    /// The TSO of the consistent snapshot that was begun.
+    consistent: Option<u64>,
+    /// The TSO of the last read.
+    seen: Option<u64>,
+}
+
+impl TidbReader {
+    pub(crate) fn new(inner: MysqlSnapshotReader, pinned: Pinned, shared: u64) -> Self {
+        Self {
+            inner,
+            pinned,
+            shared,
+            consistent: None,
+            seen: None,
+        }
+    }
+
+    fn at(&mut self, is_pinned: bool) -> &mut MysqlSnapshotReader {
+        self.seen = self.consistent.or(is_pinned.then_some(self.shared));
+        self.inner.read_as_of(self.seen);
+        &mut self.inner
+    }
+
+    fn for_chunks(&mut self) -> &mut MysqlSnapshotReader {
+        self.at(self.pinned != Pinned::Nothing)
+    }
+
+    fn for_rows(&mut self) -> &mut MysqlSnapshotReader {
+        self.at(self.pinned == Pinned::All)
+    }
+
+    fn explained<T>(&self, result: Result<T, Failure>) -> Result<T, Failure> {
+        result.map_err(|failed| match self.seen {
+            Some(tso) => tso::explained(failed, tso),
+            None => failed,
+        })
+    }
+}
+
+#[async_trait]
+impl SnapshotReader for TidbReader {
+    async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
+        let found = self.for_chunks().key_span(table).await;
+        self.explained(found)
+    }
+
+    async fn chunk_end(
+        &mut self,
+        table: &TableSchema,
+        after: Option<&Row>,
+        rows: u64,
+    ) -> Result<Option<Row>, Failure> {
+        let found = self.for_chunks().chunk_end(table, after, rows).await;
+        self.explained(found)
+    }
+
+    async fn read_chunk(
+        &mut self,
+        table: Arc<TableSchema>,
+        range: &ChunkRange,
+        order: KeyOrder,
+    ) -> Result<(), Failure> {
+        let begun = self.for_chunks().read_chunk(table, range, order).await;
+        self.explained(begun)
+    }
+
+    fn restrict(&mut self, table: &TableName, condition: Option<&RowCondition>) {
+        self.inner.restrict(table, condition);
+    }
+
+    async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
+        let begun = self.for_rows().read_keys(table, keys).await;
+        self.explained(begun)
+    }
+
+    fn share_room(&mut self, room: Arc<Semaphore>, permits: u32) {
+        self.inner.share_room(room, permits);
+    }
+
+    async fn begin_consistent(&mut self, _: &[TableName]) -> Result<Position, Failure> {
+        self.end_consistent().await?;
+        let tso = match self.pinned {
+            Pinned::All => self.shared,
+            _ => tso::current(self.for_rows().idle().await?.0).await?,
+        };
+        self.consistent = Some(tso);
+        Ok(Position::from(TsoPosition {
+            tso,
+            ..TsoPosition::default()
+        }))
+    }
+
+    async fn end_consistent(&mut self) -> Result<(), Failure> {
+        self.consistent = None;
+        self.inner.end_consistent().await
+    }
+
+    async fn read_all(&mut self, table: Arc<TableSchema>) -> Result<TableRead, Failure> {
+        let begun = self.for_rows().read_all(table).await;
+        self.explained(begun)
+    }
+
+    async fn next_batch(&mut self, max_bytes: usize) -> Result<Option<RowBatch>, Failure> {
+        let batch = self.inner.next_batch(max_bytes).await;
+        self.explained(batch)
+    }
+
+    async fn count(&mut self, table: &TableSchema) -> Result<u64, Failure> {
+        let counted = self.for_rows().count(table).await;
+        self.explained(counted)
+    }
+}

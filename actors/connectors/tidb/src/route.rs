@@ -1,0 +1,64 @@
+//! The route from TiDB to the MySQL family.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use oms_connector::{Route, SchemaCheck, SchemaPlan, ServerObjects};
+use oms_core::{Failure, PrecheckItem, PrecheckPlan};
+use oms_mysql::connection::Endpoint;
+use oms_mysql_control::{FamilyDestination, api_object};
+use oms_plan::SwitchoverScope;
+use oms_proto::{
+    meta::{ProjectRecord, SelectedObject},
+    v1::{ProjectSpec, SchemaObject},
+};
+
+use crate::{changefeed::Changefeed, precheck, schema::Definitions, switchover::TidbObjects};
+
+/// The family's route, with TiDB's own prechecks, clauses and counters.
+pub(crate) struct FromTidb {
+    pub(crate) family: Arc<dyn Route>,
+    pub(crate) source: Endpoint,
+    pub(crate) changefeed: Option<Changefeed>,
+    pub(crate) destination: FamilyDestination,
+}
+
+#[async_trait]
+impl Route for FromTidb {
+    async fn precheck(&self, plan: &PrecheckPlan, reverse: bool) -> Vec<PrecheckItem> {
+        let items = self.family.precheck(plan, reverse).await;
+        precheck::amend(items, &self.source, self.changefeed.as_ref(), plan).await
+    }
+
+    async fn plan_schema(
+        &self,
+        spec: &ProjectSpec,
+        selection: &[SelectedObject],
+    ) -> Result<SchemaPlan, Failure> {
+        let definitions = Definitions(self.source.clone());
+        let (plan, existing_tables) = self.destination.plan(&definitions, spec, selection).await?;
+        Ok(SchemaPlan {
+            objects: plan.objects.iter().map(api_object).collect(),
+            existing_tables,
+        })
+    }
+
+    async fn triggers(&self, _: &[SelectedObject]) -> Result<Vec<SchemaObject>, Failure> {
+        // TiDB has none.
+        Ok(Vec::new())
+    }
+
+    fn schema_check(&self, project: &ProjectRecord) -> Arc<dyn SchemaCheck> {
+        self.destination
+            .schema_check(Arc::new(Definitions(self.source.clone())), project)
+    }
+
+    fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects> {
+        Box::new(TidbObjects {
+            family: self.family.server_objects(scope.clone()),
+            source: self.source.clone(),
+            destination: self.destination.clone(),
+            scope,
+        })
+    }
+}

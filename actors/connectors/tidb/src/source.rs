@@ -1,0 +1,149 @@
+//! TiDB as a source of rows and changes.
+
+use std::{path::PathBuf, sync::Arc};
+
+use async_trait::async_trait;
+use mysql_async::Conn;
+use oms_connector::SourceOptions;
+use oms_core::{
+    Capture, CapturedTables, Failure, LogDecoder, LogRetention, Position, SnapshotReader, Source, TableMap,
+    TableName, TableSchema, TsoPosition, codes,
+};
+use oms_mysql::{
+    catalog::Catalog,
+    connection::{Endpoint, Flavor, ServerInfo, Side, connect},
+    snapshot::MysqlSnapshotReader,
+};
+use tokio::sync::OnceCell;
+
+use crate::{
+    capture::TopicCapture,
+    changefeed::{self, Changefeed},
+    decoder::EntryDecoder,
+    reader::{Pinned, TidbReader},
+    tso,
+};
+
+/// Reads rows from TiDB, and changes from its changefeed.
+#[derive(Debug)]
+pub(crate) struct TidbSource {
+    endpoint: Endpoint,
+    changefeed: Option<Changefeed>,
+    tables: CapturedTables,
+    spill_dir: PathBuf,
+    pinned: Pinned,
+    /// The TSO that all its readers share: the one asked for, or that of the first reader.
+    snapshot: OnceCell<u64>,
+}
+
+impl TidbSource {
+    /// Connects to nothing.
+    ///
+    /// # Errors
+    /// `OMS-SRC-0014` when `as_of` is no position of TiDB.
+    pub(crate) fn new(
+        endpoint: Endpoint,
+        changefeed: Option<Changefeed>,
+        options: SourceOptions,
+    ) -> Result<Self, Failure> {
+        let as_of = options.as_of.as_ref().map(tso::of).transpose()?;
+        Ok(Self {
+            endpoint,
+            changefeed,
+            spill_dir: options.spill_dir.unwrap_or_else(std::env::temp_dir),
+            pinned: match (as_of.is_some() || options.imports, options.standby) {
+                (true, _) => Pinned::All,
+                (false, true) => Pinned::Chunks,
+                (false, false) => Pinned::Nothing,
+            },
+            snapshot: OnceCell::new_with(as_of.map(|at| at.tso)),
+            tables: options.tables,
+        })
+    }
+
+    fn changefeed(&self) -> Result<&Changefeed, Failure> {
+        self.changefeed.as_ref().ok_or_else(changefeed::missing)
+    }
+
+    async fn now(&self) -> Result<u64, Failure> {
+        tso::current(&mut open(&self.endpoint).await?).await
+    }
+}
+
+/// A connection for reading.
+///
+/// # Errors
+/// Those of connecting; `OMS-SRC-0014` when the server is not TiDB.
+pub(crate) async fn open(endpoint: &Endpoint) -> Result<Conn, Failure> {
+    let mut conn = Box::pin(connect(endpoint, Side::Source)).await?;
+    let info = ServerInfo::probe(&mut conn, Side::Source).await?;
+    if info.flavor == Flavor::TiDb {
+        return Ok(conn);
+    }
+    let words = format!("{} ({}) answers, not TiDB", info.flavor.name(), info.version);
+    Err(Failure::new(codes::src::SERVER_CHANGED, words))
+}
+
+#[async_trait]
+impl Source for TidbSource {
+    async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
+        let mut conn = open(&self.endpoint).await?;
+        Catalog::new(&mut conn, Flavor::TiDb, Side::Source)
+            .load_tables(names)
+            .await
+    }
+
+    async fn current_position(&self) -> Result<Position, Failure> {
+        let mut position = TsoPosition::default();
+        // The offsets first: whatever commits after the TSO is written behind them.
+        if let Some(changefeed) = &self.changefeed {
+            let watermarks = changefeed.watermarks().await?;
+            position.offsets = watermarks.into_iter().map(|(_, end)| end).collect();
+            changefeed.topic.name().clone_into(&mut position.topic);
+        }
+        position.tso = self.now().await?;
+        Ok(position.into())
+    }
+
+    async fn start_position(&self) -> Result<Position, Failure> {
+        self.changefeed()?;
+        self.current_position().await
+    }
+
+    async fn check_position(&self, position: &Position) -> Result<(), Failure> {
+        self.changefeed()?
+            .offsets_behind(tso::of(position)?)
+            .await
+            .map(drop)
+    }
+
+    async fn log_retention(&self) -> Result<LogRetention, Failure> {
+        Ok(LogRetention {
+            age: self.changefeed()?.topic.retention().await?,
+            bytes: None,
+        })
+    }
+
+    async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
+        let capture = TopicCapture::start(
+            self.changefeed()?,
+            self.endpoint.clone(),
+            &self.tables,
+            self.spill_dir.clone(),
+            tso::of(from)?.clone(),
+        );
+        Ok(Box::new(capture.await?))
+    }
+
+    fn decoder(&self, tables: Arc<TableMap>, _: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
+        Ok(Box::new(EntryDecoder::new(&tables)))
+    }
+
+    async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
+        // Also proves that the server is TiDB: another one would show the present instead.
+        let now = self.now().await?;
+        let snapshot = *self.snapshot.get_or_init(|| async { now }).await;
+        let inner = MysqlSnapshotReader::open(self.endpoint.clone(), Side::Source, None).await?;
+        Ok(Box::new(TidbReader::new(inner, self.pinned, snapshot)))
+    }
+}

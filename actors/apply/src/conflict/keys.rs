@@ -1,6 +1,6 @@
 //! The locks of a transaction.
 
-use oms_core::{CascadeGraph, Row, RowOp, TableName, TablePair, Value};
+use oms_core::{ApplyMode, CascadeGraph, Row, RowOp, TableName, TablePair, Value};
 use smallvec::SmallVec;
 
 use super::{
@@ -50,6 +50,7 @@ pub struct KeyExtractor {
 struct TableLocks {
     name: TableName,
     specs: Vec<LockSpec>,
+    row_key: Option<Vec<usize>>,
     /// The lock of the tables that an action of a foreign key on this one may change, if there are such actions.
     group: Option<u64>,
 }
@@ -66,6 +67,7 @@ impl KeyExtractor {
             .map(|(pair, specs)| TableLocks {
                 name: pair.source.name.clone(),
                 specs,
+                row_key: pair.source.row_key_columns(),
                 group: None,
             })
             .collect();
@@ -100,7 +102,11 @@ impl KeyExtractor {
                 continue;
             }
             for spec in &table.specs {
-                table.locks_of(spec, op, &mut locks)?;
+                match table.locks_of(spec, op, &mut locks) {
+                    // The row's other unique values need no lock: in safe mode, whoever takes one replaces the row.
+                    Err(ApplyError::PartialImage { .. }) if table.is_safe_delete_by_key(op) => {}
+                    other => other?,
+                }
             }
         }
         Ok(TransactionKeys::new(locks))
@@ -108,6 +114,13 @@ impl KeyExtractor {
 }
 
 impl TableLocks {
+    fn is_safe_delete_by_key(&self, op: &RowOp) -> bool {
+        let (Some(key), Some(before), None) = (&self.row_key, &op.before, &op.after) else {
+            return false;
+        };
+        op.mode == ApplyMode::Safe && key.iter().all(|column| !before.get(*column).is_absent())
+    }
+
     fn locks_of(&self, spec: &LockSpec, op: &RowOp, locks: &mut Vec<KeyLock>) -> Result<(), ApplyError> {
         match (&op.before, &op.after) {
             (Some(before), Some(after)) => {

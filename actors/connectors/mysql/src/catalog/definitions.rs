@@ -33,7 +33,8 @@ impl Catalog<'_> {
             _ => Vec::new(),
         };
         let shown = bytes(self.show(&statement).await?);
-        if self.flavor == Flavor::OceanBase || !literals::find(&shown).iter().any(characters::is_doubtful) {
+        let is_exact = matches!(self.flavor, Flavor::OceanBase | Flavor::TiDb);
+        if is_exact || !literals::find(&shown).iter().any(characters::is_doubtful) {
             return Ok(String::from_utf8_lossy(&shown).into_owned());
         }
         // MySQL keeps the characters of expressions, and loses them only when it converts the result.

@@ -123,7 +123,7 @@ impl Catalog<'_> {
         table: &mut TableSchema,
     ) -> Result<Vec<String>, Failure> {
         let mut unreadable = Vec::new();
-        if self.flavor == Flavor::OceanBase {
+        if matches!(self.flavor, Flavor::OceanBase | Flavor::TiDb) {
             return Ok(unreadable);
         }
         for column in &mut table.columns {

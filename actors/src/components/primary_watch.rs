@@ -45,7 +45,7 @@ impl PrimaryWatch {
     }
 
     /// Looks again and again, until there is something to say.
-    pub(super) async fn trouble(&self) -> Failure {
+    pub(super) async fn until_replaced(&self) -> Failure {
         loop {
             tokio::time::sleep(Self::PAUSE).await;
             if let Err(failure) = self.look().await {

@@ -92,7 +92,7 @@ impl Following<'_> {
         }
     }
 
-    /// Rows that differ for good. Where a reverse project runs they may only be on their way back.
+    /// Rows that differ for good. Where a reverse project runs they may be changes that it has not applied yet.
     fn differing(&self) -> Vec<(&TableName, usize)> {
         match self.asked.ends.scope.is_read_back {
             true => Vec::new(),
@@ -140,7 +140,7 @@ impl Following<'_> {
         self.tracker.read_logs().await?;
         let untracked = self.tracker.untracked().into_iter();
         let redefined: Vec<TableName> = untracked
-            .filter(|t| *t.2 == Untracked::Ddl)
+            .filter(|t| matches!(t.2, Untracked::Ddl | Untracked::NotCompared(_)))
             .map(|t| t.0.clone())
             .collect();
         let open = |t: &&TableResult| t.verdict != TableVerdict::Consistent && !redefined.contains(&t.source);

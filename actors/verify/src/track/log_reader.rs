@@ -148,15 +148,22 @@ impl LogReader {
                 for event in events.drain(..) {
                     match event {
                         LogEvent::Row(change) => {
-                            let table = self.tables.get(change.table as usize);
-                            if let Some(table) = table {
-                                note_cascades(&self.cascades, table.place, &change, keys);
-                                let rule = rules.get(table.place).and_then(Option::as_ref);
-                                note_keys(self.side, table, rule, &change, keys, round);
-                            }
+                            let table = self.tables.get(change.table as usize).ok_or_else(|| {
+                                Failure::new(
+                                    codes::api::INTERNAL,
+                                    format!("a change of table number {}", change.table),
+                                )
+                            })?;
+                            note_cascades(&self.cascades, table.place, &change, keys);
+                            let rule = rules.get(table.place).and_then(Option::as_ref);
+                            note_keys(self.side, table, rule, &change, keys, round);
                         }
                         LogEvent::Ddl(statement) => ddl = ddl.or(Some(statement)),
-                        _ => {}
+                        // The keys of a transaction that is aborted are compared, too, which does no harm.
+                        LogEvent::Begin { .. }
+                        | LogEvent::Commit { .. }
+                        | LogEvent::Abort
+                        | LogEvent::Heartbeat { .. } => {}
                     }
                 }
                 if ddl.is_some() || progress == DecodeProgress::Done {

@@ -31,6 +31,8 @@ pub enum Untracked {
     ChangesLeftOut,
     /// A log cannot be read; why.
     Log(String),
+    /// Its changed rows cannot be compared; why.
+    NotCompared(String),
 }
 
 impl fmt::Display for Untracked {
@@ -43,7 +45,7 @@ impl fmt::Display for Untracked {
             Self::TooManyDifferences => "too many of its rows differ",
             Self::KeyNotLogged => "a log holds a change of it without its key",
             Self::ChangesLeftOut => "the project leaves out some kinds of its changes",
-            Self::Log(why) => why,
+            Self::Log(why) | Self::NotCompared(why) => why,
         })
     }
 }

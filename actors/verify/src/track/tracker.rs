@@ -399,8 +399,9 @@ impl ChangeTracker {
                 Ok(()) => {}
                 Err(error) if error.ends_run() => return Err(error.into()),
                 // Most likely DDL that is still to come in the log. The verification at rest will tell.
-                Err(_) => {
-                    self.keys.untrack(*place, &Untracked::Ddl);
+                Err(error) => {
+                    let why = format!("its changed rows cannot be compared: {error}");
+                    self.keys.untrack(*place, &Untracked::NotCompared(why));
                     readers = Readers::open(self.plan.sides.as_ref()).await?;
                 }
             }

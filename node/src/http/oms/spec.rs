@@ -122,8 +122,10 @@ pub(super) fn of(r: Fields<'_>, destination: &DataSource) -> Result<ProjectSpec,
         "destination": destination.id,
         "steps": { "schema": schema, "full": import, "incremental": incremental, "verification": verification },
     });
-    if schema && r.get("structTransferConfig").flag("deferIndexCreation")? {
-        spec["schema"] = json!({ "postpone_indexes": true });
+    let structure = r.get("structTransferConfig");
+    if schema && !structure.text("deferIndexCreation").is_empty() {
+        let postpones = structure.flag("deferIndexCreation")?;
+        spec["schema"] = json!({ "postpone_indexes": postpones, "indexes_with_tables": !postpones });
     }
     if import {
         let existing = (full.flag("allowDestTableNotEmpty")? && queue.is_none()).then_some("ignore");

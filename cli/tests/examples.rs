@@ -42,7 +42,7 @@ fn spec_files_are_complete() {
             );
         }
     }
-    assert_eq!(seen, 5);
+    assert_eq!(seen, 7);
 }
 
 /// A new option must appear in the commented file.
@@ -75,6 +75,14 @@ fn the_file_for_kafka_names_every_option_of_it() {
     }
     let kafka = spec("mariadb-to-kafka.yaml").kafka.unwrap();
     assert_eq!(kafka.topics[0].key_columns, ["country"]);
+}
+
+#[test]
+fn the_file_for_hbase_names_every_option_of_it() {
+    let text = std::fs::read_to_string(examples().join("hbase-to-obkv.yaml")).unwrap();
+    for option in fields::<oms_proto::v1::HbaseOptions>() {
+        assert!(text.contains(&format!("{option}:")), "{option} is missing");
+    }
 }
 
 #[test]

@@ -19,7 +19,7 @@ const LAYERS: &[&[&str]] = &[
     &["oms-plan", "oms-mysql", "oms-raft"],
     &["oms-connector"],
     &["oms-mysql-control", "oms-kafka", "oms-rocketmq", "oms-actors"],
-    &["oms-oceanbase", "oms-postgres"],
+    &["oms-oceanbase", "oms-postgres", "oms-tidb", "oms-hbase"],
     &["oms-node"],
     &["oms-cli"],
 ];

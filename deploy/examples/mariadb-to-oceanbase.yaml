@@ -144,6 +144,9 @@ verify:
 # (`source`, `destination`, `newest` by a column, or `stop`). `omsnode project conflicts NAME` lists what was given up.
 # conflicts: { winner: newest, column: changed_at, ties: source }
 
+# Where the source is HBase: hbase-to-obkv.yaml.
+# hbase: { max_versions: 3 }
+
 # Where the destination is a Kafka cluster, how changes become messages: mariadb-to-kafka.yaml.
 # kafka: { format: default }
 # Where it is a RocketMQ cluster: mariadb-to-rocketmq.yaml.

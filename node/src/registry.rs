@@ -8,6 +8,8 @@ pub const CONNECTORS: Registry = Registry(&[
     &oms_mysql_control::MARIADB,
     &oms_oceanbase::OceanBaseConnector,
     &oms_postgres::PostgresConnector,
+    &oms_tidb::TidbConnector,
+    &oms_hbase::HbaseConnector,
     &oms_kafka::KafkaConnector,
     &oms_rocketmq::RocketmqConnector,
 ]);

@@ -12,6 +12,12 @@ pub struct Capabilities {
     /// It has no log: its changes are the net differences between snapshots, table by table. They are applied in strict order,
     /// and the captured tables are fixed when the project is created.
     pub net_changes: bool,
+    /// It holds cells, which the section `hbase` of a spec describes, and sends its edits to a replication peer until they are
+    /// applied. A change is the present content of a range of keys: a range delete, then the rows. Changes are applied by one lane in
+    /// safe mode, and those that were lost with a node come again with other positions.
+    pub cells: bool,
+    /// Its log may give an update as an insert, and a deleted row by its key alone: changes are always applied in safe mode.
+    pub upserts: bool,
     /// Its log can be searched by time (`incremental.start_at`).
     pub seek_by_time: bool,
     /// One capture delivers the changes of all tables, so projects can share it (`share_log`) and objects can be added.
@@ -42,6 +48,8 @@ impl Capabilities {
         product: "the data source",
         messages: None,
         net_changes: false,
+        cells: false,
+        upserts: false,
         seek_by_time: false,
         shared_log: false,
         as_of_reads: false,

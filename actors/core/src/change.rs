@@ -90,7 +90,8 @@ pub struct RowChange {
     pub before: Option<Row>,
     /// The row after the change: of inserts and updates.
     pub after: Option<Row>,
-    /// The source ran the actions of foreign keys for this change and did not log what they did.
+    /// The source ran the actions of foreign keys for this change and did not log what they did. From a source with
+    /// [`crate::Capabilities::cells`]: it is a range delete, as [`crate::RowOp::cascades`] says.
     pub cascades: bool,
 }
 

@@ -31,6 +31,7 @@ mod mapping;
 mod members;
 mod message_sink;
 mod name;
+mod peer_position;
 mod position;
 mod precheck;
 mod pressure;
@@ -49,6 +50,7 @@ pub mod table_rules;
 mod temporal;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod tso_position;
 mod value;
 
 pub use backoff::Backoff;
@@ -71,6 +73,7 @@ pub use mapping::Mapping;
 pub use members::{enum_label, set_labels};
 pub use message_sink::{Message, MessageClaim, MessageProducer, MessageSink, PARTITION_NOTES, TopicPlan};
 pub use name::{ObjectKind, ObjectName, TableName};
+pub use peer_position::PeerPosition;
 pub use position::{BinlogPosition, GtidState, LsnPosition, Position, ScnPosition, ScnStatement};
 pub use precheck::{
     PRECHECK_KEYS, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, PrecheckSteps, Projection,
@@ -95,6 +98,7 @@ pub use source::{
 pub use table::{Column, ColumnType, Generated, Key, KeyPart, TableSchema};
 pub use table_pair::{ColumnPair, TablePair};
 pub use temporal::{CivilDate, CivilDateTime, Duration, format_fraction};
+pub use tso_position::TsoPosition;
 pub use value::{Value, ValueKind};
 
 pub use oms_types::{

@@ -4,7 +4,7 @@ use std::{cmp::Ordering, fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{MariaDbGtidPosition, MysqlGtidSet};
+use crate::{MariaDbGtidPosition, MysqlGtidSet, PeerPosition, TsoPosition};
 
 /// A coordinate in a source's log: everything before it was read, nothing after it.
 ///
@@ -21,6 +21,10 @@ pub enum Position {
     Scn(Box<ScnPosition>),
     /// In PostgreSQL's write-ahead log. Boxed, so that positions of other sources stay small.
     Lsn(Box<LsnPosition>),
+    /// In the changes of TiDB.
+    Tso(Box<TsoPosition>),
+    /// In what HBase has sent to a replication peer.
+    Peer(Box<PeerPosition>),
 }
 
 impl Position {
@@ -59,6 +63,8 @@ impl PartialOrd for Position {
             (Self::Binlog(a), Self::Binlog(b)) => a.partial_cmp(b),
             (Self::Scn(a), Self::Scn(b)) => a.partial_cmp(b),
             (Self::Lsn(a), Self::Lsn(b)) => a.partial_cmp(b),
+            (Self::Tso(a), Self::Tso(b)) => a.partial_cmp(b),
+            (Self::Peer(a), Self::Peer(b)) => a.partial_cmp(b),
             _ => None,
         }
     }
@@ -70,6 +76,8 @@ impl fmt::Display for Position {
             Self::Binlog(p) => p.fmt(f),
             Self::Scn(p) => p.fmt(f),
             Self::Lsn(p) => p.fmt(f),
+            Self::Tso(p) => p.fmt(f),
+            Self::Peer(p) => p.fmt(f),
         }
     }
 }

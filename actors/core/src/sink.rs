@@ -278,8 +278,8 @@ pub struct RowOp {
     pub after: Option<Row>,
     /// The transaction it is of, for destinations that tell it. `None` where nobody asked.
     pub origin: Option<Arc<Origin>>,
-    /// It is the action of a foreign key ([`crate::TableSchema::cascades`]) and no change of one row: every row whose columns equal
-    /// those that `before` carries is deleted, or gets the values that `after` carries and no others, and the keys that refer to
+    /// It is the action of a foreign key ([`crate::TableSchema::cascades`]) or a range delete, and no change of one row: every row
+    /// whose columns equal those that `before` carries is deleted, or gets the values that `after` carries and no others, and the keys that refer to
     /// these rows act in turn. It is no error if there is none. Never given with a [`ConflictRule`].
     pub cascades: bool,
 }

@@ -339,6 +339,13 @@ pub trait SnapshotReader: Send {
     /// further queries. Without it documents come as the server prints them.
     fn mark_json_types(&mut self) {}
 
+    /// Whether a row with this key (a row of the key's columns) would be past the time to live of a table that was read. Such rows
+    /// vanish without a change in the log, so a copy that still has one does not differ.
+    fn has_expired(&self, table: &TableSchema, key: &Row) -> bool {
+        let _ = (table, key);
+        false
+    }
+
     /// Begins one consistent snapshot over the tables and returns the position it is at: for each
     /// of these tables, a change is in the snapshot if and only if its transaction ends at or
     /// before that position. Taken without locking tables. All reads until

@@ -3,6 +3,8 @@
 use oms_core::{Capabilities, Failure, LoopPrevention, MessageSection, codes};
 use oms_proto::v1::{LostChanges, ProjectSpec};
 
+use crate::options::hbase;
+
 /// Gives the spec of a project to a queue its section about messages, so that the spec alone tells that it publishes.
 pub fn add_message_section(spec: &mut ProjectSpec, destination: &Capabilities) {
     match destination.messages {
@@ -27,6 +29,7 @@ pub fn check_ends(
         conflicts(spec, source),
         replica_lag(spec, destination),
         capture(spec, source),
+        hbase::against_ends(spec, source, destination),
     ];
     match problems.into_iter().flatten().next() {
         Some(problem) => Err(Failure::new(codes::api::INVALID_ARGUMENT, problem)),
@@ -125,6 +128,11 @@ fn bidirectional(spec: &ProjectSpec, source: &Capabilities, destination: &Capabi
 fn conflicts(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
     if spec.conflicts.is_none() {
         None
+    } else if source.upserts {
+        Some(format!(
+            "conflicts: changes of {} do not tell what a row was before; leave the section out",
+            source.product
+        ))
     } else if spec.replicates_ddl() && source.net_changes {
         Some(format!(
             "conflicts: not with `incremental.ddl: follow` from {}: a table that was rebuilt is emptied at the destination and copied again",

@@ -33,6 +33,8 @@ const IN_FLIGHT: usize = 32 << 20;
 const BATCH: usize = 4_096;
 /// How often it is looked who reads the log.
 const LOOK: Duration = Duration::from_secs(1);
+/// How often a source that waits for it is told what is applied.
+const CONFIRM: Duration = Duration::from_millis(100);
 /// How long a record that is previewed waits for others to share its commit.
 const PREVIEW: Duration = Duration::from_millis(20);
 
@@ -115,6 +117,7 @@ pub struct Store {
     recreates_log: Option<Live<bool>>,
     starts_at_present: bool,
     applied: Option<Live<Option<Position>>>,
+    awaits_apply: bool,
     keeps_slot: Option<Live<bool>>,
     primary: Option<PrimaryWatch>,
 }
@@ -130,6 +133,7 @@ impl Store {
             recreates_log: None,
             starts_at_present: false,
             applied: None,
+            awaits_apply: false,
             keeps_slot: None,
             primary: None,
         }
@@ -153,9 +157,10 @@ impl Store {
     }
 
     /// The same, which tells its capture what incremental synchronization has noted as applied ([`oms_core::Capture::confirm`]).
+    /// `awaited`: the source sends no more until it has heard.
     #[must_use]
-    pub fn confirming(mut self, applied: Live<Option<Position>>) -> Self {
-        self.applied = Some(applied);
+    pub fn confirming(mut self, applied: Live<Option<Position>>, awaited: bool) -> Self {
+        (self.applied, self.awaits_apply) = (Some(applied), awaited);
         self
     }
 
@@ -174,7 +179,7 @@ impl Store {
 
     async fn other_primary(&self) -> Failure {
         match &self.primary {
-            Some(watch) => watch.trouble().await,
+            Some(watch) => watch.until_replaced().await,
             None => std::future::pending().await,
         }
     }
@@ -219,7 +224,7 @@ impl Store {
         let (sender, mut receiver) = mpsc::channel::<Captured>(BATCH);
         let (acknowledge, mut acknowledged) = mpsc::channel::<Position>(1);
         let budget = Arc::new(Semaphore::new(IN_FLIGHT >> 10));
-        let mut confirm = interval(LOOK);
+        let mut confirm = interval(if self.awaits_apply { CONFIRM } else { LOOK });
         let reading = async move {
             loop {
                 tokio::select! {

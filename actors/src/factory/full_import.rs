@@ -50,6 +50,7 @@ impl Assignment<'_> {
             // Rows as of the start of capture, where the source has them: then no change is in both.
             as_of: position(Some(&store.store_start))?,
             standby: true,
+            imports: true,
             lock_tables: full::resolved(spec).lock_keyless_tables,
             ..self.source_options(&self.id.to_string())
         })?;

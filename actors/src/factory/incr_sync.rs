@@ -30,7 +30,8 @@ impl Assignment<'_> {
         })?;
         let (log, left_out) = transformed(log, project);
         // A net change stands for many transactions, and its number for another one after the next capture.
-        let names_transactions = !spec.publishes() && !source.capabilities().net_changes;
+        let names_transactions =
+            !spec.publishes() && !source.capabilities().net_changes && !source.capabilities().cells;
         let dialect = match names_transactions {
             true => Some(self.destination.as_destination()?.dialect()),
             false => None,
@@ -97,6 +98,7 @@ impl Assignment<'_> {
             config: incremental::config(spec, source),
             log_project: shared_log::read_by(project),
             publishes: spec.publishes(),
+            source_awaits_apply: source.cells,
             conflicts: spec.conflicts.as_ref().map(conflict_rule),
             caught_up: Duration::from_secs(incremental::resolved(spec, source).caught_up_seconds.into()),
             settle: match project.settle {
@@ -105,7 +107,9 @@ impl Assignment<'_> {
                 }),
                 false => None,
             },
-            always_safe: if spec.is_bidirectional() && source.net_changes && spec.conflicts.is_none() {
+            always_safe: if source.cells || source.upserts {
+                mappings(project).into_iter().map(|m| m.source).collect()
+            } else if spec.is_bidirectional() && source.net_changes && spec.conflicts.is_none() {
                 // A row that both directions wrote between two snapshots comes as it is, whether the other end has it or not.
                 mappings(project).into_iter().map(|m| m.source).collect()
             } else {

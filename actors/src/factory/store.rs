@@ -68,7 +68,7 @@ impl Assignment<'_> {
         let store = Store::new(source, log_registry, settings)
             .watching(primary)
             .starting_at_present(restarts)
-            .confirming(noted_as_applied(self.metadata(), id))
+            .confirming(noted_as_applied(self.metadata(), id), capabilities.cells)
             .keeping_slot(switches_over(self.metadata(), id));
         Ok(Arc::new(match capabilities.as_of_reads {
             true => store.recreating_log(reconciling::is_wanted(self.metadata(), id)),

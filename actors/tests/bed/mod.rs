@@ -379,6 +379,7 @@ impl Node {
             settle: None,
             log_project: None,
             publishes: false,
+            source_awaits_apply: false,
             conflicts: None,
         };
         let (source, sink) = (Arc::new(source.clone()), Arc::new(sink.clone()));

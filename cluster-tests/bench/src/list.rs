@@ -57,6 +57,7 @@ const BENCHES: &[Bench] = list! {
     bench keyless "keyless", "mariadb seekdb", 20000, 5, "Apply one UPDATE of all rows of a table without a key, beside a table of a tenth of the size";
     bench oceanbase_source "oceanbase-source", "seekdb seekdb12", 1000000, 5, "Find the changed rows of an OceanBase table in one round, beside reading the table";
     bench postgres "postgres", "mariadb postgres kafka debeziumpg", 2000000, 5, "From PostgreSQL: full import beside COPY into LOAD DATA, a backlog to Kafka beside Debezium, memory of a large transaction";
+    bench hbase "hbase", "mariadb hbase", 500000, 3, "From HBase: full import and a backlog, beside a plain scan by its own client; --rows: cells";
     bench memory "memory", "mariadb", 10000, 5, "Peak memory of a node with values of 64 MB, a transaction of 3 GB, 10,000 tables, 100 projects";
     bench idle "idle", "network", 30, 5, "Time to the first answer, and memory and processor time of nodes that have nothing to do; --rows: seconds of idling";
     bench failover "failover", "mariadb network", 0, 20, "Kill incr-sync's node and wait for the first row that its new owner applied";

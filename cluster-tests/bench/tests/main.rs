@@ -52,6 +52,7 @@ smoke! {
     keyless "keyless" 1_200;
     oceanbase_source "oceanbase-source" 4_000;
     memory "memory" 50;
+    hbase "hbase" 4_000;
     idle "idle" 6;
     failover "failover" 0;
 }

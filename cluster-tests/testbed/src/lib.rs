@@ -31,8 +31,8 @@ pub use load::{LOAD_TABLES, Load, LoadCounters, LoadOptions};
 pub use node::{Admission, Answer, CorpusRun, OmsNode, ProjectClient, Scenario, data_source_kind};
 pub use port::PortLease;
 pub use server::{
-    Authority, Debezium, HttpsServer, KafkaCluster, KafkaRelease, Listener, Postgres, PostgresClient,
-    RocketmqCluster, RocketmqRelease, Role, SchemaRegistry, Server, ServerKind, ServerOptions, TokenEndpoint,
-    servers_folder,
+    Authority, Debezium, HbaseClient, HbaseCluster, HbaseRelease, HttpsServer, KafkaCluster, KafkaRelease,
+    Listener, Postgres, PostgresClient, RocketmqCluster, RocketmqRelease, Role, SchemaRegistry, Server,
+    ServerKind, ServerOptions, TokenEndpoint, servers_folder,
 };
 pub use sysbench::{Sysbench, SysbenchLoad};

@@ -71,8 +71,8 @@ impl Drop for Guard {
 
 /// Sets up logging, and tracing if a collector is named. Call once, inside a tokio runtime.
 pub fn start(options: &Options) -> Result<Guard, TelemetryError> {
-    // Ractor would put the number of an actor before every line that a component logs.
-    let filter = EnvFilter::try_new(format!("ractor=error,{}", options.filter))
+    // Ractor would put the number of an actor before every line that a component logs; ZooKeeper's client tells of every session.
+    let filter = EnvFilter::try_new(format!("ractor=error,zookeeper_client=error,{}", options.filter))
         .map_err(|e| TelemetryError::Filter(options.filter.clone(), e.to_string()))?;
     let writer = match &options.file {
         None => BoxMakeWriter::new(|| OneLine(std::io::stderr())),

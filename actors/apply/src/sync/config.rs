@@ -87,6 +87,9 @@ pub struct SyncConfig {
     pub heartbeat: Option<Duration>,
     /// Tell the destination of which transaction each change is ([`oms_core::RowOp::origin`]).
     pub origins: bool,
+    /// Changes with [`oms_core::RowChange::cascades`] are range deletes. Only with one lane: they conflict with rows that they do
+    /// not name.
+    pub range_deletes: bool,
 }
 
 impl SyncConfig {
@@ -131,6 +134,7 @@ impl Default for SyncConfig {
             stop_grace: Duration::from_secs(10),
             heartbeat: None,
             origins: false,
+            range_deletes: false,
         }
     }
 }

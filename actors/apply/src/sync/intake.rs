@@ -253,7 +253,7 @@ impl<'a> Intake<'a> {
                 before: change.before.take(),
                 after: change.after.take(),
                 origin: None,
-                cascades: change.cascades && self.cascades.is_some(),
+                cascades: change.cascades && (self.cascades.is_some() || self.config.range_deletes),
             });
             self.events.pop_front();
         }
@@ -273,7 +273,7 @@ impl<'a> Intake<'a> {
             before: change.before,
             after: change.after,
             origin: open.origin.clone(),
-            cascades: change.cascades && self.cascades.is_some(),
+            cascades: change.cascades && (self.cascades.is_some() || self.config.range_deletes),
         };
         match &mut open.stage {
             Stage::Skip | Stage::Measure => running.gauge.remove(bytes),

@@ -1,13 +1,15 @@
 //! The items that there are.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 51] = [
+pub const PRECHECK_KEYS: [&str; 57] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
     "DB_ACCOUNT_INCR_READ_PRIVILEGE",
     "DB_ACCOUNT_PROGRAM_PRIVILEGE",
     "DB_ACCOUNT_WRITER_PRIVILEGE",
+    "DB_BINLOG_SERVICE",
+    "DB_CHANGEFEED",
     "DB_CHARSET",
     "DB_COLUMN_COUNT",
     "DB_DATA_TYPE",
@@ -15,6 +17,7 @@ pub const PRECHECK_KEYS: [&str; 51] = [
     "DB_ENGINE",
     "DB_FOREIGN_REFERENCE",
     "DB_FUNCTION_BASED",
+    "DB_GC_LIFE_TIME",
     "DB_GENERATED_KEY",
     "DB_INCR_LOG",
     "DB_INCR_START",
@@ -30,6 +33,7 @@ pub const PRECHECK_KEYS: [&str; 51] = [
     "DB_SCHEMA_CONVERSION",
     "DB_SERVICE_STATUS",
     "DB_SQL_MODE",
+    "DB_SYSTEM_VIEWS",
     "DB_TABLE_CYCLICALLY",
     "DB_TABLE_LOB_SIZE",
     "DB_TABLE_NAME_UNIQUE",
@@ -39,6 +43,8 @@ pub const PRECHECK_KEYS: [&str; 51] = [
     "DB_TRIGGER",
     "DB_UK_INDEX",
     "DB_VERSION",
+    "HBASE_FAMILY_OPTIONS",
+    "HBASE_REPLICATION_SCOPE",
     "LOOP_TEST",
     "MQ_COMPRESSION",
     "MQ_CONNECT",

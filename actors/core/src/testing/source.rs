@@ -504,6 +504,6 @@ fn unreadable(end: &Position) -> (Position, Position) {
             }
             .into(),
         ),
-        Position::Scn(_) => panic!("{end} is no position of a log"),
+        Position::Scn(_) | Position::Tso(_) | Position::Peer(_) => panic!("{end} is no position of a log"),
     }
 }

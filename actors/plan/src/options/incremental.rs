@@ -23,6 +23,8 @@ pub fn resolved(spec: &ProjectSpec, source: &Capabilities) -> IncrementalOptions
     let (lanes, concurrency) = match lanes {
         // One lane keeps the source's order in every topic, whatever messages are keyed by.
         _ if spec.publishes() => (1, Concurrency::Unspecified),
+        // A range delete conflicts with rows that it does not name.
+        _ if source.cells => (1, Concurrency::Custom),
         0 => (0, Concurrency::Auto),
         n => (n, Concurrency::Custom),
     };
@@ -57,6 +59,7 @@ pub fn config(spec: &ProjectSpec, source: &Capabilities) -> SyncConfig {
             CommitOrder::Strict => oms_apply::CommitOrder::Strict,
             CommitOrder::Relaxed | CommitOrder::Unspecified => oms_apply::CommitOrder::Relaxed,
         },
+        range_deletes: source.cells,
         ..SyncConfig::default()
     }
 }

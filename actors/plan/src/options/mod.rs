@@ -2,6 +2,7 @@
 
 pub mod conflicts;
 pub mod full;
+pub mod hbase;
 pub mod incremental;
 pub mod schema;
 pub mod verify;

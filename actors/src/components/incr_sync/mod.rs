@@ -17,7 +17,7 @@ use oms_apply::{
 };
 use oms_connector::{ColumnChanges, DdlPorts};
 use oms_core::{
-    ApplyCheckpoint, Claim, ClaimToken, ConflictRule, Counters, Failure, Mapping, Position, Sink,
+    AppliedSet, ApplyCheckpoint, Claim, ClaimToken, ConflictRule, Counters, Failure, Mapping, Position, Sink,
     SinkOptions, Source, SqlDialect, TableMap, TableName, TablePair, codes,
 };
 use oms_proto::v1::TableCounts;
@@ -41,6 +41,8 @@ use crate::{Behavior, Completion, Context, Facts};
 const TICK: Duration = Duration::from_millis(200);
 /// How often the metadata is told what is applied, for a Store that must begin anew.
 const NOTE_APPLIED: Duration = Duration::from_secs(5);
+/// The same, where the source waits for it.
+const NOTE_AWAITED: Duration = Duration::from_millis(250);
 
 /// What incremental synchronization works on.
 #[derive(Clone, Debug)]
@@ -68,6 +70,9 @@ pub struct IncrSyncSettings {
     pub conflicts: Option<ConflictRule>,
     /// Changes become messages: they tell their transactions, and more of them are committed together.
     pub publishes: bool,
+    /// The source sends no more until it hears that its changes are applied, and after the loss of a change log sends them again in
+    /// other transactions. They may be applied twice.
+    pub source_awaits_apply: bool,
 }
 
 /// How incremental synchronization comes to rest at a position that is exact: everything before it is at the
@@ -333,6 +338,7 @@ async fn note_applied(
     context: &Context,
     first: Position,
     progress: watch::Receiver<ApplyProgress>,
+    pause: Duration,
 ) -> Result<(), Failure> {
     let mut noted = None;
     let mut durable = first;
@@ -347,7 +353,7 @@ async fn note_applied(
                 Err(failure) => return Err(failure),
             }
         }
-        tokio::time::sleep(NOTE_APPLIED).await;
+        tokio::time::sleep(pause).await;
         if let Some(now) = progress.borrow().durable.clone() {
             durable = now.position;
         }
@@ -387,6 +393,10 @@ impl IncrSync {
         context.progress.advance();
         let claim = self.sink.claim(Self::token(context), options).await?;
         let mut checkpoint = resume_or_initialize(&*claim, &self.settings.start).await?;
+        if self.settings.source_awaits_apply {
+            // These numbers may name other transactions by now.
+            checkpoint.above = AppliedSet::default();
+        }
         for number in &self.interventions.skipped {
             if !checkpoint.contains(*number) {
                 context.log.warn(format!("transaction {number} is skipped"));
@@ -500,7 +510,11 @@ impl IncrSync {
         };
         let progress = synchronizer.progress();
         let first = round.checkpoint.watermark.position.clone();
-        let note = note_applied(context, first, progress.clone());
+        let pause = match self.settings.source_awaits_apply {
+            true => NOTE_AWAITED,
+            false => NOTE_APPLIED,
+        };
+        let note = note_applied(context, first, progress.clone(), pause);
         let follow = self.follow(
             context,
             progress,

@@ -91,6 +91,14 @@ impl Recheck<'_> {
         let mut real = Vec::new();
         let last = options.recheck_rounds.max(1);
         for round in 1..=last {
+            let table = self.key.scan_view(Side::Source);
+            suspects.retain(|suspect| match &suspect.key {
+                DifferenceKey::Key {
+                    side: Side::Destination,
+                    key,
+                } => !readers.source.has_expired(table, key),
+                _ => true,
+            });
             if suspects.is_empty() || real.len() as u64 >= limit {
                 break;
             }

@@ -342,6 +342,7 @@ fn filled(spec: ProjectSpec, template: ProjectSpec) -> ProjectSpec {
         conflicts: spec.conflicts.or(template.conflicts),
         kafka: spec.kafka.or(template.kafka),
         rocketmq: spec.rocketmq.or(template.rocketmq),
+        hbase: spec.hbase.or(template.hbase),
         share_log: spec.share_log,
         reverse_of: spec.reverse_of,
         alert_level: if spec.alert_level == 0 {

@@ -59,19 +59,11 @@ impl Lan {
             Some(why) => format!("nodes run on the loopback device, proxies cut links: {why}"),
         };
         SAID.call_once(|| say(&said));
-        let subnet = match obstacle {
-            Some(_) => None,
-            None => Some(tokio::task::spawn_blocking(Subnet::take).await??),
-        };
-        let lan = Self {
-            subnet,
-            links: Arc::new(Links::default()),
-            proxied,
-            nodes: Mutex::default(),
-            databases: Mutex::default(),
-            doors: Mutex::default(),
-            proxies: Mutex::default(),
-        };
+        let mut lan = Self::on_loopback();
+        lan.proxied = proxied;
+        if obstacle.is_none() {
+            lan.subnet = Some(tokio::task::spawn_blocking(Subnet::take).await??);
+        }
         if let Some(subnet) = &lan.subnet {
             let (bridge, host) = (bridge(subnet), subnet.interface());
             // The bridge has a namespace of its own: rules of this machine for bridged packets do not reach it.
@@ -98,6 +90,19 @@ impl Lan {
             run("ip", &["link", "set", &host, "up"])?;
         }
         Ok(lan)
+    }
+
+    /// An empty network without namespaces, for servers that tell clients their address on the loopback device.
+    pub fn on_loopback() -> Self {
+        Self {
+            subnet: None,
+            links: Arc::new(Links::default()),
+            proxied: false,
+            nodes: Mutex::default(),
+            databases: Mutex::default(),
+            doors: Mutex::default(),
+            proxies: Mutex::default(),
+        }
     }
 
     /// Whether nodes have namespaces of their own.

@@ -83,7 +83,12 @@ pub struct NodeCluster {
 impl NodeCluster {
     /// A network without nodes. `folder` holds their data; `environment` is given to each.
     pub async fn create(folder: &Path, wan: bool, environment: &[(&str, &str)]) -> anyhow::Result<Self> {
-        Ok(Self {
+        Ok(Self::on(Lan::create(wan).await?, folder, environment))
+    }
+
+    /// The same on this network.
+    pub fn on(lan: Lan, folder: &Path, environment: &[(&str, &str)]) -> Self {
+        Self {
             nodes: BTreeMap::new(),
             numbered: 0,
             ids: BTreeMap::new(),
@@ -95,8 +100,8 @@ impl NodeCluster {
             folder: folder.to_owned(),
             disk: Disk::Common,
             disks: BTreeMap::new(),
-            lan: Lan::create(wan).await?,
-        })
+            lan,
+        }
     }
 
     /// Nodes that are added from now on have a small disk of their own for their data, where the machine allows that.

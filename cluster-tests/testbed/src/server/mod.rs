@@ -2,6 +2,8 @@
 
 mod authority;
 mod debezium;
+mod hbase;
+mod hbase_client;
 mod https;
 mod kafka;
 mod kafka_release;
@@ -33,6 +35,8 @@ use tempfile::TempDir;
 
 pub use authority::Authority;
 pub use debezium::Debezium;
+pub use hbase::{HbaseCluster, HbaseRelease};
+pub use hbase_client::HbaseClient;
 pub use https::HttpsServer;
 pub use kafka::{KafkaCluster, Listener};
 pub use kafka_release::KafkaRelease;

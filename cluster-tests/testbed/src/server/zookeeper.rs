@@ -1,4 +1,4 @@
-//! ZooKeeper, for releases of Kafka that need it.
+//! ZooKeeper, for HBase and the releases of Kafka that need it.
 
 use std::{path::Path, process::Command};
 

@@ -32,6 +32,14 @@ impl Projects {
         let record = find(&state, &request.project)?;
         let project = public(record)?;
         let id = project.id.clone();
+        let source = *self.0.data_source(&state, &record.source_id)?.capabilities();
+        if source.cells {
+            let words = format!(
+                "projects from {} have no switchover: stop the writers, wait until the project has caught up, verify, and release it",
+                source.product
+            );
+            return Err(Failure::new(codes::api::WRONG_STATE, words));
+        }
         if request.ask_before_stop && !request.set_read_only {
             let words = "`ask_before_stop` needs `set_read_only`: without it the switchover asks in any case";
             return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));

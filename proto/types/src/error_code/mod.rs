@@ -108,13 +108,16 @@ pub mod codes {
     pub mod config;
     pub mod dst;
     pub mod filter;
+    pub mod hbase;
     pub mod import;
     pub mod message;
+    pub mod ocp;
     pub mod precheck;
     pub mod schema;
     pub mod src;
     pub mod store;
     pub mod switchover;
+    pub mod tidb;
     pub mod verify;
 }
 
@@ -127,13 +130,16 @@ pub fn catalogue() -> impl Iterator<Item = ErrorCode> {
         codes::config::ALL,
         codes::dst::ALL,
         codes::filter::ALL,
+        codes::hbase::ALL,
         codes::import::ALL,
         codes::message::ALL,
+        codes::ocp::ALL,
         codes::precheck::ALL,
         codes::schema::ALL,
         codes::src::ALL,
         codes::store::ALL,
         codes::switchover::ALL,
+        codes::tidb::ALL,
         codes::verify::ALL,
     ]
     .into_iter()

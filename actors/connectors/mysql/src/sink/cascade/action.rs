@@ -2,7 +2,7 @@
 
 use oms_core::{CascadeAction, CascadeEdge, ColumnType, Failure, ParentChange, Row, RowOp};
 
-use super::CascadePlan;
+use super::{CascadePlan, plan::column_of};
 use crate::sink::{
     literal,
     plan::{ColumnPlan, Plans},
@@ -36,7 +36,7 @@ impl Action {
         let literals = |row: &Row, to_store: bool| -> Result<Vec<(usize, Literal)>, Failure> {
             let mut all = Vec::new();
             for (index, held) in row.iter().enumerate().filter(|(_, held)| !held.is_absent()) {
-                let column = plans.cascades.column(op.table, index)?;
+                let column = column_of(plans, op.table, index)?;
                 let mut text = Vec::new();
                 let written = match to_store {
                     true => value::write(&mut text, column, held).map(drop),
@@ -113,7 +113,7 @@ impl Action {
             Some(set) => {
                 let mut assigned: Vec<(&[u8], &[u8])> = Vec::new();
                 for (column, new) in set {
-                    assigned.push((&plans.cascades.column(self.table, *column)?.name, new));
+                    assigned.push((&column_of(plans, self.table, *column)?.name, new));
                 }
                 // The action of a key does not fire ON UPDATE CURRENT_TIMESTAMP; a column that is assigned does not either.
                 for time in plans.cascades.times(self.table) {
@@ -137,7 +137,7 @@ impl Action {
     pub(super) fn query(&self, plans: &Plans, read: &[usize]) -> Result<Vec<u8>, Failure> {
         let mut listed = Vec::new();
         for column in read {
-            let column = plans.cascades.column(self.table, *column)?;
+            let column = column_of(plans, self.table, *column)?;
             listed.push([column.name.as_slice(), Shown::of(column).suffix()].concat());
         }
         let found = condition(plans, self.table, &self.columns, &self.keys)?;
@@ -161,7 +161,7 @@ pub(super) fn condition(
     columns: &[usize],
     keys: &[Values],
 ) -> Result<Vec<u8>, Failure> {
-    let name = |column: &usize| Ok(plans.cascades.column(table, *column)?.name.as_slice());
+    let name = |column: &usize| Ok(column_of(plans, table, *column)?.name.as_slice());
     let names: Vec<&[u8]> = columns.iter().map(name).collect::<Result<_, Failure>>()?;
     let listed: Option<Vec<&[u8]>> = keys.iter().map(|key| key.first()?.as_deref()).collect();
     if let ([name], Some(listed)) = (names.as_slice(), listed) {
@@ -187,7 +187,7 @@ pub(super) fn values(
 ) -> Result<Values, Failure> {
     let mut all = Vec::with_capacity(read.len());
     for (at, column) in read.iter().enumerate() {
-        let shown = Shown::of(plans.cascades.column(table, *column)?);
+        let shown = Shown::of(column_of(plans, table, *column)?);
         all.push(match row.as_ref(at) {
             Some(mysql_async::Value::NULL) => None,
             Some(mysql_async::Value::Bytes(text)) => Some(shown.literal(text)?),

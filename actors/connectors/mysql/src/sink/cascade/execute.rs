@@ -37,6 +37,10 @@ pub(crate) async fn write(session: &mut Session, plans: &Plans, ops: &[RowOp]) -
                 .iter()
                 .take_while(|op| op.cascades || is_delete(op))
                 .count(),
+            // Without foreign keys they are range deletes, which commute.
+            false if plans.cascades.graph.edges().next().is_none() => {
+                from_action.iter().take_while(|op| op.cascades).count()
+            }
             false => 1,
         };
         let (run, later) = from_action.split_at(together);
@@ -163,7 +167,10 @@ impl Writer<'_> {
             values: Vec::new(),
         };
         let origin = Origin {
-            what: "the action of a foreign key",
+            what: match self.plans.cascades.graph.edges().next() {
+                Some(_) => "the action of a foreign key",
+                None => "range delete",
+            },
             table: self.plans.get(action.table)?.name.to_string(),
             first: 0,
             last: 0,

@@ -6,7 +6,11 @@ use oms_core::{CascadeGraph, ColumnType, Failure, TablePair, codes};
 
 use crate::{
     connection::ServerInfo,
-    sink::{literal, plan::ColumnPlan, session::impossible},
+    sink::{
+        literal,
+        plan::{ColumnPlan, Plans},
+        session::impossible,
+    },
 };
 
 /// The cascading keys of a claim's tables, with their columns at the destination.
@@ -44,13 +48,16 @@ impl CascadePlan {
         })
     }
 
-    pub(super) fn column(&self, table: u32, column: usize) -> Result<&ColumnPlan, Failure> {
-        self.columns.get(&(table, column)).ok_or_else(outside)
-    }
-
     pub(super) fn times(&self, table: u32) -> &[Vec<u8>] {
         self.times.get(&table).map_or(&[], Vec::as_slice)
     }
+}
+
+/// A column that an action names: that of a foreign key, or for a range delete one that is written.
+pub(super) fn column_of(plans: &Plans, table: u32, column: usize) -> Result<&ColumnPlan, Failure> {
+    let written = plans.get(table)?.columns.iter().find(|c| c.source == column);
+    let of_key = plans.cascades.columns.get(&(table, column));
+    of_key.or(written).ok_or_else(outside)
 }
 
 fn outside() -> Failure {

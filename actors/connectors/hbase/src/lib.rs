@@ -1,0 +1,19 @@
+//! HBase as a source: its native RPC protocol, a replication peer, and the tables that OBKV expects.
+//!
+//! `node/docs/design/hbase-source.md` says why the destination gets what HBase shows.
+
+mod capture;
+mod cluster;
+mod connector;
+mod database;
+mod family;
+mod peer;
+mod precheck;
+mod record;
+mod route;
+mod schema;
+mod snapshot;
+mod source;
+mod wire;
+
+pub use connector::HbaseConnector;

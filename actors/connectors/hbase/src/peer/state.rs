@@ -1,0 +1,104 @@
+//! What the receivers of a peer hand on to each other.
+
+use oms_core::{Failure, PeerPosition, codes};
+use zookeeper_client::Stat;
+
+use super::Peer;
+use crate::wire::messages::PeerState;
+
+/// The right to receive, until the next receiver takes it.
+pub(crate) struct Generation {
+    /// Greater than that of every receiver before.
+    pub(crate) number: u64,
+    /// The last barrier that has passed. No earlier receiver can pass another.
+    pub(crate) barrier: u64,
+    /// When the peer was added, in milliseconds since 1970.
+    pub(crate) added_at_ms: i64,
+    version: i32,
+}
+
+impl Peer {
+    pub(super) fn state_znode(&self) -> String {
+        format!("{}/state", self.home())
+    }
+
+    fn lost(&self, how: &str) -> Failure {
+        Failure::new(codes::hbase::PEER_LOST, format!("the peer {} {how}", self.id))
+    }
+
+    /// The last barrier that has passed; at first the moment when the peer was added.
+    async fn state(&self) -> Result<(u64, Stat), Failure> {
+        let zookeeper = self.cluster.zookeeper().await?;
+        zookeeper.sync(&self.home()).await?;
+        let (Some((value, stat)), Some(_)) = (
+            zookeeper.get(&self.state_znode()).await?,
+            zookeeper.get(&self.entry()).await?,
+        ) else {
+            return Err(self.lost("was removed"));
+        };
+        let barrier = match value.is_empty() {
+            true => Some(stat.czxid.unsigned_abs()),
+            false => std::str::from_utf8(&value)
+                .ok()
+                .and_then(|text| text.parse().ok()),
+        };
+        Ok((
+            barrier.ok_or_else(|| self.lost("has a state that omsnode did not write"))?,
+            stat,
+        ))
+    }
+
+    /// The position before all that the peer is sent.
+    pub(crate) async fn start(&self) -> Result<PeerPosition, Failure> {
+        Ok(PeerPosition {
+            cluster: self.cluster.id().await?,
+            barrier: self.state().await?.1.czxid.unsigned_abs(),
+            generation: 0,
+            record: 0,
+        })
+    }
+
+    /// Whether the peer has been there ever since the position.
+    pub(crate) async fn check(&self, position: &PeerPosition) -> Result<(), Failure> {
+        let cluster = self.cluster.id().await?;
+        if cluster != position.cluster {
+            let words = format!("the cluster's id is {cluster}, not {}", position.cluster);
+            return Err(Failure::new(codes::src::SERVER_CHANGED, words));
+        }
+        match self.start().await?.barrier <= position.barrier {
+            true => Ok(()),
+            false => Err(self.lost("was removed, and added again")),
+        }
+    }
+
+    pub(crate) async fn is_enabled(&self) -> Result<bool, Failure> {
+        let path = format!("{}/peer-state", self.entry());
+        let state: Option<PeerState> = self.cluster.zookeeper().await?.message(&path).await?;
+        Ok(state == Some(PeerState::default()))
+    }
+
+    /// Fences all earlier receivers.
+    pub(crate) async fn take_over(&self) -> Result<Generation, Failure> {
+        let (barrier, stat) = self.state().await?;
+        let mut generation = Generation {
+            number: 0,
+            barrier,
+            added_at_ms: stat.ctime,
+            version: stat.version,
+        };
+        generation.number = self.pass(&mut generation, barrier).await?;
+        Ok(generation)
+    }
+
+    /// Notes that a barrier has passed, and gives the number of that write.
+    pub(crate) async fn pass(&self, generation: &mut Generation, barrier: u64) -> Result<u64, Failure> {
+        let (zookeeper, value) = (self.cluster.zookeeper().await?, barrier.to_string());
+        let written = zookeeper
+            .set(&self.state_znode(), value.as_bytes(), Some(generation.version))
+            .await?;
+        let stat =
+            written.ok_or_else(|| Failure::new(codes::src::TRANSIENT, "another receiver has taken over"))?;
+        (generation.barrier, generation.version) = (barrier, stat.version);
+        Ok(stat.mzxid.unsigned_abs())
+    }
+}

@@ -1,0 +1,141 @@
+//! A cluster as the source of one project.
+
+use std::{fmt, sync::Arc};
+
+use async_trait::async_trait;
+use oms_connector::SourceOptions;
+use oms_core::{
+    Capture, CapturedTables, Failure, LogDecoder, PeerPosition, Position, SnapshotReader, Source, TableMap,
+    TableName, TableSchema, codes,
+};
+use oms_proto::v1::HbaseOptions;
+
+use crate::{
+    capture::PeerCapture,
+    cluster::{Cluster, Endpoint},
+    family::Family,
+    peer::{Peer, request_barrier},
+    record::Decoder,
+    snapshot::CellReader,
+};
+
+pub(crate) struct HbaseSource {
+    cluster: Arc<Cluster>,
+    options: SourceOptions,
+}
+
+/// The versions that reads ask for. HBase gives no more than the family keeps.
+pub(crate) fn max_versions(options: &HbaseOptions) -> u32 {
+    match options.max_versions {
+        0 => i32::MAX.unsigned_abs(),
+        chosen => chosen,
+    }
+}
+
+impl HbaseSource {
+    pub(crate) fn new(endpoint: &Endpoint, options: SourceOptions) -> Self {
+        Self {
+            cluster: Cluster::new(endpoint),
+            options,
+        }
+    }
+
+    fn peer(&self) -> Result<Peer, Failure> {
+        let project = self.options.project.as_ref();
+        let project = project
+            .ok_or_else(|| Failure::new(codes::api::INTERNAL, "only a project has a replication peer"))?;
+        Ok(Peer::new(self.cluster.clone(), project))
+    }
+
+    fn captured(&self) -> Result<&[TableName], Failure> {
+        match &self.options.tables {
+            CapturedTables::These(tables) => Ok(tables),
+            CapturedTables::Selected { .. } => Err(Failure::new(
+                codes::api::INVALID_ARGUMENT,
+                "HBase replicates no DDL",
+            )),
+        }
+    }
+}
+
+impl fmt::Debug for HbaseSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("HbaseSource")
+            .field(&self.cluster.endpoint)
+            .finish()
+    }
+}
+
+#[async_trait]
+impl Source for HbaseSource {
+    async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
+        Ok(self
+            .cluster
+            .families(names)
+            .await?
+            .iter()
+            .map(Family::schema)
+            .collect())
+    }
+
+    async fn prepare(&self) -> Result<(), Failure> {
+        self.peer()?.register(self.captured()?).await
+    }
+
+    async fn release(&self) -> Result<(), Failure> {
+        self.peer()?.remove().await
+    }
+
+    fn keeps(&self) -> Option<String> {
+        let peer = self.peer().ok()?;
+        Some(format!(
+            "HBase's replication peer {0}, which holds back its logs (`remove_peer '{0}'`), with the znode {1}",
+            peer.id,
+            peer.home()
+        ))
+    }
+
+    async fn current_position(&self) -> Result<Position, Failure> {
+        let (cluster, barrier) = (self.cluster.id().await?, request_barrier(&self.cluster).await?);
+        Ok(PeerPosition {
+            cluster,
+            barrier,
+            generation: 0,
+            record: 0,
+        }
+        .into())
+    }
+
+    async fn start_position(&self) -> Result<Position, Failure> {
+        Ok(self.peer()?.start().await?.into())
+    }
+
+    async fn check_position(&self, position: &Position) -> Result<(), Failure> {
+        match position {
+            Position::Peer(at) => self.peer()?.check(at).await,
+            other => Err(Failure::new(
+                codes::src::SERVER_CHANGED,
+                format!("{other} is no position of HBase"),
+            )),
+        }
+    }
+
+    async fn open_capture(&self, _: &Position) -> Result<Box<dyn Capture>, Failure> {
+        // HBase goes on with what was not answered, which is all that may not be applied.
+        let families = self.cluster.families(self.captured()?).await?;
+        Ok(Box::new(
+            Box::pin(PeerCapture::open(self.peer()?, families, &self.options.hbase)).await?,
+        ))
+    }
+
+    fn decoder(&self, tables: Arc<TableMap>, _: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
+        Ok(Box::new(Decoder::new(&tables)))
+    }
+
+    async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
+        Ok(Box::new(CellReader::new(
+            self.cluster.clone(),
+            max_versions(&self.options.hbase),
+        )))
+    }
+}

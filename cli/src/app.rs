@@ -7,7 +7,7 @@ use clap::{Args, CommandFactory as _, Parser, Subcommand, error::ErrorKind};
 use crate::{
     client::Context,
     commands::{
-        admin, alert, api_key, audit, cluster, component, config, datasource, explain, node, parameter,
+        admin, alert, api_key, audit, cluster, component, config, datasource, explain, node, ocp, parameter,
         project, ticket, token, user,
     },
     credentials::Credentials,
@@ -100,7 +100,12 @@ enum Command {
     #[command(visible_alias = "ds")]
     Datasource {
         #[command(subcommand)]
-        command: datasource::DatasourceCommand,
+        command: Box<datasource::DatasourceCommand>,
+    },
+    /// OceanBase Cloud Platform (OCP), from whose tenants data sources are created
+    Ocp {
+        #[command(subcommand)]
+        command: ocp::OcpCommand,
     },
     /// Migration projects
     Project {
@@ -282,7 +287,7 @@ fn execute(command: Command, context: &Context) -> Result<Exit, CliError> {
         Command::Grants(arguments) => crate::commands::grants::run(arguments, &context.out),
         Command::Leave(arguments) => client(Box::pin(node::leave(arguments, context))),
         Command::Config { command } => config::run(&command, &context.out),
-        Command::Datasource { command } => client(Box::pin(datasource::run(command, context))),
+        Command::Datasource { command } => client(Box::pin(datasource::run(*command, context))),
         Command::Project { command } => client(Box::pin(project::run(command, context))),
         Command::Component { command } => client(Box::pin(component::run(command, context))),
         Command::Cluster { command } => client(Box::pin(cluster::run(command, context))),
@@ -293,6 +298,7 @@ fn execute(command: Command, context: &Context) -> Result<Exit, CliError> {
         Command::User { command } => client(Box::pin(user::run(command, context))),
         Command::Department { command } => client(Box::pin(user::department(command, context))),
         Command::ApiKey { command } => client(Box::pin(api_key::run(command, context))),
+        Command::Ocp { command } => client(Box::pin(ocp::run(command, context))),
         Command::Alert { command } => client(Box::pin(alert::run(command, context))),
         Command::Ticket { command } => client(Box::pin(ticket::run(command, context))),
         Command::Parameter { command } => client(Box::pin(parameter::run(command, context))),

@@ -6,8 +6,8 @@ use oms_proto::v1::{
     access_service_client::AccessServiceClient, admin_service_client::AdminServiceClient,
     component_service_client::ComponentServiceClient, data_source_service_client::DataSourceServiceClient,
     monitoring_service_client::MonitoringServiceClient, node_service_client::NodeServiceClient,
-    operations_service_client::OperationsServiceClient, project_service_client::ProjectServiceClient,
-    token_service_client::TokenServiceClient,
+    ocp_service_client::OcpServiceClient, operations_service_client::OperationsServiceClient,
+    project_service_client::ProjectServiceClient, token_service_client::TokenServiceClient,
 };
 use tonic::{
     Status,
@@ -70,6 +70,8 @@ impl Context {
         monitoring: MonitoringServiceClient;
         /// A connection to the operations service.
         operations: OperationsServiceClient;
+        /// A connection to the OCP service.
+        ocps: OcpServiceClient;
     }
 
     /// The same, talking to another node.

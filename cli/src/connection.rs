@@ -37,7 +37,7 @@ pub(crate) struct ConnectionArgs {
     /// How kafka is told the password [default with a user: scram_sha_512]
     #[arg(long, value_parser = sasl_parser())]
     sasl: Option<SaslMechanism>,
-    /// Encryption of connections [default: prefer, for hbase, kafka and rocketmq disable]
+    /// Encryption of connections [default: prefer, for hbase disable, for kafka and rocketmq disable]
     #[arg(long, value_parser = tls_parser())]
     tls: Option<TlsMode>,
     /// File of PEM certificates that sign the server's [default: the usual roots]

@@ -22,6 +22,7 @@ mod named;
 mod object_list;
 mod output;
 mod password;
+mod source_settings;
 mod spec;
 mod statements;
 mod text_file;

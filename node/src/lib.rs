@@ -30,6 +30,7 @@ mod membership;
 mod metadata;
 mod monitoring;
 mod observer;
+mod ocp;
 mod peer;
 mod primaries;
 mod recovery;

@@ -4,7 +4,7 @@ use std::{any::Any, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{Capabilities, Failure};
-use oms_proto::v1::{Connection, DataSourceKind, ServerFacts, SourceWrites};
+use oms_proto::v1::{CaptureMethod, Connection, DataSourceKind, ServerFacts, SourceWrites};
 
 use crate::{
     Credentials, DataSource, DestinationDatabase, GrantRequest, LinkProbe, Queue, Route, SourceDatabase,
@@ -25,6 +25,16 @@ pub struct Descriptor {
 pub trait Connector: Send + Sync {
     /// What is known of the kind.
     fn descriptor(&self) -> &Descriptor;
+
+    /// What is known of a data source that captures in this way; `None`: the kind cannot.
+    fn descriptor_with(&self, capture: CaptureMethod) -> Option<&Descriptor> {
+        (capture == CaptureMethod::Unspecified).then(|| self.descriptor())
+    }
+
+    /// Whether the tenants that OCP lists are data sources of this kind.
+    fn is_listed_by_ocp(&self) -> bool {
+        false
+    }
 
     /// A data source of this kind. Connects to nothing. The host is not empty and the port is one.
     ///
@@ -48,6 +58,14 @@ pub trait Database: Any + Send + Sync {
     /// # Errors
     /// Those of connecting; `OMS-API-0001` when the server is of another kind.
     async fn probe(&self) -> Result<ServerFacts, Failure>;
+
+    /// The best way to capture that the server and the account allow; unspecified for a kind that has no choice. Changes nothing.
+    ///
+    /// # Errors
+    /// Those of connecting, and when the server lacks the way that the data source names.
+    async fn best_capture(&self) -> Result<CaptureMethod, Failure> {
+        Ok(CaptureMethod::Unspecified)
+    }
 
     /// A connection for measuring the network; `None`: this kind has no statement for it.
     async fn link_probe(&self) -> Result<Option<Box<dyn LinkProbe>>, Failure> {

@@ -3,7 +3,7 @@
 use std::{any::Any, sync::Arc};
 
 use oms_core::{Capabilities, Failure, Sink, Source, codes};
-use oms_proto::v1::{self, ServerFacts};
+use oms_proto::v1::{self, CaptureMethod, ServerFacts};
 
 use crate::{
     Credentials, Database, Descriptor, DestinationDatabase, LinkSpeed, Queue, Route, SinkSettings,
@@ -40,6 +40,11 @@ impl DataSource {
     /// Connects, and says what is there.
     pub async fn probe(&self) -> Result<ServerFacts, Failure> {
         self.database.probe().await
+    }
+
+    /// As [`Database::best_capture`].
+    pub async fn best_capture(&self) -> Result<CaptureMethod, Failure> {
+        self.database.best_capture().await
     }
 
     /// Measures the link to it if `upload`, else that from it; `None` for a kind of which that cannot be done.

@@ -1,7 +1,7 @@
 //! The connectors of a binary.
 
 use oms_core::{Failure, codes};
-use oms_proto::v1::{self, DataSourceKind, SaslMechanism};
+use oms_proto::v1::{self, Connection, DataSourceKind, SaslMechanism};
 
 use crate::{Connector, Credentials, DataSource, Descriptor, GrantRequest};
 
@@ -29,6 +29,31 @@ impl Registry {
         self.connector(kind).map(Connector::descriptor)
     }
 
+    /// What is known of a data source.
+    ///
+    /// # Errors
+    /// `OMS-API-0001` for a kind without a connector, and for a way to capture that the kind does not have.
+    pub fn descriptor_of(self, connection: &Connection) -> Result<&'static Descriptor, Failure> {
+        let connector = self.connector(connection.kind())?;
+        let capture = connection.capture.try_into().ok();
+        capture
+            .and_then(|capture| connector.descriptor_with(capture))
+            .ok_or_else(|| {
+                let kind = connection.kind().name();
+                invalid(format!(
+                    "capture: {kind} has no such way to capture; leave it out"
+                ))
+            })
+    }
+
+    /// The kind of the tenants that OCP lists; unspecified without its connector.
+    pub fn kind_listed_by_ocp(self) -> DataSourceKind {
+        let found = self.0.iter().find(|connector| connector.is_listed_by_ocp());
+        found
+            .map(|connector| connector.descriptor().kind)
+            .unwrap_or_default()
+    }
+
     /// The statements that give an account of this kind what it needs.
     ///
     /// # Errors
@@ -51,7 +76,7 @@ impl Registry {
             return Err(invalid(format!("{} is not a port: 1 to 65535", connection.port)));
         }
         let connector = self.connector(connection.kind())?;
-        let descriptor = *connector.descriptor();
+        let descriptor = *self.descriptor_of(&connection)?;
         if connection.sasl() != SaslMechanism::Unspecified && !descriptor.kind.conventions().sasl {
             return Err(invalid(format!(
                 "sasl: {} takes no SASL mechanism",

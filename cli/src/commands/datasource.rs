@@ -19,6 +19,7 @@ use crate::{
     kafka_login::KafkaLoginArgs,
     output::{Human, Table, duration_ms},
     password::PasswordArgs,
+    source_settings::SourceSettingArgs,
 };
 
 #[derive(Subcommand, Debug)]
@@ -93,6 +94,8 @@ pub(crate) enum DatasourceCommand {
         tls_ca: Option<String>,
         #[command(flatten)]
         kafka: KafkaLoginArgs,
+        #[command(flatten)]
+        settings: SourceSettingArgs,
         #[command(flatten)]
         password: PasswordArgs,
         #[arg(long)]
@@ -245,6 +248,7 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
             tls,
             tls_ca,
             kafka,
+            settings,
             password,
             remarks,
         } => {
@@ -272,7 +276,7 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
                 tls: tls.map(|mode| mode as i32),
                 sasl: sasl.map(|mechanism| mechanism as i32),
                 tls_ca_pem: tls_ca.map(PathBuf::from).map(certificates).transpose()?,
-                ..kafka.update(context).await?
+                ..settings.update(kafka.update(context).await?)
             };
             let unchanged = UpdateDataSourceRequest {
                 name: request.name.clone(),
@@ -358,6 +362,11 @@ fn properties(d: &DataSource) -> Table {
     table.property("Registry", &c.registry);
     table.property("Registry user", &c.registry_user);
     table.property("Broker version", &c.broker_version);
+    table.property("Capture", if c.capture == 0 { "" } else { c.capture().name() });
+    table.property("Changefeed's Kafka", &c.changefeed_kafka);
+    table.property("Changefeed's topic", &c.changefeed_topic);
+    table.property("TiCDC's time zone", &c.changefeed_time_zone);
+    table.property("ZooKeeper path", &c.zookeeper_path);
     table.property("Database", &c.database);
     table.property("Region", &d.region);
     table.property("Remarks", &d.remarks);

@@ -17,6 +17,7 @@ pub(crate) mod join;
 #[cfg(feature = "daemon")]
 pub(crate) mod migrate;
 pub(crate) mod node;
+pub(crate) mod ocp;
 pub(crate) mod parameter;
 pub(crate) mod project;
 #[cfg(feature = "daemon")]

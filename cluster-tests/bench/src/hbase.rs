@@ -120,7 +120,7 @@ pub async fn hbase(
     let result = |case: &&'static str| -> anyhow::Result<BenchResult> {
         let ours = figures.spread(case).context("no turn")?;
         Ok(
-            BenchResult::new(NAME, *case, "cells/s", Better::Higher, ours, options.rounds)
+            BenchResult::new(NAME, case, "cells/s", Better::Higher, ours, options.rounds)
                 .against(&figures, case, PEER, None),
         )
     };

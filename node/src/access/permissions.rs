@@ -85,6 +85,7 @@ const TABLE: &[(Who, Effect, &[&str])] = &[
             "ListTickets",
             "GetTicket",
             "ListParameters",
+            "ListOcps",
         ],
     ),
     // Of others only for who administers them.
@@ -97,7 +98,13 @@ const TABLE: &[(Who, Effect, &[&str])] = &[
     (
         Who::Writers,
         Effect::Reads,
-        &["ValidateProject", "PreviewProject", "ListCatalog"],
+        &[
+            "ValidateProject",
+            "PreviewProject",
+            "ListCatalog",
+            "ListOcpClusters",
+            "ListOcpTenants",
+        ],
     ),
     (
         Who::Writers,
@@ -131,6 +138,7 @@ const TABLE: &[(Who, Effect, &[&str])] = &[
             "RetryTicket",
             "SkipTicket",
             "CreateLabel",
+            "CreateOcpDataSource",
         ],
     ),
     (
@@ -155,6 +163,8 @@ const TABLE: &[(Who, Effect, &[&str])] = &[
             "DrainNode",
             "SetNodeQuota",
             "SetParameters",
+            "AssociateOcp",
+            "DissociateOcp",
         ],
     ),
     (Who::Root, Effect::Reads, &["ListTokens"]),

@@ -19,8 +19,12 @@ use oms_proto::{
 use oms_types::DataSourceId;
 use tonic::{Request, Response, Status};
 
-use super::{Backend, answer, catalog, grants, status};
-use crate::{CONNECTORS, access::Principal, wiring::stored_capabilities};
+use super::{Backend, answer, capture_method, catalog, grants, status};
+use crate::{
+    CONNECTORS,
+    access::Principal,
+    wiring::{changefeed_login, stored_capabilities},
+};
 
 /// The data-source service.
 pub(crate) struct DataSources(pub(crate) Backend);
@@ -38,13 +42,7 @@ impl DataSources {
         public: DataSource,
         credentials: &Credentials,
     ) -> Result<DataSourceRecord, Failure> {
-        let descriptor = CONNECTORS.descriptor(
-            public
-                .connection
-                .as_ref()
-                .map(Connection::kind)
-                .unwrap_or_default(),
-        )?;
+        let descriptor = CONNECTORS.descriptor_of(&public.connection.clone().unwrap_or_default())?;
         // Older nodes know the kinds of their time without being told, and must refuse the others.
         let recorded = state.feature_level().max(descriptor.feature_level) >= RECORDS_CAPABILITIES;
         let sealed = self.0.vault.seal_credentials(&public.id, credentials)?;
@@ -55,11 +53,35 @@ impl DataSources {
         })
     }
 
+    /// Connects, and says what is there.
+    async fn try_connection(
+        &self,
+        connection: &Connection,
+        mut credentials: Credentials,
+    ) -> Result<ServerFacts, Failure> {
+        if let Some(setting) = connection.misplaced_setting() {
+            let words = format!(
+                "{setting}: {} does not take it; leave it out",
+                connection.kind().name()
+            );
+            return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+        }
+        if !connection.changefeed_kafka.is_empty() {
+            // Only one that the caller sees: its login is used on the caller's behalf.
+            credentials.changefeed = changefeed_login(&*self.0.visible().await?, &self.0.vault, connection)?;
+        }
+        let record = DataSource {
+            connection: Some(connection.clone()),
+            ..Default::default()
+        };
+        CONNECTORS.open(record, credentials)?.probe().await
+    }
+
     /// Tests and stores a new data source.
     async fn create(
         &self,
         name: String,
-        connection: Connection,
+        mut connection: Connection,
         credentials: Credentials,
         remarks: String,
         region: String,
@@ -77,7 +99,8 @@ impl DataSources {
                 "remarks have at most 128 characters",
             ));
         }
-        let facts = try_connection(&connection, credentials.clone()).await?;
+        let facts = self.try_connection(&connection, credentials.clone()).await?;
+        capture_method::choose(&state, &mut connection, &credentials).await?;
         let id = new_id()?;
         let (owner, department) = Principal::current()?.ownership();
         let public = DataSource {
@@ -114,6 +137,14 @@ impl DataSources {
         replace(&mut connection.host, request.host);
         replace(&mut connection.failover_hosts, request.failover_hosts);
         replace(&mut connection.standby_host, request.standby_host);
+        replace(&mut connection.zookeeper_path, request.zookeeper_path);
+        if request.changefeed_kafka.as_ref().is_some_and(String::is_empty) {
+            connection.changefeed_topic.clear();
+            connection.changefeed_time_zone.clear();
+        }
+        replace(&mut connection.changefeed_kafka, request.changefeed_kafka);
+        replace(&mut connection.changefeed_topic, request.changefeed_topic);
+        replace(&mut connection.changefeed_time_zone, request.changefeed_time_zone);
         replace(&mut connection.user, request.user);
         replace(&mut connection.tls_ca_pem, request.tls_ca_pem);
         replace(&mut connection.tls_cert_pem, request.tls_cert_pem);
@@ -130,6 +161,9 @@ impl DataSources {
         }
         if let Some(sasl) = request.sasl {
             connection.sasl = sasl;
+        }
+        if let Some(capture) = request.capture {
+            connection.capture = capture;
         }
         let (has_key, has_login) = (
             !connection.tls_cert_pem.is_empty(),
@@ -149,6 +183,7 @@ impl DataSources {
                 old.credentials.registry_password,
                 has_login,
             ),
+            changefeed: None,
         };
         // Whoever listens at a new address, or is trusted by a new certificate, is sent the stored password.
         if keeps_secret
@@ -161,7 +196,10 @@ impl DataSources {
                  and the key and the registry's password if it has them",
             ));
         }
-        data_source.facts = Some(try_connection(&connection, credentials.clone()).await?);
+        data_source.facts = Some(self.try_connection(&connection, credentials.clone()).await?);
+        if request.capture.is_some() {
+            capture_method::choose(&state, &mut connection, &credentials).await?;
+        }
         data_source.connection = Some(connection);
         let id = data_source.id.clone();
         let record = self.record(&state, data_source, &credentials)?;
@@ -189,20 +227,12 @@ pub(crate) fn find(state: &MetaState, name: &str) -> Result<DataSource, Failure>
         })
 }
 
-/// Connects, and says what is there.
-async fn try_connection(connection: &Connection, credentials: Credentials) -> Result<ServerFacts, Failure> {
-    let record = DataSource {
-        connection: Some(connection.clone()),
-        ..Default::default()
-    };
-    CONNECTORS.open(record, credentials)?.probe().await
-}
-
 fn credentials(password: String, tls_key: String, registry_password: String) -> Credentials {
     Credentials {
         password: Secret::new(password),
         tls_key: Secret::new(tls_key),
         registry_password: Secret::new(registry_password),
+        changefeed: None,
     }
 }
 
@@ -244,7 +274,7 @@ impl DataSourceService for DataSources {
                     (stored.record.connection.unwrap_or_default(), stored.credentials)
                 }
             };
-            try_connection(&connection, credentials).await
+            self.try_connection(&connection, credentials).await
         };
         let facts = work.await.map_err(status)?;
         let elapsed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);

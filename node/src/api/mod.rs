@@ -4,6 +4,7 @@
 
 mod access;
 mod admin;
+mod capture_method;
 mod catalog;
 mod component;
 mod data_source;
@@ -11,6 +12,7 @@ mod forward;
 mod grants;
 mod monitoring;
 mod node;
+mod ocp;
 mod operations;
 mod project;
 mod token;
@@ -24,6 +26,7 @@ use data_source::DataSources;
 use forward::Peer;
 use monitoring::Monitoring;
 use node::Nodes;
+use ocp::Ocps;
 use oms_actors::{ComponentHost, LogRegistry, MetadataStore as _};
 use oms_connector::DataSource;
 use oms_core::Failure;
@@ -35,8 +38,8 @@ use oms_proto::{
         component_service_server::ComponentServiceServer,
         data_source_service_server::DataSourceServiceServer,
         monitoring_service_server::MonitoringServiceServer, node_service_server::NodeServiceServer,
-        operations_service_server::OperationsServiceServer, project_service_server::ProjectServiceServer,
-        token_service_server::TokenServiceServer,
+        ocp_service_server::OcpServiceServer, operations_service_server::OperationsServiceServer,
+        project_service_server::ProjectServiceServer, token_service_server::TokenServiceServer,
     },
 };
 use operations::Operations;
@@ -160,6 +163,7 @@ pub(crate) fn services(backend: &Backend) -> axum::Router {
         .add_service(AccessServiceServer::new(Access(backend.clone())))
         .add_service(MonitoringServiceServer::new(Monitoring(backend.clone())))
         .add_service(OperationsServiceServer::new(Operations(backend.clone())))
+        .add_service(OcpServiceServer::new(Ocps(backend.clone())))
         .into_axum_router()
         .route_layer(axum::middleware::from_fn_with_state(backend.clone(), guard))
 }

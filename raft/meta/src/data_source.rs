@@ -61,6 +61,7 @@ impl MetaState {
                 ),
             );
         }
+        self.check_capture(old, public)?;
         let version = old.version.saturating_add(1);
         let mut updated: DataSourceRecord = record.clone();
         if let Some(p) = updated.public.as_mut() {
@@ -91,6 +92,23 @@ impl MetaState {
             return refuse(
                 codes::api::IN_USE,
                 format!("used by project {}", users.join(", ")),
+            );
+        }
+        let public = self.data_sources.get(id).and_then(|r| r.public.as_ref());
+        let is_named = |name: &str| name == id || public.is_some_and(|p| p.name == name);
+        let all = self.data_sources.values().filter_map(|r| r.public.as_ref());
+        let readers: Vec<_> = all
+            .filter(|p| {
+                p.connection
+                    .as_ref()
+                    .is_some_and(|c| is_named(&c.changefeed_kafka))
+            })
+            .map(|p| format!("{:?}", p.name))
+            .collect();
+        if !readers.is_empty() {
+            return refuse(
+                codes::api::IN_USE,
+                format!("it holds the changefeed of data source {}", readers.join(", ")),
             );
         }
         self.data_sources.remove(id);

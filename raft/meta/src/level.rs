@@ -68,8 +68,10 @@ fn of_data_source(record: Option<&DataSourceRecord>) -> u32 {
         .and_then(|c| c.level_7_kafka_setting())
         .map_or(1, |_| 7);
     let replicas = connection.filter(|c| c.names_replicas()).map_or(1, |_| 7);
+    let capture = connection.filter(|c| c.capture != 0).map_or(1, |_| 7);
     capabilities_of(record)
         .feature_level
+        .max(capture)
         .max(recorded)
         .max(kafka)
         .max(replicas)

@@ -8,6 +8,7 @@
 //!   names what it expects, so a stale one is refused.
 
 mod capabilities;
+mod capture_method;
 mod changes;
 mod command;
 mod component;

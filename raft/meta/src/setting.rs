@@ -81,6 +81,9 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
     ("schema.omit_views", SettingEffect::BeforeStart),
     ("schema.charsets", SettingEffect::AtRest),
     ("schema.collations", SettingEffect::AtRest),
+    ("hbase.receiver_port", SettingEffect::AtRest),
+    ("hbase.drop_cell_tags", SettingEffect::AtRest),
+    ("hbase.create_table", SettingEffect::BeforeStart),
 ];
 
 impl SettingEffect {

@@ -1461,6 +1461,7 @@ fn users_alerts_and_audit_need_level_7_and_read_as_they_were_written() {
         last_alert_id: 4,
         last_ticket_id: 5,
         labels: vec!["night".into()],
+        ocps: Vec::new(),
     };
     let state = State {
         version: 1,

@@ -2,8 +2,10 @@
 
 use oms_meta::{MetaState, operation};
 use oms_proto::{
-    meta::{AlertRecord, NoteLogin, UserRecord, change_operations::Change},
-    v1::{AuditEntry, NodeState, ParameterValue, Role, SetParametersRequest, TicketKind, TicketState, User},
+    meta::{AlertRecord, NoteLogin, OcpRecord, PutOcp, UserRecord, change_operations::Change},
+    v1::{
+        AuditEntry, NodeState, Ocp, ParameterValue, Role, SetParametersRequest, TicketKind, TicketState, User,
+    },
 };
 
 use crate::made::Cluster;
@@ -110,4 +112,33 @@ fn only_wrong_passwords_in_a_row_lock() {
         );
         assert_eq!(c.state.users().next().unwrap().locked_until_ms, locked_until_ms);
     }
+}
+
+#[test]
+fn associations_with_ocp_are_bounded_and_outlast_a_snapshot() {
+    let mut c = Cluster::of("r", "a");
+    let put = |name: &str, replace: bool| {
+        let record = OcpRecord {
+            public: Some(Ocp {
+                name: name.to_owned(),
+                ..Ocp::default()
+            }),
+            sealed_password: vec![u8::from(replace)],
+        };
+        operation(Change::PutOcp(PutOcp {
+            record: Some(record),
+            replace,
+        }))
+    };
+    for number in 0..32 {
+        c.propose(put(&format!("ocp{number}"), false)).unwrap();
+    }
+    for refused in [put("one more", true), put("more", true), put("ocp0", false)] {
+        assert!(c.propose(refused).is_err());
+    }
+    c.propose(put("ocp0", true)).unwrap();
+    change(&mut c, Change::DeleteOcp("ocp1".to_owned()));
+    let restored = MetaState::restore(&c.state.snapshot()).unwrap();
+    assert_eq!(restored.ocps().count(), 31);
+    assert_eq!(restored.ocp("ocp0").unwrap().sealed_password, [1]);
 }

@@ -2,19 +2,24 @@
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use oms_codec::DbType;
 use oms_connector::{
     Connector, Credentials, Database, Descriptor, GrantRequest, SinkSettings, SourceOptions,
 };
-use oms_core::{Capabilities, Failure, LoopPrevention, Sink, Source};
+use oms_core::{Capabilities, Failure, LoopPrevention, PrecheckItem, PrecheckPlan, Sink, Source};
 use oms_mysql::connection::{Endpoint, Flavor};
 use oms_mysql_control::{FamilyMember, grants, is_system_database, open};
 use oms_plan::MessageOrigin;
-use oms_proto::v1::{Connection, DataSourceKind};
+use oms_proto::v1::{CaptureMethod, Connection, DataSourceKind};
 
-use crate::{OceanBaseSink, OceanBaseSource};
+use crate::{
+    OceanBaseSink, OceanBaseSource,
+    binlog::{BinlogSource, missing_privileges, service},
+    precheck, tenant,
+};
 
-const DESCRIPTOR: Descriptor = Descriptor {
+const POLLED: Descriptor = Descriptor {
     kind: DataSourceKind::Oceanbase,
     feature_level: 1,
     capabilities: Capabilities {
@@ -28,17 +33,44 @@ const DESCRIPTOR: Descriptor = Descriptor {
     },
 };
 
+const LOGGED: Descriptor = Descriptor {
+    kind: DataSourceKind::Oceanbase,
+    feature_level: 7,
+    capabilities: Capabilities {
+        product: "OceanBase",
+        shared_log: true,
+        ddl_replication: true,
+        loop_prevention: LoopPrevention::LogMarker,
+        is_system_database,
+        ..Capabilities::NONE
+    },
+};
+
 /// The connector of OceanBase in MySQL mode, seekdb included.
 #[derive(Clone, Copy, Debug)]
 pub struct OceanBaseConnector;
 
 impl Connector for OceanBaseConnector {
     fn descriptor(&self) -> &Descriptor {
-        &DESCRIPTOR
+        &POLLED
+    }
+
+    fn descriptor_with(&self, capture: CaptureMethod) -> Option<&Descriptor> {
+        Some(match capture {
+            CaptureMethod::Unspecified | CaptureMethod::Polling => &POLLED,
+            CaptureMethod::Binlog => &LOGGED,
+        })
+    }
+
+    fn is_listed_by_ocp(&self) -> bool {
+        true
     }
 
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
-        open(Arc::new(Self), connection, &credentials.password)
+        let member = Tenant {
+            has_service: connection.capture() == CaptureMethod::Binlog,
+        };
+        open(Arc::new(member), connection, &credentials.password)
     }
 
     fn grants(&self, request: &GrantRequest) -> Option<Vec<String>> {
@@ -46,9 +78,39 @@ impl Connector for OceanBaseConnector {
     }
 }
 
-impl FamilyMember for OceanBaseConnector {
+/// A tenant, with the way in which its data source captures.
+struct Tenant {
+    has_service: bool,
+}
+
+#[async_trait]
+impl FamilyMember for Tenant {
+    fn descriptor(&self) -> &Descriptor {
+        if self.has_service { &LOGGED } else { &POLLED }
+    }
+
     fn flavor(&self) -> Flavor {
         Flavor::OceanBase
+    }
+
+    async fn best_capture(&self, endpoint: &Endpoint) -> Result<CaptureMethod, Failure> {
+        let (mut conn, info) = tenant::open(endpoint).await?;
+        if self.has_service {
+            service::converted(&mut conn, &info).await?;
+        }
+        let is_usable = service::answers(&mut conn).await? && missing_privileges(&mut conn).await?.is_empty();
+        tenant::close(conn).await;
+        Ok(match is_usable {
+            true => CaptureMethod::Binlog,
+            false => CaptureMethod::Polling,
+        })
+    }
+
+    async fn precheck_capture(&self, endpoint: &Endpoint, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
+        precheck::or_failed(match self.has_service {
+            true => Box::pin(precheck::binlog::items(endpoint, plan)).await,
+            false => Box::pin(precheck::polling::items(endpoint, plan)).await,
+        })
     }
 
     fn source(
@@ -57,6 +119,13 @@ impl FamilyMember for OceanBaseConnector {
         _: Option<Endpoint>,
         options: SourceOptions,
     ) -> Result<Arc<dyn Source>, Failure> {
+        if self.has_service {
+            let loop_filter = options.loop_filter;
+            return Ok(Arc::new(BinlogSource {
+                endpoint,
+                loop_filter,
+            }));
+        }
         let mut source = OceanBaseSource::new(endpoint, options.tables);
         if let Some(position) = &options.as_of {
             source = source.reading_as_of(position)?;
@@ -69,7 +138,7 @@ impl FamilyMember for OceanBaseConnector {
 
     fn sink(&self, endpoint: Endpoint, settings: SinkSettings) -> Arc<dyn Sink> {
         let sink = OceanBaseSink::new(endpoint).with_lookup_indexes(settings.lookup_indexes);
-        Arc::new(if settings.bidirectional {
+        Arc::new(if settings.bidirectional && !self.has_service {
             sink.journaling()
         } else {
             sink
@@ -80,13 +149,13 @@ impl FamilyMember for OceanBaseConnector {
         MessageOrigin {
             db_type: DbType::ObMysql,
             mariadb: false,
-            tenant: tenant(&endpoint.user),
+            tenant: tenant_of(&endpoint.user),
         }
     }
 }
 
 /// The tenant of OceanBase that the account belongs to: `user@tenant#cluster`, or `cluster:tenant:user`.
-fn tenant(user: &str) -> Option<String> {
+fn tenant_of(user: &str) -> Option<String> {
     let tenant = match user.split_once('@') {
         Some((_, rest)) => rest.split('#').next(),
         None => user.split(':').nth(1),
@@ -103,8 +172,8 @@ mod tests {
     #[test]
     fn messages_name_the_tenant_that_they_come_from() {
         for user in ["oms@trade#east", "oms@trade", "east:trade:oms"] {
-            assert_eq!(tenant(user).as_deref(), Some("trade"), "{user}");
+            assert_eq!(tenant_of(user).as_deref(), Some("trade"), "{user}");
         }
-        assert_eq!(tenant("root"), None);
+        assert_eq!(tenant_of("root"), None);
     }
 }

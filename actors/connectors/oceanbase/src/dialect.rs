@@ -145,11 +145,7 @@ impl Dialect for OceanBaseDialect {
     }
 
     fn memstore_queries(&self) -> &[&str] {
-        &[
-            "SELECT memstore_used, freeze_trigger, memstore_limit FROM oceanbase.GV$OB_MEMSTORE",
-            // seekdb 1.4 has only the table behind the view, which repeats its one row until the server gives up (4019).
-            "SELECT memstore_used, freeze_trigger, memstore_limit FROM oceanbase.__all_virtual_memstore_info LIMIT 1",
-        ]
+        &oms_mysql::precheck::MEMSTORE_QUERIES
     }
 
     fn counts_duplicates(&self) -> bool {

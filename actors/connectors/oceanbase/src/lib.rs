@@ -1,13 +1,18 @@
 //! OceanBase connector: what OceanBase needs beyond the MySQL family, as a destination and as a source.
 //!
 //! OceanBase speaks the MySQL protocol, so [`OceanBaseSink`] is `oms-mysql`'s sink with
-//! [`OceanBaseDialect`]: its isolation level, limits and error numbers. It writes no log that can be
-//! followed over SQL, so [`OceanBaseSource`] compares its states at two moments.
+//! [`OceanBaseDialect`]: its isolation level, limits and error numbers. Its changes are read from its
+//! Binlog Service where it has one; elsewhere [`OceanBaseSource`] compares its states at two moments.
 
+mod binlog;
 mod connector;
 mod dialect;
+mod precheck;
+mod reader;
+mod scn;
 mod sink;
 mod source;
+mod tenant;
 
 pub use connector::OceanBaseConnector;
 pub use dialect::OceanBaseDialect;

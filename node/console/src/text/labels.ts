@@ -6,6 +6,7 @@ export type Tone = "good" | "busy" | "warn" | "bad" | "plain";
 export type Names = Record<number, string>;
 
 const LABELS: Record<string, [Text, Tone?]> = {
+  POLLING: ["Polling", "plain"],
   UNSPECIFIED: ["Default"],
   INIT: ["Not started"],
   RUNNING: ["Running", "busy"],
@@ -113,6 +114,9 @@ const PRODUCTS: Record<string, string> = {
   MARIADB: "MariaDB",
   OCEANBASE: "OceanBase",
   POSTGRES: "PostgreSQL",
+  TIDB: "TiDB",
+  HBASE: "HBase",
+  BINLOG: "Binlog Service",
   KAFKA: "Kafka",
   ROCKETMQ: "RocketMQ",
   WEBHOOK: "Webhook",

@@ -251,7 +251,7 @@ pub(super) fn capabilities(state: &MetaState, id: &str) -> Capabilities {
     let connection = state
         .data_source(id)
         .and_then(|d| d.public.as_ref()?.connection.as_ref());
-    let descriptor = connection.and_then(|c| CONNECTORS.descriptor(c.kind()).ok());
+    let descriptor = connection.and_then(|c| CONNECTORS.descriptor_of(c).ok());
     descriptor.map_or(Capabilities::NONE, |d| d.capabilities)
 }
 

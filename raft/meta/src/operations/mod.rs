@@ -1,7 +1,8 @@
-//! Users, alerts, audit, tickets and parameters.
+//! Users, alerts, audit, tickets, parameters and associations with OCP.
 
 mod alerts;
 mod audit;
+mod ocp;
 mod parameters;
 mod scope;
 mod tickets;
@@ -14,8 +15,8 @@ use std::{
 
 use oms_proto::{
     meta::{
-        AlertChannelRecord, AlertRecord, ApiKeyRecord, ChangeOperations, OperationsState, UserRecord,
-        change_operations::Change,
+        AlertChannelRecord, AlertRecord, ApiKeyRecord, ChangeOperations, OcpRecord, OperationsState,
+        UserRecord, change_operations::Change,
     },
     v1::{AuditEntry, ParameterValue, Ticket},
 };
@@ -51,6 +52,7 @@ pub(crate) struct Operations {
     last_alert_id: u64,
     last_ticket_id: u64,
     labels: Arc<BTreeSet<String>>,
+    ocps: Arc<BTreeMap<String, OcpRecord>>,
 }
 
 impl Operations {
@@ -76,6 +78,7 @@ impl Operations {
             last_alert_id: self.last_alert_id,
             last_ticket_id: self.last_ticket_id,
             labels: self.labels.iter().cloned().collect(),
+            ocps: self.ocps.values().cloned().collect(),
         })
     }
 
@@ -90,6 +93,10 @@ impl Operations {
             .filter_map(|r| Some((r.public.as_ref()?.id.clone(), r)));
         let channels = state
             .alert_channels
+            .into_iter()
+            .filter_map(|r| Some((r.public.as_ref()?.name.clone(), r)));
+        let ocps = state
+            .ocps
             .into_iter()
             .filter_map(|r| Some((r.public.as_ref()?.name.clone(), r)));
         Self {
@@ -110,6 +117,7 @@ impl Operations {
             last_alert_id: state.last_alert_id,
             last_ticket_id: state.last_ticket_id,
             labels: Arc::new(state.labels.into_iter().collect()),
+            ocps: Arc::new(ocps.collect()),
         }
     }
 }
@@ -141,6 +149,8 @@ impl MetaState {
             Some(Change::NoteDeliveries(c)) => self.note_deliveries(now, c),
             Some(Change::SkipTicket(id)) => self.skip_ticket(now, *id),
             Some(Change::CreateLabel(name)) => self.create_label(name),
+            Some(Change::PutOcp(c)) => self.put_ocp(now, c),
+            Some(Change::DeleteOcp(name)) => self.delete_ocp(name),
         }
     }
 

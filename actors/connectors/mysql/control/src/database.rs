@@ -10,7 +10,7 @@ use oms_connector::{
 };
 use oms_core::{
     Capabilities, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Secret, Sink, Source,
-    SqlDialect, TableName, codes,
+    SqlDialect, TableName, are_connected, codes,
 };
 use oms_mysql::{
     MysqlSql,
@@ -19,7 +19,7 @@ use oms_mysql::{
     replicas::{Standby, find_primary},
 };
 use oms_plan::MessageOrigin;
-use oms_proto::v1::{self, Connection, ServerFacts};
+use oms_proto::v1::{self, CaptureMethod, Connection, ServerFacts};
 use oms_schema::ConvertOptions;
 
 use crate::{FamilyMember, ddl::Definitions, loop_test, route::FamilyRoute, schema, server::Server};
@@ -75,6 +75,14 @@ impl FamilyDatabase {
     pub(crate) fn capabilities(&self) -> &Capabilities {
         &self.member.descriptor().capabilities
     }
+
+    /// What the member adds to the prechecks of a source that answers.
+    pub(crate) async fn precheck_capture(&self, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
+        match plan.steps.incr {
+            true => self.member.precheck_capture(&self.endpoint, plan).await,
+            false => Vec::new(),
+        }
+    }
 }
 
 #[async_trait]
@@ -103,6 +111,10 @@ impl Database for FamilyDatabase {
             time_zone,
             charset,
         })
+    }
+
+    async fn best_capture(&self) -> Result<CaptureMethod, Failure> {
+        self.member.best_capture(&self.endpoint).await
     }
 
     async fn link_probe(&self) -> Result<Option<Box<dyn LinkProbe>>, Failure> {
@@ -149,7 +161,11 @@ impl SourceDatabase for FamilyDatabase {
     }
 
     async fn precheck(&self, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
-        run_source(&self.endpoint, plan).await
+        let mut items = run_source(&self.endpoint, plan).await;
+        if are_connected(&items) {
+            items.extend(self.precheck_capture(plan).await);
+        }
+        items
     }
 
     async fn precheck_replicas(&self, plan: &PrecheckPlan) -> Option<PrecheckItem> {

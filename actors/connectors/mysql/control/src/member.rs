@@ -2,18 +2,34 @@
 
 use std::sync::Arc;
 
-use oms_connector::{Connector, SinkSettings, SourceOptions};
-use oms_core::{Failure, Sink, Source};
+use async_trait::async_trait;
+use oms_connector::{Descriptor, SinkSettings, SourceOptions};
+use oms_core::{Failure, PrecheckItem, PrecheckPlan, Sink, Source};
 use oms_mysql::{
     catalog::Database,
     connection::{Endpoint, Flavor},
 };
 use oms_plan::MessageOrigin;
+use oms_proto::v1::CaptureMethod;
 
 /// A kind of server that speaks MySQL's protocol and SQL.
-pub trait FamilyMember: Connector {
+#[async_trait]
+pub trait FamilyMember: Send + Sync {
+    /// What is known of the data source.
+    fn descriptor(&self) -> &Descriptor;
+
     /// What such a server calls itself.
     fn flavor(&self) -> Flavor;
+
+    /// As [`oms_connector::Database::best_capture`].
+    async fn best_capture(&self, _endpoint: &Endpoint) -> Result<CaptureMethod, Failure> {
+        Ok(CaptureMethod::Unspecified)
+    }
+
+    /// The prechecks of incremental synchronization, of a source without a binary log of its own. Changes nothing.
+    async fn precheck_capture(&self, _endpoint: &Endpoint, _plan: &PrecheckPlan) -> Vec<PrecheckItem> {
+        Vec::new()
+    }
 
     /// As [`oms_connector::SourceDatabase::source`]. There is a `standby` only if the kind may name one and it is to be read.
     fn source(

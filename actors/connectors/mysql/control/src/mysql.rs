@@ -66,6 +66,10 @@ impl Connector for MysqlConnector {
 }
 
 impl FamilyMember for MysqlConnector {
+    fn descriptor(&self) -> &Descriptor {
+        &self.descriptor
+    }
+
     fn flavor(&self) -> Flavor {
         self.flavor
     }

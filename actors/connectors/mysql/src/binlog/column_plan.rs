@@ -227,7 +227,8 @@ impl ColumnPlan {
                     33..=64 => 8,
                     _ => return None,
                 };
-                if bytes != wanted {
+                // OceanBase's Binlog Service does not round up to 8.
+                if bytes != wanted && usize::from(bytes) != members.len().div_ceil(8) {
                     return None;
                 }
                 Self::Set { bytes }

@@ -55,14 +55,14 @@ const UNKNOWN_VARIABLE: u16 = 1193;
 
 /// A connection on which a server sends its log.
 #[derive(Debug)]
-pub(crate) struct Dump {
+pub struct Dump {
     packets: PacketStream<Stream>,
 }
 
 impl Dump {
     /// Logs in, prepares the session and starts the dump behind `from`: by its transactions if it
     /// names them, else by file and offset.
-    pub(crate) async fn start(
+    pub async fn start(
         endpoint: &Endpoint,
         flavor: Flavor,
         options: &CaptureOptions,
@@ -90,7 +90,7 @@ impl Dump {
     }
 
     /// The next packet; `None` when no byte came for `silence`. Cancel safe.
-    pub(crate) async fn next(&mut self, silence: Duration) -> std::io::Result<Option<DumpPacket>> {
+    pub async fn next(&mut self, silence: Duration) -> std::io::Result<Option<DumpPacket>> {
         let Some(packet) = self.packets.read_unless_silent(silence).await? else {
             return Ok(None);
         };
@@ -185,9 +185,12 @@ fn expect_ok(packet: &[u8], what: &str) -> Result<(), Failure> {
 
 /// What comes on a dump connection.
 #[derive(Debug)]
-pub(crate) enum DumpPacket {
+pub enum DumpPacket {
+    /// An event as it was sent, with its checksum.
     Event(Bytes),
+    /// Why the server sends no more.
     Error(mysql_async::ServerError),
+    /// The server has ended the dump without a reason.
     End,
 }
 

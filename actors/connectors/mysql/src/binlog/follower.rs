@@ -340,7 +340,9 @@ impl LogFollower {
             });
         }
         if header.kind != event_kind::ROTATE {
-            if header.kind != event_kind::FORMAT_DESCRIPTION || header.end != 0 {
+            // A dump that starts within a file is sent its description: MySQL's has no end, that of OceanBase's Binlog Service
+            // the one that it has in the file.
+            if header.kind != event_kind::FORMAT_DESCRIPTION || u64::from(header.end) > self.place.offset {
                 self.advance(header);
             }
             return Ok(());

@@ -55,7 +55,7 @@ use crate::wire::{bytes_reader, encryption, login, packet};
 
 pub use capture::BinlogCapture;
 pub use decoder::BinlogDecoder;
-pub use dump::CaptureOptions;
+pub use dump::{CaptureOptions, Dump, DumpPacket};
 pub(crate) use expiry::expiry;
 pub use follower::LogFollower;
 pub use log_file::{decode_bytes, events_of_file};

@@ -16,7 +16,7 @@ pub use outline::{Outline, OutlineIndex, outline};
 pub use programs::{Program, ProgramDefinition, TRIGGER_GUARD};
 
 use mysql_async::{Conn, Params, Row, prelude::Queryable};
-use oms_core::Failure;
+use oms_core::{Failure, codes};
 
 use crate::connection::{Flavor, Side, failure};
 
@@ -52,6 +52,16 @@ impl<'c> Catalog<'c> {
             .exec::<Row, _, _>(query, params.into())
             .await
             .map_err(|e| failure(e, side).context("reading definitions"))
+    }
+
+    /// As [`Self::rows`], of the table of triggers or of events. A server without the table has none: OceanBase got both late.
+    async fn rows_if_any(&mut self, query: &str, database: &str) -> Result<Vec<Row>, Failure> {
+        match self.rows(query, (database,)).await {
+            Err(e) if [codes::src::TABLE_MISSING, codes::dst::TABLE_MISSING].contains(&e.code()) => {
+                Ok(Vec::new())
+            }
+            rows => rows,
+        }
     }
 }
 

@@ -214,7 +214,7 @@ impl Catalog<'_> {
         let query = "SELECT trigger_name AS a, event_object_table AS b, event_manipulation AS c, \
                      event_object_schema AS d FROM information_schema.triggers \
                      WHERE event_object_schema = ? ORDER BY trigger_name";
-        let rows = self.rows(query, (database,)).await?;
+        let rows = self.rows_if_any(query, database).await?;
         Ok(rows
             .iter()
             .map(|row| Trigger {

@@ -60,7 +60,7 @@ impl Catalog<'_> {
     pub async fn guarded_triggers(&mut self, database: &str) -> Result<Vec<String>, Failure> {
         let query = "SELECT trigger_name AS a, action_statement AS b FROM information_schema.triggers \
                      WHERE trigger_schema = ?";
-        let rows = self.rows(query, (database,)).await?;
+        let rows = self.rows_if_any(query, database).await?;
         let guarded = rows.iter().filter(|row| text(row, 1).starts_with(TRIGGER_GUARD));
         Ok(guarded.map(|row| text(row, 0)).collect())
     }
@@ -146,19 +146,14 @@ impl Catalog<'_> {
 
     /// All programs of a database that the account sees, by kind and name.
     pub async fn programs(&mut self, database: &str) -> Result<Vec<Program>, Failure> {
-        let query = "SELECT 'trigger' AS a, trigger_name AS b FROM information_schema.triggers \
-                     WHERE trigger_schema = ? \
-                     UNION ALL SELECT LOWER(routine_type), routine_name FROM information_schema.routines \
+        let query = "SELECT LOWER(routine_type) AS a, routine_name AS b FROM information_schema.routines \
                      WHERE routine_schema = ?";
-        let mut rows = self.rows(query, (database, database)).await?;
-        let query =
-            "SELECT 'event' AS a, event_name AS b FROM information_schema.events WHERE event_schema = ?";
-        match self.rows(query, (database,)).await {
-            Ok(events) => rows.extend(events),
-            // A server without this table, as seekdb is, has no events.
-            Err(missing)
-                if [codes::src::TABLE_MISSING, codes::dst::TABLE_MISSING].contains(&missing.code()) => {}
-            Err(failure) => return Err(failure),
+        let mut rows = self.rows(query, (database,)).await?;
+        for query in [
+            "SELECT 'trigger' AS a, trigger_name AS b FROM information_schema.triggers WHERE trigger_schema = ?",
+            "SELECT 'event' AS a, event_name AS b FROM information_schema.events WHERE event_schema = ?",
+        ] {
+            rows.extend(self.rows_if_any(query, database).await?);
         }
         let mut programs: Vec<Program> = rows
             .iter()

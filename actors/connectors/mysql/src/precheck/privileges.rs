@@ -65,8 +65,8 @@ pub(super) async fn source(
             &advice(&views),
         );
     }
-    // What OceanBase's rounds need is tried where they are checked.
-    if plan.steps.incr && info.flavor != Flavor::OceanBase {
+    // What OceanBase's rounds need is tried where they are checked; TiDB's changes need no privilege.
+    if plan.steps.incr && !matches!(info.flavor, Flavor::OceanBase | Flavor::TiDb) {
         let mut missing = Vec::new();
         if !grants.has_global("REPLICATION SLAVE") && !grants.has_global("REPLICATION REPLICA") {
             missing.push("REPLICATION SLAVE ON *.*".to_owned());

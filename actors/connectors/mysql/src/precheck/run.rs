@@ -4,11 +4,11 @@ use mysql_async::Conn;
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, TableSchema};
 
 use super::{
-    flashback, foreign_keys,
+    foreign_keys,
     ledger::Ledger,
     log, objects,
     pair::{self, End},
-    privileges, visibility,
+    privileges, system_views, visibility,
 };
 use crate::{
     catalog::Catalog,
@@ -159,7 +159,8 @@ async fn check_source(
     let at = |e| failure(e, Side::Source);
     if plan.steps.incr {
         match info.flavor {
-            Flavor::OceanBase => flashback::check(conn, plan, ledger).await.map_err(at)?,
+            // They have no binary log of their own: their connectors check how they capture.
+            Flavor::OceanBase | Flavor::TiDb => {}
             _ => log::check(conn, info, plan, ledger).await.map_err(at)?,
         }
     }
@@ -202,6 +203,9 @@ async fn check_destination(
             .is_some_and(|v| v.eq_ignore_ascii_case("ON") || v == "1")
     };
     privileges::destination(conn, plan, ledger).await.map_err(at)?;
+    if info.flavor == Flavor::OceanBase {
+        system_views::check(conn, plan, ledger).await.map_err(at)?;
+    }
     let mut catalog = Catalog::new(conn, info.flavor, Side::Destination);
     objects::destination(&mut catalog, info, plan, found, ledger).await?;
     if on("read_only") || on("super_read_only") {

@@ -3,17 +3,14 @@
 use std::sync::Arc;
 
 use oms_core::{
-    CapturedRecord, DdlContext, Failure, LogDecoder, LogEvent, LoggedDdl, RecordFlags, RowChange, TableMap,
-    codes,
+    CapturedRecord, Failure, LogDecoder, LogEvent, LoggedDdl, RecordFlags, RowChange, TableMap, codes,
 };
 
 use super::{
     batch::{BatchReader, Change, NotABatch, columns_digest},
     definition::Definition,
 };
-
-/// What is told as the time zone of a statement.
-const UNKNOWN_ZONE: &str = "unknown";
+use crate::tenant::unknown_session;
 
 /// Decodes the records of rounds: a round is a transaction.
 #[derive(Debug)]
@@ -62,7 +59,7 @@ impl LogDecoder for RoundDecoder {
                 statement,
                 position: position()?,
                 source_time_us: record.source_time_us,
-                context: context(),
+                context: unknown_session(),
             })));
             return Ok(());
         }
@@ -108,16 +105,6 @@ impl RoundDecoder {
             }));
         }
         Ok(())
-    }
-}
-
-/// The server does not note under which settings a statement was run: they are taken for the usual ones. Values that depend on the
-/// session's time zone cannot be told.
-fn context() -> DdlContext {
-    DdlContext {
-        time_zone: Some(UNKNOWN_ZONE.to_owned()),
-        exact: true,
-        ..DdlContext::default()
     }
 }
 

@@ -9,12 +9,10 @@ mod emitter;
 mod operations;
 mod own_writes;
 mod past;
-mod reader;
 mod record_encoder;
 mod rewind;
 mod round;
 mod rounds;
-mod scn;
 mod shape;
 mod statement;
 
@@ -30,11 +28,15 @@ use oms_core::{
 };
 use oms_mysql::{
     catalog::Catalog,
-    connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure},
-    precheck::undo_retention,
+    connection::{Endpoint, ServerInfo, Side},
     snapshot::MysqlSnapshotReader,
 };
-use reader::OceanBaseReader;
+
+use crate::{
+    reader::{OceanBaseReader, Snapshots},
+    scn,
+    tenant::{self, close},
+};
 
 /// Reads from a tenant of OceanBase in MySQL mode, or from seekdb, over SQL alone.
 ///
@@ -81,13 +83,7 @@ impl OceanBaseSource {
     }
 
     async fn open(&self) -> Result<(Conn, ServerInfo), Failure> {
-        let mut conn = connect(&self.endpoint, Side::Source).await?;
-        let info = ServerInfo::probe(&mut conn, Side::Source).await?;
-        if info.flavor == Flavor::OceanBase {
-            return Ok((conn, info));
-        }
-        let words = format!("{} ({}) answers, not OceanBase", info.flavor.name(), info.version);
-        Err(Failure::new(codes::src::SERVER_CHANGED, words))
+        tenant::open(&self.endpoint).await
     }
 
     /// Refuses a position that rounds cannot go on from; gives the connection back.
@@ -127,10 +123,30 @@ impl OceanBaseSource {
     }
 }
 
-/// What was asked is known already: a connection that breaks while it is closed changes nothing.
-async fn close(conn: Conn) {
-    if let Err(e) = conn.disconnect().await {
-        tracing::debug!(error = %e, "closing a connection");
+#[async_trait]
+impl Snapshots for OceanBaseSource {
+    /// Only for an import that no capture follows: another reads as of the start of capture. So it also serves a release or an
+    /// account that cannot poll.
+    async fn take(&self) -> Result<(Position, Option<u64>), Failure> {
+        use codes::src::{LOG_DISABLED, PRIVILEGE_MISSING, TABLE_MISSING};
+        match self.current_position().await {
+            Ok(position) => {
+                let scn = scn::of(&position)?.scn;
+                Ok((position, Some(scn)))
+            }
+            Err(refusal) if [LOG_DISABLED, PRIVILEGE_MISSING, TABLE_MISSING].contains(&refusal.code()) => {
+                let (conn, info) = self.open().await?;
+                close(conn).await;
+                let before_all = ScnPosition {
+                    server: info.server,
+                    scn: 0,
+                    shape: String::new(),
+                    defined: None,
+                };
+                Ok((Position::from(before_all), None))
+            }
+            Err(failure) => Err(failure),
+        }
     }
 }
 
@@ -170,8 +186,7 @@ impl Source for OceanBaseSource {
     async fn kept_for(&self, position: &Position) -> Result<Option<Duration>, Failure> {
         let from = scn::of(position)?;
         let (mut conn, _) = self.open().await?;
-        let kept = undo_retention(&mut conn).await;
-        let kept = kept.map_err(|e| failure(e, Side::Source).context("undo_retention"))?;
+        let kept = scn::undo_retention(&mut conn).await?;
         let now = scn::current(&mut conn).await?;
         close(conn).await;
         let passed = Duration::from_nanos(now.saturating_sub(from.scn));
@@ -203,7 +218,7 @@ impl Source for OceanBaseSource {
         let inner = MysqlSnapshotReader::open(self.endpoint.clone(), Side::Source, None).await?;
         Ok(Box::new(OceanBaseReader::new(
             inner,
-            self.clone(),
+            Box::new(self.clone()),
             self.as_of.clone(),
         )))
     }

@@ -162,6 +162,7 @@ impl Reader<'_> {
     }
 
     pub(super) fn index_options(&mut self, index: &mut IndexDefinition) -> Result<()> {
+        let of_oceanbase = self.printed || self.context.flavor == crate::Flavor::OceanBase;
         loop {
             if self.c.accept("USING") || self.c.accept("TYPE") {
                 index.algorithm = Some(self.index_algorithm()?);
@@ -174,11 +175,12 @@ impl Reader<'_> {
                     self.c.accept_symbol("=");
                     self.c.parenthesized()?;
                 }
-            } else if self.printed && self.c.accept("BLOCK_SIZE") {
+            } else if of_oceanbase && self.c.accept("BLOCK_SIZE") {
                 // OceanBase prints how it keeps every index.
                 self.c.accept_symbol("=");
                 self.c.integer::<u64>()?;
-                let _ = self.c.accept("LOCAL") || self.c.accept("GLOBAL");
+            } else if of_oceanbase && (self.c.accept("LOCAL") || self.c.accept("GLOBAL")) {
+                // How it is partitioned has no effect on what it holds.
             } else if self.c.accept("COMMENT") {
                 index.comment = self.c.text()?;
             } else if self.c.accept("INVISIBLE") || self.c.accept("IGNORED") {

@@ -2,7 +2,7 @@
 
 use super::{Reader, Result};
 use crate::{
-    TableOption,
+    Flavor, TableOption,
     syntax::{
         options::{self, option_value},
         quote,
@@ -58,6 +58,17 @@ impl Reader<'_> {
             self.c.accept_symbol("=");
             let value = format!("({})", self.c.parenthesized()?);
             return Ok(Some(TableOption::Storage("UNION".to_owned(), value)));
+        }
+        if self.context.flavor == Flavor::OceanBase {
+            let mut own = options::OCEANBASE.iter().chain(options::OCEANBASE_CHOSEN);
+            if let Some(name) = own.find(|name| self.c.accept(name)) {
+                self.c.accept_symbol("=");
+                let value = match self.c.is_symbol(0, "(") {
+                    true => format!("({})", self.c.parenthesized()?),
+                    false => option_value(&mut self.c)?,
+                };
+                return Ok(Some(TableOption::Storage((*name).to_owned(), value)));
+            }
         }
         for name in options::STORAGE.iter().chain(options::STORAGE_WRITTEN) {
             if self.c.accept(name) {

@@ -17,6 +17,8 @@ import { choices } from "../../text/labels";
 import { t } from "../../text/translate";
 import { ErrorBox } from "../../ui/ErrorBox";
 import { Field, Select, valuesOf, type Values } from "../../ui/Fields";
+import { CaptureField } from "./CaptureField";
+import { ChangefeedFields } from "./ChangefeedFields";
 import { KafkaFields } from "./KafkaFields";
 
 export function connectionOf(value: Values): Connection {
@@ -37,6 +39,11 @@ export function connectionOf(value: Values): Connection {
     registry: value("registry").trim(),
     registryUser: value("registryUser").trim(),
     brokerVersion: value("brokerVersion"),
+    capture: Number(value("capture")),
+    changefeedKafka: value("changefeedKafka"),
+    changefeedTopic: value("changefeedTopic").trim(),
+    changefeedTimeZone: value("changefeedTimeZone").trim(),
+    zookeeperPath: value("zookeeperPath").trim(),
   });
 }
 
@@ -60,8 +67,8 @@ export function ConnectionFields({ stored }: { stored?: Connection }): ReactNode
     gcTime: 0,
     mutationFn: (value: Values) => dataSources.testDataSource({ connection: connectionOf(value), ...secretsOf(value) }),
   });
-  const { port, section, needsDatabase, sasl } = KINDS[kind];
-  const mode = tls ?? (section ? TlsMode.DISABLE : TlsMode.PREFER);
+  const { port, section, needsDatabase, sasl, choosesCapture, changefeed, cells } = KINDS[kind];
+  const mode = cells ? TlsMode.DISABLE : (tls ?? (section ? TlsMode.DISABLE : TlsMode.PREFER));
   return (
     <>
       {!stored && (
@@ -76,9 +83,9 @@ export function ConnectionFields({ stored }: { stored?: Connection }): ReactNode
       <div className="columns">
         <Field
           name="host"
-          label={t("Host")}
+          label={cells ? t("ZooKeeper quorum") : t("Host")}
           defaultValue={stored?.host}
-          hint={section && t("Separated by commas.")}
+          hint={section || cells ? t("Separated by commas.") : undefined}
           isRequired
         />
         <Field
@@ -94,15 +101,24 @@ export function ConnectionFields({ stored }: { stored?: Connection }): ReactNode
           label={t("User")}
           defaultValue={stored?.user}
           hint={kind === DataSourceKind.OCEANBASE ? "user@tenant#cluster" : undefined}
-          isRequired={!section}
+          isRequired={!section && !cells}
         />
-        <Field
-          name="password"
-          type="password"
-          label={t("Password")}
-          autoComplete="new-password"
-          hint={stored && t("Empty: as it is.")}
-        />
+        {cells ? (
+          <Field
+            name="zookeeperPath"
+            label={t("Path in ZooKeeper")}
+            defaultValue={stored?.zookeeperPath}
+            hint={t("Empty: {0}", "/hbase")}
+          />
+        ) : (
+          <Field
+            name="password"
+            type="password"
+            label={t("Password")}
+            autoComplete="new-password"
+            hint={stored && t("Empty: as it is.")}
+          />
+        )}
       </div>
       {(kind === DataSourceKind.MYSQL || kind === DataSourceKind.MARIADB) && (
         <div className="columns">
@@ -121,13 +137,17 @@ export function ConnectionFields({ stored }: { stored?: Connection }): ReactNode
         </div>
       )}
       {needsDatabase && !stored && <Field name="database" label={t("Database")} isRequired />}
-      <Select
-        name="tls"
-        label="TLS"
-        options={choices(TlsMode)}
-        value={mode}
-        onChange={(event) => setTls(Number(event.target.value))}
-      />
+      {choosesCapture && <CaptureField stored={stored} />}
+      {changefeed && <ChangefeedFields stored={stored} />}
+      {!cells && (
+        <Select
+          name="tls"
+          label="TLS"
+          options={choices(TlsMode)}
+          value={mode}
+          onChange={(event) => setTls(Number(event.target.value))}
+        />
+      )}
       {(mode === TlsMode.VERIFY || sasl) && (
         <Field name="ca" lines={4} label={t("CA certificates in PEM (optional)")} defaultValue={stored?.tlsCaPem} />
       )}

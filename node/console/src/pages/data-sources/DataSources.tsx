@@ -1,6 +1,7 @@
-import { DataSourceKind, type DataSource } from "@api/datasource_pb";
+import { CaptureMethod, DataSourceKind, type DataSource } from "@api/datasource_pb";
 import type { ReactNode } from "react";
 import { dataSources } from "../../api/clients";
+import { kindOf } from "../../api/kinds";
 import { usePolled } from "../../api/queries";
 import { label } from "../../text/labels";
 import { t } from "../../text/translate";
@@ -11,6 +12,7 @@ import { Loaded } from "../../ui/Loaded";
 import { Table } from "../../ui/Table";
 import { ConnectionFields, connectionOf, secretsOf, Tested } from "./ConnectionFields";
 import { Grants } from "./Grants";
+import { Ocps } from "./Ocps";
 
 export function AddDataSource({ primary }: { primary?: boolean }): ReactNode {
   return (
@@ -31,12 +33,15 @@ export function AddDataSource({ primary }: { primary?: boolean }): ReactNode {
   );
 }
 
-function update({ id }: DataSource, value: Values): Promise<unknown> {
+function update(source: DataSource, value: Values): Promise<unknown> {
   const { host, port, failoverHosts, standbyHost, user, tls, tlsCaPem, sasl } = connectionOf(value);
   const { tlsCertPem, oauthTokenUrl, oauthScope, registry, registryUser } = connectionOf(value);
   const { password, tlsKeyPem, registryPassword } = secretsOf(value);
+  const { capture, changefeedKafka, changefeedTopic, changefeedTimeZone, zookeeperPath } = connectionOf(value);
+  const { choosesCapture, cells } = kindOf(source);
+  const keepsCapture = !choosesCapture || capture === (source.connection?.capture || CaptureMethod.POLLING);
   return dataSources.updateDataSource({
-    name: id,
+    name: source.id,
     host,
     port,
     failoverHosts,
@@ -50,7 +55,12 @@ function update({ id }: DataSource, value: Values): Promise<unknown> {
     oauthScope,
     registry,
     registryUser,
-    password: password || undefined,
+    capture: keepsCapture ? undefined : capture,
+    changefeedKafka,
+    changefeedTopic,
+    changefeedTimeZone,
+    zookeeperPath,
+    password: cells ? "" : password || undefined,
     tlsKeyPem: tlsKeyPem || undefined,
     registryPassword: registryPassword || undefined,
   });
@@ -84,6 +94,9 @@ export function DataSources(): ReactNode {
                     <>
                       {label(DataSourceKind, source.connection?.kind ?? 0)}
                       <small className="clipped">{source.facts?.version}</small>
+                      {source.connection?.capture ? (
+                        <small>{label(CaptureMethod, source.connection.capture)}</small>
+                      ) : null}
                     </>
                   ),
                 ],
@@ -123,6 +136,7 @@ export function DataSources(): ReactNode {
           )}
         </Loaded>
       </Card>
+      <Ocps />
     </Page>
   );
 }

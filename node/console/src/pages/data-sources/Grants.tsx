@@ -11,7 +11,10 @@ import { Code } from "../../ui/Code";
 import { Check, Field, Select } from "../../ui/Fields";
 
 export function Grants(): ReactNode {
-  const kinds = choices(DataSourceKind).filter(([kind]) => !KINDS[Number(kind) as DataSourceKind].section);
+  const kinds = choices(DataSourceKind).filter(([kind]) => {
+    const { section, cells } = KINDS[Number(kind) as DataSourceKind];
+    return !section && !cells;
+  });
   return (
     <Action
       needs="read"

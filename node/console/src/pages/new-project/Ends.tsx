@@ -1,9 +1,9 @@
 import { DataSourceKind, type DataSource } from "@api/datasource_pb";
-import { KafkaOptionsSchema, RocketmqOptionsSchema, StepsSchema } from "@api/spec_pb";
+import { HbaseOptionsSchema, KafkaOptionsSchema, RocketmqOptionsSchema, StepsSchema } from "@api/spec_pb";
 import { create } from "@bufbuild/protobuf";
 import type { ReactNode } from "react";
 import { dataSources } from "../../api/clients";
-import { KINDS } from "../../api/kinds";
+import { kindOf } from "../../api/kinds";
 import { usePolled } from "../../api/queries";
 import { label } from "../../text/labels";
 import { t, type Text } from "../../text/translate";
@@ -20,10 +20,6 @@ const STEPS: ["schema" | "full" | "incremental" | "verification", Text][] = [
   ["verification", "Verification: compare every row"],
 ];
 
-function sectionOf(source?: DataSource): string | undefined {
-  return KINDS[source?.connection?.kind ?? DataSourceKind.UNSPECIFIED].section;
-}
-
 function options(sources: DataSource[]): [string, string][] {
   return [
     ["", t("Choose…")],
@@ -37,9 +33,15 @@ function options(sources: DataSource[]): [string, string][] {
 export function Ends({ spec, edit }: Draft): ReactNode {
   const listed = usePolled(["data sources"], () => dataSources.listDataSources({}));
   const toQueue = Boolean(spec.kafka ?? spec.rocketmq);
+  const named = (name: string): DataSource | undefined => listed.data?.dataSources.find((one) => one.name === name);
+  const setSource = (name: string): void =>
+    edit((spec) => {
+      const hbase = kindOf(named(name)).cells ? create(HbaseOptionsSchema) : undefined;
+      Object.assign(spec, { source: name, databases: [], hbase });
+    });
   const setDestination = (name: string): void =>
     edit((spec) => {
-      const section = sectionOf(listed.data?.dataSources.find((source) => source.name === name));
+      const { section } = kindOf(named(name));
       spec.destination = name;
       spec.kafka = section === "kafka" ? create(KafkaOptionsSchema) : undefined;
       spec.rocketmq = section === "rocketmq" ? create(RocketmqOptionsSchema) : undefined;
@@ -60,13 +62,13 @@ export function Ends({ spec, edit }: Draft): ReactNode {
             <div className="columns">
               <Select
                 label={t("Source")}
-                options={options(all.filter((source) => !sectionOf(source)))}
+                options={options(all.filter((source) => !kindOf(source).section))}
                 value={spec.source}
-                onChange={({ target }) => edit((spec) => Object.assign(spec, { source: target.value, databases: [] }))}
+                onChange={({ target }) => setSource(target.value)}
               />
               <Select
                 label={t("Destination")}
-                options={options(all)}
+                options={options(all.filter((source) => !kindOf(source).sourceOnly))}
                 value={spec.destination}
                 onChange={({ target }) => setDestination(target.value)}
               />

@@ -20,6 +20,7 @@ import { t } from "../../text/translate";
 import { Check, Field, Select } from "../../ui/Fields";
 import { Card } from "../../ui/Layout";
 import type { Draft } from "./draft";
+import { HbaseOptions } from "./HbaseOptions";
 
 const schema = (spec: ProjectSpec): SchemaOptions => (spec.schema ??= create(SchemaOptionsSchema));
 const full = (spec: ProjectSpec): FullOptions => (spec.full ??= create(FullOptionsSchema));
@@ -44,6 +45,7 @@ export function Options({ spec, edit }: Draft): ReactNode {
   const messages = spec.kafka ?? spec.rocketmq;
   return (
     <>
+      <HbaseOptions spec={spec} edit={edit} />
       {messages && (
         <Card title={t("Messages")}>
           <div className="columns">

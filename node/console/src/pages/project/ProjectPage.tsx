@@ -33,7 +33,9 @@ function views(project: Project, snapshot: ProjectSnapshot): [string, string, Re
     [
       "switchover",
       t("Switchover"),
-      has(StepKind.INCR_TRANSFER) && writesRows && <SwitchoverView project={project} nowMs={snapshot.atMs} />,
+      has(StepKind.INCR_TRANSFER) && writesRows && !project.spec?.hbase && (
+        <SwitchoverView project={project} nowMs={snapshot.atMs} />
+      ),
     ],
     ["logs", t("Logs"), <Logs project={project} />],
     ["settings", t("Settings"), <Settings project={project} />],

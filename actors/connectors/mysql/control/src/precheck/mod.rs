@@ -20,6 +20,7 @@ pub(crate) async fn items(
     if !are_connected(&items) {
         return items;
     }
+    items.extend(source.precheck_capture(plan).await);
     items.extend(Box::pin(reference_systems::item(from, to, plan)).await);
     if plan.steps.full || plan.steps.incr {
         items.extend(Box::pin(generated_columns::item(to, plan, reverse)).await);

@@ -5,32 +5,40 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_core::{
     ChunkDigest, ChunkRange, DigestColumn, Failure, KeyOrder, Position, Row, RowBatch, RowCondition,
-    RowDigest, ScnPosition, SnapshotReader, Source as _, TableName, TableRead, TableSchema,
+    RowDigest, ScnPosition, SnapshotReader, TableName, TableRead, TableSchema,
 };
 use oms_mysql::snapshot::MysqlSnapshotReader;
 use tokio::sync::Semaphore;
 
-use super::{OceanBaseSource, scn};
+use crate::scn;
+
+/// Ties SCNs to the positions of a log.
+#[async_trait]
+pub(crate) trait Snapshots: Send + Sync + std::fmt::Debug {
+    /// A position of now, and the SCN as of which the rows hold exactly the changes before it. Without an SCN each
+    /// table is read in one statement, and no capture can go on from the position.
+    async fn take(&self) -> Result<(Position, Option<u64>), Failure>;
+}
 
 /// The reader of the MySQL family, which OceanBase can show the rows of a moment: any number of readers see the same.
 #[derive(Debug)]
-pub(super) struct OceanBaseReader {
+pub(crate) struct OceanBaseReader {
     inner: MysqlSnapshotReader,
-    source: OceanBaseSource,
+    snapshots: Box<dyn Snapshots>,
     /// The moment that is read whenever no other is.
     always: Option<ScnPosition>,
     scn: Option<u64>,
 }
 
 impl OceanBaseReader {
-    pub(super) fn new(
+    pub(crate) fn new(
         inner: MysqlSnapshotReader,
-        source: OceanBaseSource,
+        snapshots: Box<dyn Snapshots>,
         always: Option<ScnPosition>,
     ) -> Self {
         let mut reader = Self {
             inner,
-            source,
+            snapshots,
             always,
             scn: None,
         };
@@ -164,9 +172,8 @@ impl SnapshotReader for OceanBaseReader {
         if let Some(always) = &self.always {
             return Ok(Position::from(always.clone()));
         }
-        let position = self.source.current_position().await?;
-        let scn = scn::of(&position)?.scn;
-        self.see(Some(scn));
+        let (position, scn) = self.snapshots.take().await?;
+        self.see(scn);
         Ok(position)
     }
 

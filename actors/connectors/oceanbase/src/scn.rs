@@ -1,11 +1,11 @@
 //! Moments: what the source's numbers mean, and whether it still keeps one.
 
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
 use oms_core::{Failure, Position, ScnPosition, TableName, codes};
 use oms_mysql::connection::{ServerInfo, Side, failure};
 
 /// The moment of a position.
-pub(super) fn of(position: &Position) -> Result<&ScnPosition, Failure> {
+pub(crate) fn of(position: &Position) -> Result<&ScnPosition, Failure> {
     match position {
         Position::Scn(moment) => Ok(moment),
         _ => Err(Failure::new(
@@ -16,7 +16,7 @@ pub(super) fn of(position: &Position) -> Result<&ScnPosition, Failure> {
 }
 
 /// Refuses a moment of another server.
-pub(super) fn is_of(moment: &ScnPosition, info: &ServerInfo) -> Result<(), Failure> {
+pub(crate) fn is_of(moment: &ScnPosition, info: &ServerInfo) -> Result<(), Failure> {
     if moment.server == info.server {
         return Ok(());
     }
@@ -29,16 +29,47 @@ pub(super) fn is_of(moment: &ScnPosition, info: &ServerInfo) -> Result<(), Failu
 
 /// A moment such that every transaction that commits from now on gets a greater number, and every one that committed
 /// before does not.
-pub(super) async fn current(conn: &mut Conn) -> Result<u64, Failure> {
-    let scn: Option<u64> = conn
-        .query_first("SELECT current_scn()")
-        .await
-        .map_err(|e| failure(e, Side::Source).context("the present SCN"))?;
-    scn.ok_or_else(|| Failure::new(codes::src::LOG_DISABLED, "the server tells no present SCN"))
+///
+/// # Errors
+/// `OMS-SRC-0006` when the release tells none.
+pub(crate) async fn current(conn: &mut Conn) -> Result<u64, Failure> {
+    // No release documents the function. The view is documented from 4.2 on, and needs SELECT ON oceanbase.*.
+    const QUERIES: [&str; 2] = [
+        "SELECT current_scn()",
+        "SELECT MAX(ts_value) FROM oceanbase.V$OB_TIMESTAMP_SERVICE WHERE ts_type = 'GTS'",
+    ];
+    for query in QUERIES {
+        match conn.query_first::<Option<u64>, _>(query).await {
+            Ok(Some(Some(scn))) => return Ok(scn),
+            Ok(_) => {}
+            // No such function, with or without a default database; no such view or column.
+            Err(Error::Server(e)) if matches!(e.code, 1305 | 1046 | 1146 | 1054) => {}
+            Err(e) => return Err(failure(e, Side::Source).context("the present SCN")),
+        }
+    }
+    let words = "neither current_scn() nor oceanbase.V$OB_TIMESTAMP_SERVICE tells the present SCN";
+    Err(Failure::new(codes::src::LOG_DISABLED, words))
+}
+
+/// `undo_retention` in seconds; `None`: it is not shown.
+pub(crate) async fn undo_retention(conn: &mut Conn) -> Result<Option<u64>, Failure> {
+    let row: Option<Row> = match conn.query_first("SHOW PARAMETERS LIKE 'undo_retention'").await {
+        Ok(row) => row,
+        Err(Error::Server(_)) => return Ok(None),
+        Err(e) => return Err(failure(e, Side::Source).context("undo_retention")),
+    };
+    // The columns before and behind it differ between releases.
+    let at = |row: &Row| {
+        let columns = row.columns_ref();
+        columns
+            .iter()
+            .position(|c| c.name_str().eq_ignore_ascii_case("value"))
+    };
+    Ok(row.and_then(|row| row.get_opt::<String, _>(at(&row)?)?.ok()?.trim().parse().ok()))
 }
 
 /// Tries to read a table as it was.
-pub(super) async fn is_kept(conn: &mut Conn, table: &TableName, scn: u64) -> Result<(), Failure> {
+pub(crate) async fn is_kept(conn: &mut Conn, table: &TableName, scn: u64) -> Result<(), Failure> {
     // Of the table itself: an index may be younger.
     let query = format!("SELECT /*+ FULL(n) */ 1 FROM {table} AS OF SNAPSHOT {scn} n LIMIT 1");
     conn.query_drop(query)
@@ -52,7 +83,7 @@ pub(super) async fn is_kept(conn: &mut Conn, table: &TableName, scn: u64) -> Res
 /// table whose storage is younger than the moment. A table that was renamed has 4344 for what was before, also when it has
 /// its old name again. Only columns are asked for that were there: one that is not known (1054) was dropped or renamed meanwhile. 4725 stands for a storage
 /// that is gone.
-pub(super) fn explained(refused: Failure, scn: u64) -> Failure {
+pub(crate) fn explained(refused: Failure, scn: u64) -> Failure {
     if refused.code() != codes::src::STATEMENT_FAILED {
         return refused;
     }

@@ -1,0 +1,100 @@
+//! Following the log of the Binlog Service.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use oms_core::{Capture, CapturedRecord, Failure, Position, RecordFlags};
+use oms_mysql::connection::{Endpoint, Side, connect};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
+
+use super::{
+    marker,
+    stream::{Item, Stream},
+};
+
+/// Between two heartbeats, written or given.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// After a heartbeat that could not be written.
+const RETRY: Duration = Duration::from_secs(10);
+
+/// A running capture.
+///
+/// That the service has nothing to send does not mean that the tenant has nothing. So heartbeats have the time of the last
+/// transaction, and one is written every second: the lag includes that of the service.
+pub(super) struct ServiceCapture {
+    stream: Stream,
+    /// Position and time of the last transaction.
+    last: Option<(Position, i64)>,
+    next_heartbeat: Instant,
+    /// Ends with the capture.
+    _writer: JoinSet<()>,
+}
+
+impl ServiceCapture {
+    pub(super) fn new(stream: Stream, endpoint: Endpoint) -> Self {
+        let mut writer = JoinSet::new();
+        writer.spawn(async move {
+            loop {
+                if let Err(failure) = Box::pin(write_heartbeats(&endpoint)).await {
+                    tracing::warn!("the lag grows while nothing else is written: {failure}");
+                }
+                sleep(RETRY).await;
+            }
+        });
+        Self {
+            stream,
+            last: None,
+            next_heartbeat: Instant::now(),
+            _writer: writer,
+        }
+    }
+}
+
+async fn write_heartbeats(endpoint: &Endpoint) -> Result<(), Failure> {
+    let mut conn = connect(endpoint, Side::Source).await?;
+    loop {
+        marker::heartbeat(&mut conn).await?;
+        sleep(INTERVAL).await;
+    }
+}
+
+#[async_trait]
+impl Capture for ServiceCapture {
+    async fn next(&mut self) -> Result<CapturedRecord, Failure> {
+        loop {
+            match (self.stream.next().await?, &self.last) {
+                // The start of a file is no sign of the source's time.
+                (Item::Record(record), _) if record.flags.has(RecordFlags::CONTEXT) => {}
+                (Item::Record(record), _) => {
+                    if let Some(position) = &record.position {
+                        self.last = Some((position.clone(), record.source_time_us));
+                    }
+                    return Ok(record);
+                }
+                (Item::Idle, Some((position, source_time_us))) if Instant::now() >= self.next_heartbeat => {
+                    self.next_heartbeat = Instant::now() + INTERVAL;
+                    return Ok(CapturedRecord {
+                        flags: RecordFlags::HEARTBEAT,
+                        source_time_us: *source_time_us,
+                        position: Some(position.clone()),
+                        payload: Bytes::new(),
+                    });
+                }
+                (Item::Idle, _) => {}
+            }
+        }
+    }
+
+    /// The service does not ask.
+    async fn acknowledge(&mut self, _: &Position) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn is_repeatable(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,24 @@
+//! From the records of the Binlog Service to changes.
+
+use oms_core::{CapturedRecord, DdlContext, Failure, LogDecoder, LogEvent};
+use oms_mysql::binlog::BinlogDecoder;
+
+use crate::tenant::unknown_session;
+
+/// MySQL's decoder, but for the session of a statement: the service writes the same made-up one for all.
+pub(super) struct ServiceDecoder(pub(super) BinlogDecoder);
+
+impl LogDecoder for ServiceDecoder {
+    fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
+        let known = out.len();
+        self.0.decode(record, out)?;
+        if let Some(LogEvent::Ddl(ddl)) = out.get_mut(known) {
+            ddl.context = DdlContext {
+                exact: ddl.context.exact,
+                in_transaction: ddl.context.in_transaction,
+                ..unknown_session()
+            };
+        }
+        Ok(())
+    }
+}

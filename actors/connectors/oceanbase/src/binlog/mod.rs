@@ -1,0 +1,92 @@
+//! OceanBase as a source, read from its Binlog Service through ODP. The argument is in `node/docs/design/oceanbase-source.md`.
+
+mod capture;
+mod decoder;
+mod marker;
+pub(crate) mod service;
+mod stream;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use capture::ServiceCapture;
+use decoder::ServiceDecoder;
+pub(crate) use marker::missing_privileges;
+use oms_core::{
+    Capture, Failure, LogDecoder, LoopFilter, Position, SnapshotReader, Source, TableMap, TableName,
+    TableSchema,
+};
+use oms_mysql::{
+    binlog::{BinlogDecoder, OwnWrites},
+    catalog::Catalog,
+    connection::{Endpoint, Side},
+    snapshot::MysqlSnapshotReader,
+};
+use stream::Stream;
+
+use crate::{
+    reader::{OceanBaseReader, Snapshots},
+    tenant::{close, open},
+};
+
+/// Reads from a tenant of OceanBase in MySQL mode whose Binlog Service answers at the same address.
+///
+/// The service converts the tenant's log some time after each commit. So the end of the log is found by writing a marker row to
+/// `omsnode_meta` and waiting for it there.
+#[derive(Clone, Debug)]
+pub(crate) struct BinlogSource {
+    pub(crate) endpoint: Endpoint,
+    /// Whose transactions its decoders leave out.
+    pub(crate) loop_filter: Option<LoopFilter>,
+}
+
+#[async_trait]
+impl Snapshots for BinlogSource {
+    async fn take(&self) -> Result<(Position, Option<u64>), Failure> {
+        let (position, scn) = Box::pin(marker::snapshot(&self.endpoint)).await?;
+        Ok((position, Some(scn)))
+    }
+}
+
+#[async_trait]
+impl Source for BinlogSource {
+    async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
+        let (mut conn, info) = open(&self.endpoint).await?;
+        let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
+        let tables = catalog.load_tables(names).await?;
+        close(conn).await;
+        Ok(tables)
+    }
+
+    async fn current_position(&self) -> Result<Position, Failure> {
+        Box::pin(marker::present(&self.endpoint)).await
+    }
+
+    async fn check_position(&self, position: &Position) -> Result<(), Failure> {
+        let (mut conn, info) = open(&self.endpoint).await?;
+        service::has(&mut conn, &info, position).await?;
+        close(conn).await;
+        Ok(())
+    }
+
+    async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
+        self.check_position(from).await?;
+        let stream = Box::pin(Stream::after(&self.endpoint, from)).await?;
+        Ok(Box::new(ServiceCapture::new(stream, self.endpoint.clone())))
+    }
+
+    fn decoder(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
+        let own = self.loop_filter.clone().map(OwnWrites);
+        let inner = BinlogDecoder::new(tables, from.clone()).leaving_out(own);
+        Ok(Box::new(ServiceDecoder(inner)))
+    }
+
+    async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
+        let inner = MysqlSnapshotReader::open(self.endpoint.clone(), Side::Source, None).await?;
+        Ok(Box::new(OceanBaseReader::new(
+            inner,
+            Box::new(self.clone()),
+            None,
+        )))
+    }
+}

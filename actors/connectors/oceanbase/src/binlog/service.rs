@@ -1,0 +1,95 @@
+//! The statements that ODP passes on to the Binlog Service. It passes on these and few others: the tenant answers the rest.
+
+use std::time::Duration;
+
+use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
+use oms_core::{BinlogPosition, Failure, GtidState, Position, codes};
+use oms_mysql::connection::{ServerInfo, Side, failure};
+
+/// ODP knows of a service and cannot reach it, or the service has no log of this tenant.
+const NOT_CONNECTED: u16 = 10102;
+/// How often, and after what pause, the list of files is asked for again. The service sends events before it lists them.
+const LOOKS: u32 = 10;
+const PAUSE: Duration = Duration::from_millis(300);
+
+/// Says what ODP's refusal of a statement or a command for the service means.
+pub(super) fn explained(refused: Failure) -> Failure {
+    let is = |number: u16| refused.detail().contains(&format!("error {number} ("));
+    // A tenant without a service does not know the statements (1064, 1235) or the commands (1047).
+    let code = if is(NOT_CONNECTED) {
+        codes::src::BINLOG_SERVICE_BEHIND
+    } else if is(1064) || is(1235) || is(1047) {
+        codes::src::NO_BINLOG_SERVICE
+    } else {
+        return refused;
+    };
+    Failure::new(code, refused.detail().to_owned())
+}
+
+async fn files(conn: &mut Conn, statement: &str) -> Result<Vec<(String, u64)>, Error> {
+    let rows: Vec<Row> = conn.query(statement).await?;
+    let file = |row: &Row| Some((row.get_opt(0)?.ok()?, row.get_opt(1)?.ok()?));
+    Ok(rows.iter().filter_map(file).collect())
+}
+
+/// Whether a service has a log of this tenant.
+pub(crate) async fn answers(conn: &mut Conn) -> Result<bool, Failure> {
+    match files(conn, "SHOW MASTER STATUS").await {
+        Ok(found) => Ok(!found.is_empty()),
+        Err(Error::Server(_)) => Ok(false),
+        Err(e) => Err(failure(e, Side::Source)),
+    }
+}
+
+/// How far the service has converted the tenant's log. That may be within a transaction, and before some that are committed.
+pub(crate) async fn converted(conn: &mut Conn, info: &ServerInfo) -> Result<BinlogPosition, Failure> {
+    let found = files(conn, "SHOW MASTER STATUS").await;
+    let mut found = found.map_err(|e| explained(failure(e, Side::Source).context("SHOW MASTER STATUS")))?;
+    let none = || {
+        Failure::new(
+            codes::src::NO_BINLOG_SERVICE,
+            "the service has no log of this tenant",
+        )
+    };
+    let (file, offset) = found.pop().ok_or_else(none)?;
+    Ok(BinlogPosition {
+        server: info.server.clone(),
+        file,
+        // A new file is listed as empty.
+        offset: offset.max(4),
+        gtid: GtidState::None,
+    })
+}
+
+/// Refuses a position that the service's files do not hold.
+pub(super) async fn has(conn: &mut Conn, info: &ServerInfo, position: &Position) -> Result<(), Failure> {
+    let at = match position {
+        Position::Binlog(at) if at.server == info.server => at,
+        _ => {
+            let words = format!(
+                "{position} is no position in the binary log of tenant {}",
+                info.server
+            );
+            return Err(Failure::new(codes::src::SERVER_CHANGED, words));
+        }
+    };
+    let mut listed = Vec::new();
+    for _ in 0..LOOKS {
+        let found = files(conn, "SHOW BINARY LOGS").await;
+        listed = found.map_err(|e| explained(failure(e, Side::Source).context("SHOW BINARY LOGS")))?;
+        let ends_here = listed.last().is_some_and(|(name, _)| *name == at.file);
+        match listed.iter().find(|(name, _)| *name == at.file) {
+            Some((_, size)) if *size >= at.offset || !ends_here => return Ok(()),
+            _ => tokio::time::sleep(PAUSE).await,
+        }
+    }
+    let there = match (listed.first(), listed.last()) {
+        (Some((first, _)), Some((last, size))) => format!("only {first} to {last}:{size}"),
+        _ => "no files".to_owned(),
+    };
+    let words = format!(
+        "{}:{} is wanted, but the Binlog Service has {there}",
+        at.file, at.offset
+    );
+    Err(Failure::new(codes::src::LOG_PURGED, words))
+}

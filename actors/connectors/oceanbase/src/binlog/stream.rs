@@ -1,0 +1,202 @@
+//! One dump of the Binlog Service.
+
+use std::{
+    collections::VecDeque,
+    hash::{BuildHasher as _, RandomState},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use mysql_async::ServerError;
+use oms_core::{
+    BinlogPosition, CapturedRecord, Failure, GtidState, MysqlGtidSet, Position, RecordFlags, codes,
+};
+use oms_mysql::{
+    binlog::{CaptureOptions, Dump, DumpPacket, LogFollower},
+    connection::{Endpoint, Flavor, Side, failure},
+};
+use uuid::Uuid;
+
+use super::service;
+
+const HEADER: usize = 19;
+const ROTATE: u8 = 4;
+const FORMAT_DESCRIPTION: u8 = 15;
+const HEARTBEAT: u8 = 27;
+const GTID: u8 = 33;
+/// `ER_MASTER_FATAL_ERROR_READING_BINLOG`.
+const CANNOT_READ: u16 = 1236;
+/// The service sends a heartbeat every second.
+const SILENCE: Duration = Duration::from_secs(30);
+
+/// A transaction, as its GTID event names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Transaction {
+    tenant: Uuid,
+    /// The service numbers a tenant's transactions from 1, without gaps.
+    number: u64,
+    /// Seconds and microseconds of its commit SCN, where MySQL has its logical clock.
+    pub(super) commit_time: [u8; 16],
+}
+
+impl Transaction {
+    fn of(event: &[u8]) -> Option<Self> {
+        let (tenant, rest) = event.get(HEADER + 1..)?.split_first_chunk::<16>()?;
+        let (number, rest) = rest.split_first_chunk::<8>()?;
+        Some(Self {
+            tenant: Uuid::from_bytes(*tenant),
+            number: u64::from_le_bytes(*number),
+            commit_time: *rest.get(1..)?.first_chunk()?,
+        })
+    }
+}
+
+/// What a dump gives.
+#[derive(Debug)]
+pub(super) enum Item {
+    Record(CapturedRecord),
+    /// The service has sent all that it has converted, and no transaction is open.
+    Idle,
+}
+
+/// The records of a dump. A position has file and offset, by which it is asked for, and the GTIDs, by which it is known again.
+///
+/// A dump by GTID could not be trusted: a log that is created again has the same UUID, and numbers that mean other transactions.
+#[derive(Debug)]
+pub(super) struct Stream {
+    dump: Dump,
+    follower: LogFollower,
+    ready: VecDeque<CapturedRecord>,
+    /// The last transaction that has ended; `None` before the first of a dump that may have begun within one.
+    ended: Option<(Uuid, u64)>,
+    /// The last one that has begun.
+    begun: Option<Transaction>,
+}
+
+impl Stream {
+    /// Starts behind a position that a stream has given.
+    pub(super) async fn after(endpoint: &Endpoint, position: &Position) -> Result<Self, Failure> {
+        let known = match position {
+            Position::Binlog(at) => last_of(&at.gtid).map(|last| (at, last)),
+            _ => None,
+        };
+        let Some((at, last)) = known else {
+            let words = format!("{position} is no position of the Binlog Service");
+            return Err(Failure::new(codes::src::SERVER_CHANGED, words));
+        };
+        let mut stream = Self::near(endpoint, at).await?;
+        stream.ended = Some(last);
+        Ok(stream)
+    }
+
+    /// Starts with the first transaction that begins at this offset or later.
+    pub(super) async fn near(endpoint: &Endpoint, at: &BinlogPosition) -> Result<Self, Failure> {
+        let from = BinlogPosition {
+            gtid: GtidState::None,
+            ..at.clone()
+        };
+        let options = CaptureOptions {
+            // No two dumps share a number.
+            server_id: RandomState::new().hash_one(()) as u32 | 1,
+            ..CaptureOptions::default()
+        };
+        let dump = Dump::start(endpoint, Flavor::OceanBase, &options, &from).await;
+        Ok(Self {
+            dump: dump.map_err(service::explained)?,
+            follower: LogFollower::new(from),
+            ready: VecDeque::new(),
+            ended: None,
+            begun: None,
+        })
+    }
+
+    /// The transaction of the last record.
+    pub(super) fn transaction(&self) -> Option<Transaction> {
+        self.begun
+    }
+
+    /// Waits for what comes next. Cancel safe.
+    pub(super) async fn next(&mut self) -> Result<Item, Failure> {
+        loop {
+            if let Some(record) = self.ready.pop_front() {
+                return self.numbered(record).map(Item::Record);
+            }
+            let event = self.event().await?;
+            match event.get(4).copied().unwrap_or_default() {
+                // It names its file by a path on the service's machine, and tells no time.
+                HEARTBEAT if self.follower.is_between_transactions() => return Ok(Item::Idle),
+                HEARTBEAT => continue,
+                GTID | ROTATE | FORMAT_DESCRIPTION => {}
+                _ if self.ended.is_none() && self.begun.is_none() => continue,
+                _ => {}
+            }
+            // Only events that are made up for the connection would get this time.
+            self.follower.accept(event, 0, &mut self.ready)?;
+        }
+    }
+
+    async fn event(&mut self) -> Result<Bytes, Failure> {
+        let lost = |why: String| Failure::new(codes::src::UNREACHABLE, format!("the Binlog Service: {why}"));
+        match self.dump.next(SILENCE).await {
+            Ok(Some(DumpPacket::Event(event))) => Ok(event),
+            Ok(Some(DumpPacket::Error(error))) => Err(refused(error, self.follower.place())),
+            Ok(Some(DumpPacket::End)) => Err(lost("it ended the dump".to_owned())),
+            Ok(None) => Err(lost(format!("nothing came for {} s", SILENCE.as_secs())).lasting_for(SILENCE)),
+            Err(error) => Err(lost(error.to_string())),
+        }
+    }
+
+    /// Checks that a transaction is the next one, and gives its position the GTIDs.
+    fn numbered(&mut self, mut record: CapturedRecord) -> Result<CapturedRecord, Failure> {
+        if record.flags.has(RecordFlags::TXN_FIRST) {
+            let named = Transaction::of(&record.payload).filter(|_| record.payload.get(4) == Some(&GTID));
+            let follows = |next: &Transaction| {
+                let last = (next.tenant, next.number.wrapping_sub(1));
+                self.ended.is_none_or(|ended| ended == last)
+            };
+            let Some(next) = named.filter(follows) else {
+                return Err(self.another_log(named));
+            };
+            self.begun = Some(next);
+        }
+        if let (Some(Position::Binlog(at)), Some(last)) = (&mut record.position, self.begun) {
+            self.ended = Some((last.tenant, last.number));
+            let mut set = MysqlGtidSet::default();
+            set.insert_interval(&last.tenant.to_string(), "", 1, last.number.saturating_add(1));
+            std::sync::Arc::make_mut(at).gtid = GtidState::Mysql(set);
+        }
+        Ok(record)
+    }
+
+    fn another_log(&self, found: Option<Transaction>) -> Failure {
+        let name = |(tenant, number): (Uuid, u64)| format!("{tenant}:{number}");
+        let words = format!(
+            "in {} transaction {} is followed by {}: the Binlog Service has another log than before, because it was created \
+             again or another instance answers",
+            self.follower.place().file,
+            self.ended.map(name).unwrap_or_default(),
+            found.map_or("one without a GTID".to_owned(), |t| name((t.tenant, t.number))),
+        );
+        Failure::new(codes::src::SERVER_CHANGED, words)
+    }
+}
+
+fn last_of(state: &GtidState) -> Option<(Uuid, u64)> {
+    let GtidState::Mysql(set) = state else { return None };
+    let (tenant, _, intervals) = set.iter().next()?;
+    Some((tenant.parse().ok()?, intervals.last()?.1.checked_sub(1)?))
+}
+
+fn refused(error: ServerError, at: &BinlogPosition) -> Failure {
+    if error.code != CANNOT_READ {
+        return service::explained(failure(mysql_async::Error::Server(error), Side::Source));
+    }
+    // Otherwise no event begins at the offset.
+    let is_gone = ["open", "find"].iter().any(|word| error.message.contains(word));
+    let code = match is_gone {
+        true => codes::src::LOG_PURGED,
+        false => codes::src::SERVER_CHANGED,
+    };
+    let words = format!("wanted {at}; the Binlog Service says: {}", error.message);
+    Failure::new(code, words)
+}

@@ -1,0 +1,118 @@
+//! What capture from the Binlog Service needs.
+
+use oms_core::{
+    Column, ColumnType, Failure, Generated, META_DATABASE, PrecheckItem, PrecheckPlan, PrecheckStatus,
+    TableSchema, codes, listed,
+};
+use oms_mysql::connection::Endpoint;
+
+use super::{LOG, PRIVILEGE, SERVICE, SOURCE, tables};
+use crate::{
+    binlog::{missing_privileges, service},
+    tenant::{close, open},
+};
+
+const POLL: &str = "release the projects that read this data source and run `omsnode datasource update NAME --capture polling`";
+
+pub(crate) async fn items(endpoint: &Endpoint, plan: &PrecheckPlan) -> Result<Vec<PrecheckItem>, Failure> {
+    let (mut conn, info) = open(endpoint).await?;
+    let converted = service::converted(&mut conn, &info).await?;
+    let log = format!("every change is read from the Binlog Service, which is at {converted}");
+    let missing = missing_privileges(&mut conn).await?.join(", ");
+    let privilege = match missing.is_empty() {
+        true => PrecheckItem::passed(
+            PRIVILEGE,
+            SOURCE,
+            format!("the account may write markers to {META_DATABASE}"),
+        ),
+        false => PrecheckItem::failed(
+            PRIVILEGE,
+            SOURCE,
+            &Failure::new(
+                codes::src::PRIVILEGE_MISSING,
+                format!("{missing} on {META_DATABASE}"),
+            ),
+            &format!(
+                "GRANT {missing} ON {META_DATABASE}.* TO the account: only a marker row tells how far the service lags."
+            ),
+        ),
+    };
+    let columns = match tables(&mut conn, plan).await {
+        Ok(tables) => of_columns(&tables),
+        // Other items say what to do.
+        Err(failure) => PrecheckItem {
+            status: PrecheckStatus::NotChecked,
+            ..PrecheckItem::passed(SERVICE, SOURCE, failure.text())
+        },
+    };
+    close(conn).await;
+    Ok(vec![PrecheckItem::passed(LOG, SOURCE, log), privilege, columns])
+}
+
+fn of_columns(tables: &[TableSchema]) -> PrecheckItem {
+    let named = |why: fn(&Column) -> Option<&'static str>| -> Vec<String> {
+        let columns = tables.iter().flat_map(|t| t.columns.iter().map(move |c| (t, c)));
+        let found = columns.filter_map(|(t, c)| Some(format!("{}.`{}` ({})", t.name, c.name, why(c)?)));
+        found.collect()
+    };
+    let failed = |words: String, action: String| {
+        let failure = Failure::new(codes::src::NO_BINLOG_SERVICE, words);
+        PrecheckItem::failed(SERVICE, SOURCE, &failure, &action)
+    };
+    let (unlogged, long) = (named(unlogged), named(out_of_row));
+    if !unlogged.is_empty() {
+        failed(
+            format!("it cannot log {}", listed(&unlogged)),
+            format!("Leave these tables out, or {POLL}."),
+        )
+    } else if !long.is_empty() {
+        failed(
+            format!(
+                "it may log NULL for a value that is stored out of its row, also where an UPDATE has not changed it: {}",
+                listed(&long)
+            ),
+            format!(
+                "Skip this item if no value is longer than the table's LOB_INROW_THRESHOLD, or if your release logs such \
+                 values. Otherwise {POLL}."
+            ),
+        )
+        .skippable()
+    } else {
+        let words =
+            "the service logs all selected columns; it does not log rows that are written by direct load";
+        PrecheckItem::passed(SERVICE, SOURCE, words)
+    }
+}
+
+/// Why the service leaves a column out, or logs what cannot be decoded.
+fn unlogged(column: &Column) -> Option<&'static str> {
+    let bytes = match &column.ty {
+        ColumnType::VarBinary { length } => u64::from(*length),
+        ColumnType::VarChar { length, charset, .. } => {
+            let widest = match charset.as_str() {
+                "latin1" | "ascii" | "tis620" | "dec8" => 1,
+                "gbk" | "big5" | "sjis" => 2,
+                _ => 4,
+            };
+            u64::from(*length) * widest
+        }
+        _ => 0,
+    };
+    if column.generated == Some(Generated::Virtual) {
+        Some("virtual")
+    } else if column.invisible {
+        Some("invisible")
+    } else {
+        (bytes > u64::from(u16::MAX)).then_some("longer than 65535 bytes")
+    }
+}
+
+fn out_of_row(column: &Column) -> Option<&'static str> {
+    match column.ty {
+        ColumnType::Text { tier: 2.., .. } => Some("TEXT"),
+        ColumnType::Blob { tier: 2.. } => Some("BLOB"),
+        ColumnType::Json => Some("JSON"),
+        ColumnType::Geometry { .. } => Some("geometry"),
+        _ => None,
+    }
+}

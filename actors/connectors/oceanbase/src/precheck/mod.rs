@@ -1,0 +1,42 @@
+//! Whether the changes of a tenant can be captured. What a release lacks or an account may not read is tried, not told by a version.
+
+pub(crate) mod binlog;
+pub(crate) mod polling;
+
+use mysql_async::Conn;
+use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, TableSchema};
+use oms_mysql::{
+    catalog::Catalog,
+    connection::{Flavor, Side},
+};
+
+const LOG: &str = "DB_INCR_LOG";
+const PRIVILEGE: &str = "DB_ACCOUNT_INCR_READ_PRIVILEGE";
+const SERVICE: &str = "DB_BINLOG_SERVICE";
+const SOURCE: PrecheckSide = PrecheckSide::Source;
+
+fn warning(key: &'static str, message: String, action: &str) -> PrecheckItem {
+    PrecheckItem {
+        status: PrecheckStatus::Warning,
+        action: action.to_owned(),
+        ..PrecheckItem::passed(key, SOURCE, message)
+    }
+}
+
+/// The items, or one that says why there are none.
+pub(crate) fn or_failed(items: Result<Vec<PrecheckItem>, Failure>) -> Vec<PrecheckItem> {
+    items.unwrap_or_else(|failure| {
+        vec![PrecheckItem::failed(
+            LOG,
+            SOURCE,
+            &failure,
+            failure.code().action(),
+        )]
+    })
+}
+
+async fn tables(conn: &mut Conn, plan: &PrecheckPlan) -> Result<Vec<TableSchema>, Failure> {
+    let names: Vec<TableName> = plan.tables.iter().map(|(name, _)| name.clone()).collect();
+    let mut catalog = Catalog::new(conn, Flavor::OceanBase, Side::Source);
+    catalog.load_tables(&names).await
+}

@@ -1,0 +1,36 @@
+//! Sessions at a tenant that is a source.
+
+use mysql_async::Conn;
+use oms_core::{DdlContext, Failure, codes};
+use oms_mysql::connection::{Endpoint, Flavor, ServerInfo, Side, connect};
+
+/// What is told as the time zone of a statement.
+const UNKNOWN_ZONE: &str = "unknown";
+
+/// Connects, and refuses another kind of server.
+pub(crate) async fn open(endpoint: &Endpoint) -> Result<(Conn, ServerInfo), Failure> {
+    let mut conn = Box::pin(connect(endpoint, Side::Source)).await?;
+    let info = ServerInfo::probe(&mut conn, Side::Source).await?;
+    if info.flavor == Flavor::OceanBase {
+        return Ok((conn, info));
+    }
+    let words = format!("{} ({}) answers, not OceanBase", info.flavor.name(), info.version);
+    Err(Failure::new(codes::src::SERVER_CHANGED, words))
+}
+
+/// What was asked is known already: a connection that breaks while it is closed changes nothing.
+pub(crate) async fn close(conn: Conn) {
+    if let Err(e) = conn.disconnect().await {
+        tracing::debug!(error = %e, "closing a connection");
+    }
+}
+
+/// The server does not note under which settings a statement was run: they are taken for the usual ones. Values that depend on the
+/// session's time zone cannot be told.
+pub(crate) fn unknown_session() -> DdlContext {
+    DdlContext {
+        time_zone: Some(UNKNOWN_ZONE.to_owned()),
+        exact: true,
+        ..DdlContext::default()
+    }
+}

@@ -1,0 +1,181 @@
+//! A stand-in for ODP in front of a real seekdb. It can hide what a release lacks, and can have a Binlog Service.
+
+use std::{
+    io,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use oms_testbed::{Client, Server};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::Notify,
+    task::JoinSet,
+};
+
+use super::{
+    service::{Service, uncomment},
+    wire::{COM_QUERY, COM_STMT_PREPARE, Packet, Wire, contains, error, replace},
+};
+
+const COM_QUIT: u8 = 0x01;
+const COM_BINLOG_DUMP: u8 = 0x12;
+const COM_REGISTER_SLAVE: u8 = 0x15;
+
+/// Texts of statements, and what is sent in their place: mostly names that the server does not know either.
+pub(super) type Rewrites = &'static [(&'static str, &'static str)];
+
+struct Shared {
+    tenant: u16,
+    rewrites: Rewrites,
+    service: Option<Service>,
+    is_service_away: AtomicBool,
+    service_left: Notify,
+    /// The rewrites that were made.
+    made: Mutex<Vec<&'static str>>,
+    /// The log is in the order of commits. Between two servers that is kept up only where a test depends on it.
+    commit_order: tokio::sync::Mutex<()>,
+}
+
+/// Serves until it is dropped.
+pub(super) struct Proxy {
+    pub(super) port: u16,
+    shared: Arc<Shared>,
+    _tasks: JoinSet<()>,
+}
+
+impl Proxy {
+    pub(super) async fn before(tenant: &Server, rewrites: Rewrites, service: Option<Service>) -> Self {
+        let shared = Arc::new(Shared {
+            tenant: tenant.port(),
+            rewrites,
+            service,
+            is_service_away: AtomicBool::new(false),
+            service_left: Notify::new(),
+            made: Mutex::default(),
+            commit_order: tokio::sync::Mutex::default(),
+        });
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (port, mut tasks, served) = (
+            listener.local_addr().unwrap().port(),
+            JoinSet::new(),
+            shared.clone(),
+        );
+        tasks.spawn(async move {
+            let mut connections = JoinSet::new();
+            while let Ok((client, _)) = listener.accept().await {
+                connections.spawn(served.clone().serve(client));
+                while let Some(ended) = connections.try_join_next() {
+                    let _ = ended.unwrap();
+                }
+            }
+        });
+        Self {
+            port,
+            shared,
+            _tasks: tasks,
+        }
+    }
+
+    /// An application's session.
+    pub(super) async fn client(&self, tenant: &Server) -> Client {
+        let client = Client::connect_to(tenant.host(), self.port, tenant.user(), tenant.password());
+        client.await.unwrap()
+    }
+
+    pub(super) fn service(&self) -> &Service {
+        self.shared.service.as_ref().unwrap()
+    }
+
+    /// While the service is away, dumps end and what is meant for it is refused. It misses no write.
+    pub(super) fn set_service_away(&self, away: bool) {
+        self.shared.is_service_away.store(away, Ordering::SeqCst);
+        self.shared.service_left.notify_waiters();
+    }
+
+    pub(super) fn has_rewritten(&self, text: &str) -> bool {
+        self.shared.made.lock().unwrap().contains(&text)
+    }
+}
+
+impl Shared {
+    async fn serve(self: Arc<Self>, client: TcpStream) -> io::Result<()> {
+        let mut client = Wire::new(client)?;
+        let mut tenant = Wire::new(TcpStream::connect(("127.0.0.1", self.tenant)).await?)?;
+        Wire::relay_login(&mut client, &mut tenant).await?;
+        let mut logged = match &self.service {
+            Some(service) => Some((service, service.connect().await?)),
+            None => None,
+        };
+        loop {
+            let command = self.rewritten(client.read().await?);
+            let is_status = contains(&command, "SHOW MASTER STATUS");
+            let is_for_service = is_status
+                || contains(&command, "SHOW BINARY LOGS")
+                || matches!(command[0], COM_BINLOG_DUMP | COM_REGISTER_SLAVE);
+            let left = self.service_left.notified();
+            let answer = match &mut logged {
+                _ if command[0] == COM_QUIT => return Ok(()),
+                Some(_) if is_for_service && self.is_service_away.load(Ordering::SeqCst) => {
+                    vec![error(10102, "OBProxy connect binlog service failed")]
+                }
+                Some((service, mysql)) if command[0] == COM_BINLOG_DUMP => {
+                    mysql.send(&command).await?;
+                    return tokio::select! {
+                        ended = service.dump(mysql, &mut client) => ended,
+                        () = left => Ok(()),
+                    };
+                }
+                Some((service, mysql)) if is_status => mysql.ask(&service.status()).await?,
+                Some((_, mysql)) if is_for_service => mysql.ask(&command).await?,
+                Some((_, mysql)) if may_write(&command) => self.at_both(command, &mut tenant, mysql).await?,
+                _ => tenant.ask(&command).await?,
+            };
+            client.write(&answer).await?;
+        }
+    }
+
+    fn rewritten(&self, mut command: Packet) -> Packet {
+        for (text, other) in self.rewrites {
+            if matches!(command[0], COM_QUERY | COM_STMT_PREPARE) && contains(&command, text) {
+                replace(&mut command, text, other);
+                let mut made = self.made.lock().unwrap();
+                if !made.contains(text) {
+                    made.push(text);
+                }
+            }
+        }
+        command
+    }
+
+    /// Gives the tenant's answer. What MySQL refuses is missing in the log.
+    async fn at_both(
+        &self,
+        mut command: Packet,
+        tenant: &mut Wire,
+        mysql: &mut Wire,
+    ) -> io::Result<Vec<Packet>> {
+        let _turn = match contains(&command, "binlog_marker") || contains(&command, "INTO shop.keyless") {
+            true => Some(self.commit_order.lock().await),
+            false => None,
+        };
+        let mut own = command.clone();
+        uncomment(&mut own);
+        let answer = tenant.ask(&own).await?;
+        replace(&mut command, "SET SESSION ob_", "SET @ob_");
+        replace(&mut command, ", ob_trx_", ", @ob_trx_");
+        mysql.ask(&command).await?;
+        Ok(answer)
+    }
+}
+
+fn may_write(command: &[u8]) -> bool {
+    let begins = |word: &&str| {
+        command[1..]
+            .get(..word.len())
+            .is_some_and(|start| contains(start, word))
+    };
+    command[0] == COM_QUERY && !["SELECT", "SHOW", "KILL"].iter().any(begins)
+}

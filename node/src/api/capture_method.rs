@@ -1,0 +1,35 @@
+//! Choosing how a data source captures.
+
+use oms_connector::Credentials;
+use oms_core::Failure;
+use oms_meta::MetaState;
+use oms_proto::v1::{CaptureMethod, Connection, DataSource};
+
+use crate::CONNECTORS;
+
+/// From this feature level on, the way to capture is probed and stored.
+const CHOOSES: u32 = 7;
+
+/// Gives a connection that names no way to capture the best one, and refuses one that the server lacks.
+pub(super) async fn choose(
+    state: &MetaState,
+    connection: &mut Connection,
+    credentials: &Credentials,
+) -> Result<(), Failure> {
+    let is_named = connection.capture() != CaptureMethod::Unspecified;
+    if !is_named && state.feature_level() < CHOOSES {
+        return Ok(());
+    }
+    let record = DataSource {
+        connection: Some(connection.clone()),
+        ..Default::default()
+    };
+    let best = CONNECTORS
+        .open(record, credentials.clone())?
+        .best_capture()
+        .await?;
+    if !is_named {
+        connection.set_capture(best);
+    }
+    Ok(())
+}

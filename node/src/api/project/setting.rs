@@ -251,6 +251,7 @@ mod tests {
                 "schema.omit_views"
                 | "schema.omit_foreign_keys"
                 | "full.lock_keyless_tables"
+                | "hbase.drop_cell_tags"
                 | "incremental.scan_keyless_tables" => "true",
                 _ => "7",
             };

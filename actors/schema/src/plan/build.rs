@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{ObjectKind, ObjectName, TableName, codes};
 
-use super::{MigrationPlan, ObjectError, ObjectRecord, PlanRequest, PlannedObject, SourceObject, order};
+use super::{
+    MigrationPlan, ObjectError, ObjectRecord, PlanRequest, PlannedObject, SourceObject,
+    constraint_names::ConstraintNames, order,
+};
 use crate::{
     ColumnDefinition, ConversionNote, Converted, DatabaseDefinition, ForeignKeyDefinition, ForeignKeyPolicy,
     IndexDefinition, Outcome, SchemaError, Statement, TableDefinition, ViewDefinition,
@@ -22,7 +25,7 @@ use crate::{
 pub fn plan(request: PlanRequest<'_>) -> MigrationPlan {
     let mut builder = Builder {
         request: &request,
-        check_names: BTreeSet::new(),
+        constraint_names: ConstraintNames::default(),
         tables: BTreeMap::new(),
         deferred: BTreeSet::new(),
     };
@@ -59,8 +62,7 @@ pub fn plan(request: PlanRequest<'_>) -> MigrationPlan {
 
 struct Builder<'a> {
     request: &'a PlanRequest<'a>,
-    /// Names of checks that are taken, as (database, name), where they must be unique in a database.
-    check_names: BTreeSet<(String, String)>,
+    constraint_names: ConstraintNames,
     /// Planned tables by their destination names.
     tables: BTreeMap<TableName, TableDefinition>,
     /// Indexes that wait for the rows.
@@ -243,9 +245,9 @@ impl Builder<'_> {
         let Some(mut wanted) = converted.definition.take() else {
             return planned(record, after);
         };
-        if !destination.supports.check_names_per_table
-            && self.rename_checks(&name, &mut wanted, &mut converted.notes)
-        {
+        let renamed = self.constraint_names.make_unique(&name, &mut wanted, destination);
+        if !renamed.is_empty() {
+            converted.notes.extend(renamed);
             write_statements(&mut converted, &wanted, &name, destination, options);
             if converted.outcome == Outcome::Compatible {
                 converted.outcome = Outcome::Converted;
@@ -331,45 +333,6 @@ impl Builder<'_> {
         if self.request.existing_objects.contains(&record.name) {
             record.succeeded();
         }
-    }
-
-    /// Checks have one name per database here and one per table at the source.
-    fn rename_checks(
-        &mut self,
-        name: &TableName,
-        wanted: &mut TableDefinition,
-        notes: &mut Vec<ConversionNote>,
-    ) -> bool {
-        let mut changed = false;
-        for check in &mut wanted.checks {
-            let Some(old) = check.name.clone() else { continue };
-            let mut new = old.clone();
-            let mut number = 1;
-            while !self
-                .check_names
-                .insert((name.database.clone(), new.to_lowercase()))
-            {
-                let suffix = if number == 1 {
-                    String::new()
-                } else {
-                    format!("_{number}")
-                };
-                new = format!("{}_{old}{suffix}", name.table);
-                number += 1;
-            }
-            if new != old {
-                notes.push(ConversionNote {
-                    object: format!("check `{old}`"),
-                    what: "name, which another table of the database has".to_owned(),
-                    from: old,
-                    to: new.clone(),
-                    lossy: false,
-                });
-                check.name = Some(new);
-                changed = true;
-            }
-        }
-        changed
     }
 
     /// Compares with a table that is there, or with one of the same name that is planned.

@@ -1,6 +1,7 @@
 //! All objects of a project: in which order, with which statements, in which state.
 
 mod build;
+mod constraint_names;
 mod order;
 mod record;
 mod state;

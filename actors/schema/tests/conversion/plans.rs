@@ -211,6 +211,37 @@ fn check_names_become_unique_in_the_database() {
 }
 
 #[test]
+fn foreign_key_names_become_unique_in_the_database() {
+    let key = |name: &str| format!("CONSTRAINT `{name}` FOREIGN KEY (`a`) REFERENCES `p` (`a`)");
+    let child = |name: &str, keys: &[&str]| {
+        let keys: Vec<String> = keys.iter().map(|name| key(name)).collect();
+        table(name, &format!("`a` int, {}", keys.join(", ")))
+    };
+    let long = "x".repeat(63);
+    let objects = vec![
+        table("p", "`a` int NOT NULL, PRIMARY KEY (`a`)"),
+        child("t1", &["fk_1"]),
+        child("t2", &["FK_1", "t2_fk_1"]),
+        child(&format!("{long}a"), &["fk_1", "fk_2"]),
+        child(&format!("{long}b"), &["fk_2"]),
+    ];
+    let plan = fresh(objects, &ConvertOptions::default());
+    let keys = plan.objects.iter().map(|o| &o.record);
+    let keys: Vec<_> = keys.filter(|r| r.name.kind == ObjectKind::ForeignKey).collect();
+    let names: Vec<&str> = keys.iter().map(|r| r.name.part.as_str()).collect();
+    let (a, b) = (format!("{long}a"), format!("{long}b"));
+    assert_eq!(names, ["fk_1", "t2_FK_1_2", "t2_fk_1", &a, "fk_2", &b]);
+    for key in keys {
+        assert!(key.statements[0].contains(&format!("CONSTRAINT `{}`", key.name.part)));
+    }
+    let notes = &get(&plan, ObjectKind::Table, "t2").record.notes;
+    assert_eq!(
+        (notes[0].from.as_str(), notes[0].to.as_str()),
+        ("FK_1", "t2_FK_1_2")
+    );
+}
+
+#[test]
 fn names_are_mapped_and_folded_and_missing_databases_created() {
     let database = SourceObject {
         name: ObjectName {

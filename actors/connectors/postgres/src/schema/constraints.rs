@@ -137,19 +137,8 @@ fn foreign_key(
         b'd' => Some(ReferenceAction::SetDefault),
         _ => None,
     };
-    // Names are unique in a table here, and in a database there.
-    let is_shared = selected.constraints.iter().any(|other| {
-        other.kind == b'f' && other.owner != key.owner && other.name.eq_ignore_ascii_case(&key.name)
-    });
-    let name = match is_shared {
-        true => format!("{}_{}", table.name().table, key.name)
-            .chars()
-            .take(64)
-            .collect(),
-        false => key.name.clone(),
-    };
     Ok(ForeignKeyDefinition {
-        name,
+        name: key.name.clone(),
         columns,
         database: Some(parent.name().database.clone()),
         table: parent.name().table.clone(),

@@ -30,7 +30,12 @@ struct Seen {
 pub(super) async fn item(changefeed: Option<&Changefeed>, plan: &PrecheckPlan, now: u64) -> PrecheckItem {
     let failed = |e: Failure| PrecheckItem::failed(KEY, SIDE, &e, e.code().action());
     let Some(changefeed) = changefeed else {
-        return failed(changefeed::missing());
+        let missing = changefeed::missing();
+        let action = format!(
+            "{} To copy and verify only, leave out the incremental step: `omsnode migrate --no-incremental`.",
+            missing.code().action()
+        );
+        return PrecheckItem::failed(KEY, SIDE, &missing, &action);
     };
     let Seen { marks, protocol } = match look(changefeed).await {
         Ok(seen) => seen,

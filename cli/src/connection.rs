@@ -70,7 +70,8 @@ impl ConnectionArgs {
         context: &Context,
     ) -> Result<(Connection, String), CliError> {
         let (connection, in_url) = self.connection(url)?;
-        let needs_none = connection.kind().conventions().user.is_empty() && connection.user.is_empty();
+        let conventions = connection.kind().conventions();
+        let needs_none = conventions.zookeeper || conventions.user.is_empty() && connection.user.is_empty();
         let password = match in_url {
             Some(in_url) => password.explicit(context).await?.unwrap_or(in_url),
             None if needs_none => password.explicit(context).await?.unwrap_or_default(),

@@ -31,6 +31,19 @@ async fn sends_a_backlog(release: HbaseRelease) {
          put shop:wide s a q 3 v",
     )
     .await;
+    // One command, which asks for no password of HBase. MariaDB gets the usual table without OBKV's attributes.
+    let (from, to) = (bed.source.connection().port, &bed.destination);
+    let command = format!(
+        "migrate hbase://127.0.0.1:{from} mariadb://oms:{}@127.0.0.1:{} --database shop --no-incremental --data-dir {}",
+        to.password(),
+        to.port(),
+        bed.folder.path().join("migrate").display()
+    );
+    let words: Vec<&str> = command.split(' ').collect();
+    let printed = tokio::task::block_in_place(|| bed.node.client(&words)).unwrap();
+    assert!(printed.contains("5,003 rows in 2 tables are equal"), "{printed}");
+    bed.sql.query_drop("DROP DATABASE shop").await.unwrap();
+
     let options = format!("full: {{chunk_rows: 700}}, hbase: {{max_versions: 2, create_table: '{TABLE}'}}");
     bed.node.launch(spec(&options)).await.unwrap();
     bed.wait_verified().await;

@@ -15,13 +15,13 @@ use tempfile::TempDir;
 
 /// HBase as `src`, a destination as `dst`, and a node.
 struct Bed {
-    _source: HbaseCluster,
+    source: HbaseCluster,
     destination: Server,
     node: OmsNode,
     hbase: HbaseClient,
     sql: Client,
     project: ProjectClient,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 /// A spec that moves the namespace `shop`, with these further keys.
@@ -94,13 +94,13 @@ impl Bed {
             name: "test".to_owned(),
         };
         Self {
-            _source: source,
+            source,
             destination,
             node,
             hbase,
             sql,
             project,
-            _folder: folder,
+            folder,
         }
     }
 

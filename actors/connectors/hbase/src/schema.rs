@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use mysql_async::prelude::Queryable as _;
 use oms_connector::SchemaPlan;
 use oms_core::{Failure, ObjectKind, ObjectName, TableName, codes};
-use oms_mysql::connection::{Side, connect, failure};
+use oms_mysql::connection::{self, ServerInfo, Side, connect, failure};
 use oms_mysql_control::{FamilyDestination, ForeignSource, api_object};
 use oms_plan::{options::hbase::TABLE_PLACEHOLDER, table_name};
 use oms_proto::{
@@ -99,6 +99,10 @@ fn columns(is_oceanbase: bool) -> String {
 /// Whether the destination knows table groups with `SHARDING`, and `KV_ATTRIBUTES`.
 async fn has_obkv(destination: &FamilyDestination) -> Result<bool, Failure> {
     let mut conn = connect(destination.endpoint(), Side::Destination).await?;
+    // MariaDB's parser takes any name for an option.
+    if ServerInfo::probe(&mut conn, Side::Destination).await?.flavor != connection::Flavor::OceanBase {
+        return Ok(false);
+    }
     // The statement is wrong at its end, so never executed; where the parser stops tells whether it knows the option.
     let known = match conn
         .query_drop("CREATE TABLE d.t (k int) TABLEGROUP=g KV_ATTRIBUTES='{}' PARTITION BY omsnode")

@@ -78,7 +78,7 @@ async fn migrate(arguments: &MigrateArgs, context: &Context) -> Result<Exit, Cli
         token: ApiToken::find(Some(&config.data_dir.join(oms_node::LOCAL_TOKEN_FILE)), "")?,
         ..context.at(&daemon.address().to_string())
     };
-    let has_slot = migration.has_slot && !arguments.release;
+    let keeps_log = migration.keeps_log.filter(|_| !arguments.release);
     let work = project::carry_out(&node, migration, arguments);
     let ended = tokio::select! {
         ended = arguments.timeout.limit(plan::PROJECT, work) => ended,
@@ -92,8 +92,10 @@ async fn migrate(arguments: &MigrateArgs, context: &Context) -> Result<Exit, Cli
         () = Box::pin(daemon.stop()) => {}
         () = signals.next() => {}
     }
-    if has_slot && !context.out.is_json() {
-        context.out.note("once capture has begun, a replication slot keeps WAL at the source until this command is run with --release")?;
+    if let Some(what) = keeps_log.filter(|_| !context.out.is_json()) {
+        context.out.note(&format!(
+            "once capture has begun, {what} keeps WAL at the source until this command is run with --release"
+        ))?;
     }
     if matches!(ended, Ok(Exit::Differences) | Err(CliError::ProjectFailed { .. })) && !context.out.is_json()
     {

@@ -18,8 +18,8 @@ pub(super) struct End {
 pub(super) struct Migration {
     pub(super) ends: [End; 2],
     pub(super) spec: ProjectSpec,
-    /// Whether the source keeps its log for the migration, also when no command runs.
-    pub(super) has_slot: bool,
+    /// What makes the source keep its log for the migration, also when no command runs.
+    pub(super) keeps_log: Option<&'static str>,
 }
 
 impl Migration {
@@ -77,8 +77,14 @@ impl Migration {
             End::new("destination", destination, context).await?,
         ];
         // Only PostgreSQL has schemas, and only it has slots.
-        let has_slot = usual_schema.is_some() && !arguments.no_incremental;
-        Ok(Self { ends, spec, has_slot })
+        let slot = usual_schema.is_some().then_some("a replication slot");
+        let is_hbase = ends[0].connection.kind().conventions().zookeeper;
+        let keeps_log = slot.or(is_hbase.then_some("a replication peer"));
+        Ok(Self {
+            ends,
+            spec,
+            keeps_log: keeps_log.filter(|_| !arguments.no_incremental),
+        })
     }
 }
 
@@ -90,6 +96,8 @@ impl End {
     ) -> Result<Self, CliError> {
         let password = match password {
             Some(password) => password,
+            // HBase takes a user's name alone.
+            None if connection.kind().conventions().zookeeper => String::new(),
             None => password_of_end(name, context).await?,
         };
         Ok(Self {

@@ -155,12 +155,8 @@ async fn rows_and_ddl_arrive_through_a_service_that_lags_and_leaves() {
     // A service that has nothing to send is not taken for a tenant at rest.
     proxy.service().stall(true);
     application.query_drop("DELETE FROM shop.added").await.unwrap();
-    assert!(
-        project
-            .wait_caught_up_within(node, Duration::from_secs(3))
-            .await
-            .is_err()
-    );
+    let waited = tokio::time::timeout(Duration::from_secs(3), project.wait_caught_up(node)).await;
+    assert!(waited.is_err(), "{waited:?}");
     until("the lag", async || lag_ms(node).await.filter(|lag| *lag > 5_000)).await;
     proxy.service().stall(false);
     project.wait_caught_up(node).await.unwrap();

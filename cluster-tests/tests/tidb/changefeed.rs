@@ -21,7 +21,7 @@ use super::{
 const TICK: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
-pub(super) struct Topic {
+pub(crate) struct Topic {
     pub(super) name: &'static str,
     pub(super) partitions: usize,
     config: ClientConfig,
@@ -30,7 +30,7 @@ pub(super) struct Topic {
 }
 
 impl Topic {
-    pub(super) async fn create(kafka: &KafkaCluster, name: &'static str, partitions: usize) -> Self {
+    pub(crate) async fn create(kafka: &KafkaCluster, name: &'static str, partitions: usize) -> Self {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", kafka.bootstrap(Listener::Plain));
         let admin: AdminClient<_> = config.create().unwrap();
@@ -120,7 +120,7 @@ impl Topic {
 }
 
 /// Runs until it is dropped.
-pub(super) struct Changefeed {
+pub(crate) struct Changefeed {
     /// The lowest mark that every partition has.
     checkpoint: watch::Receiver<u64>,
     tasks: JoinSet<()>,
@@ -128,7 +128,7 @@ pub(super) struct Changefeed {
 
 impl Changefeed {
     /// Sends what is committed after `start`. Returns when every partition has a mark.
-    pub(super) async fn start(cluster: &Arc<Cluster>, topic: &Topic, format: Format, start: u64) -> Self {
+    pub(crate) async fn start(cluster: &Arc<Cluster>, topic: &Topic, format: Format, start: u64) -> Self {
         topic.mark(format, start).await;
         let (cluster, topic) = (cluster.clone(), topic.clone());
         let (reached, checkpoint) = watch::channel(start);
@@ -180,7 +180,7 @@ impl Changefeed {
     }
 
     /// Stops, and gives the TSO from which another one would go on.
-    pub(super) async fn stop(mut self) -> u64 {
+    pub(crate) async fn stop(mut self) -> u64 {
         self.tasks.shutdown().await;
         *self.checkpoint.borrow()
     }

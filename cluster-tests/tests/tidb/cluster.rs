@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use super::stand_in::{self, State, seconds};
 
 /// The zone in which changes are printed.
-pub(super) const ZONE: &str = "+08:00";
+pub(crate) const ZONE: &str = "+08:00";
 
 #[derive(Clone, Debug)]
 pub(super) struct Column {
@@ -44,10 +44,10 @@ pub(super) struct Event {
     pub(super) change: Change,
 }
 
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     /// The MariaDB behind the stand-in.
-    pub(super) server: Server,
-    pub(super) port: u16,
+    pub(crate) server: Server,
+    pub(crate) port: u16,
     pub(super) state: Arc<State>,
     /// In commit order.
     pub(super) events: Mutex<Vec<Event>>,
@@ -58,7 +58,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// One of this release with an empty database `shop`, that listens at `host`.
-    pub(super) async fn start(release: (u32, u32), host: Ipv4Addr) -> Arc<Self> {
+    pub(crate) async fn start(release: (u32, u32), host: Ipv4Addr) -> Arc<Self> {
         let server = Server::start(ServerKind::MariaDb, ServerOptions::destination())
             .await
             .unwrap();
@@ -88,12 +88,12 @@ impl Cluster {
     }
 
     /// Everything at or below it is in [`Cluster::events`].
-    pub(super) async fn now(&self) -> u64 {
+    pub(crate) async fn now(&self) -> u64 {
         self.state.oracle.lock().await.next()
     }
 
     /// Creates a table by the text that TiDB prints for it. MariaDB takes TiDB's clauses for comments.
-    pub(super) async fn create(&self, printed: &str) {
+    pub(crate) async fn create(&self, printed: &str) {
         let name = printed.split('`').nth(1).unwrap();
         let versioned = printed.replacen(") ENGINE=InnoDB", ") WITH SYSTEM VERSIONING ENGINE=InnoDB", 1);
         self.define(name, &versioned, printed).await;
@@ -143,7 +143,7 @@ impl Cluster {
 
     /// Commits the statements as one transaction. A row is known by its column `was` if it has one, so that a change of its key is an
     /// update; otherwise by its key.
-    pub(super) async fn commit<S: AsRef<str>>(&self, statements: &[S]) {
+    pub(crate) async fn commit<S: AsRef<str>>(&self, statements: &[S]) {
         let mut oracle = self.state.oracle.lock().await;
         let (mut client, tso) = (self.client.lock().await, oracle.next());
         client

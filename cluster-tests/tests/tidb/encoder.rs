@@ -12,7 +12,7 @@ pub(super) const LARGE: usize = 100_000;
 pub(super) type Message = (Vec<u8>, Vec<u8>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Format {
+pub(crate) enum Format {
     /// The open protocol; large rows with `handle-key-only`.
     Open,
     /// The same without old values, as TiCDC 4.0 has it by default.

@@ -1,9 +1,9 @@
 //! TiDB as a source. Kafka and the destinations are real; TiDB and TiCDC are stand-ins.
 
 mod bank;
-mod changefeed;
-mod cluster;
-mod encoder;
+pub(crate) mod changefeed;
+pub(crate) mod cluster;
+pub(crate) mod encoder;
 mod failover;
 mod migration;
 mod stand_in;

@@ -178,12 +178,25 @@ impl Postgres {
         Ok(())
     }
 
-    /// Shuts it down in the mode `fast`, and starts it again.
-    pub async fn restart(&mut self) -> Result<()> {
+    /// Shuts it down in the mode `fast`.
+    pub async fn stop(&mut self) -> Result<()> {
         let mut process = self.process.take().ok_or(TestbedError::NotRunning)?;
         process.signal(Signal::INT)?;
         process.stop(STOP_BOUND).await?;
+        Ok(())
+    }
+
+    /// Starts it again; stops it first when it still runs.
+    pub async fn restart(&mut self) -> Result<()> {
+        if self.process.is_some() {
+            self.stop().await?;
+        }
         self.spawn().await
+    }
+
+    /// The data directory.
+    pub fn data_folder(&self) -> PathBuf {
+        self.folder.path().join("data")
     }
 
     /// Its major release.

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The feature level of this version.
-const LEVEL: u32 = 7;
+const LEVEL: u32 = 8;
 /// The feature level that templates need, and all that is told of objects.
 const TEMPLATES: u32 = 4;
 /// The feature level from which on nodes talk under TLS.

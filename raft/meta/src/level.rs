@@ -13,7 +13,7 @@ use crate::{MetaCommand, RECORDS_CAPABILITIES, capabilities_of};
 /// What this binary can do. Rises when a command, or a field that changes what a command does, is added.
 ///
 /// Every node puts it into what it registers. `node/docs/design/upgrades.md` lists what each level brings.
-pub const FEATURE_LEVEL: u32 = 7;
+pub const FEATURE_LEVEL: u32 = 8;
 
 /// Whether a project chooses rows, columns or changes of its tables, and does not move all of them as they are.
 pub fn chooses_rows_or_columns(spec: &ProjectSpec) -> bool {

@@ -153,6 +153,18 @@ fn steps(
 fn keys(a: &Alteration<'_>, renamed: &[(String, String)]) -> Result<Vec<Change>, Refusal> {
     let (alter, after, flavor) = (a.alter, a.destination.after, a.r.destination.flavor);
     let mut before = a.destination.before.clone();
+    // A column whose name another takes is dropped by a statement of its own, which takes it out of its keys.
+    for column in a
+        .destination
+        .before
+        .columns
+        .iter()
+        .filter(|_| flavor != Flavor::OceanBase)
+    {
+        if a.former(&column.name).is_none() && after.column(&column.name).is_some() {
+            track::leave_keys(&mut before, &column.name);
+        }
+    }
     track::rename_columns(&mut before, renamed);
     let mut renamed_indexes = Vec::new();
     for clause in &alter.clauses {
@@ -220,7 +232,7 @@ fn origins(
 ) -> Result<(Origins, Vec<(String, String)>), Refusal> {
     let mut renamed: Vec<(String, String)> = Vec::new();
     let mut added: Vec<String> = Vec::new();
-    for clause in &alter.clauses {
+    for clause in &track::effective_clauses(&alter.clauses, before) {
         match clause {
             AlterClause::ChangeColumn { old, spec, .. } if *old != spec.column.name => {
                 renamed.push((old.clone(), spec.column.name.clone()));
@@ -228,21 +240,7 @@ fn origins(
             AlterClause::RenameColumn { old, new, .. } if old != new => {
                 renamed.push((old.clone(), new.clone()));
             }
-            AlterClause::AddColumn {
-                spec, if_not_exists, ..
-            } => {
-                let dropped = alter.clauses.iter().any(|c| {
-                    matches!(c, AlterClause::DropColumn { name, .. }
-                        if name.eq_ignore_ascii_case(&spec.column.name))
-                });
-                let was_there = before.column(&spec.column.name).is_some();
-                let leaves = renamed
-                    .iter()
-                    .any(|(old, _)| old.eq_ignore_ascii_case(&spec.column.name));
-                if !(*if_not_exists && was_there) || dropped || leaves {
-                    added.push(spec.column.name.clone());
-                }
-            }
+            AlterClause::AddColumn { spec, .. } => added.push(spec.column.name.clone()),
             _ => {}
         }
     }

@@ -22,6 +22,8 @@ pub(super) enum Rank {
     /// Columns that come, move or change, from the first to the last.
     Column,
     PrimaryKey,
+    /// A column that has left the primary key begins to take NULL.
+    Nullable,
     DropColumn,
     /// Values of the existing rows in new columns.
     Fill,
@@ -132,6 +134,28 @@ pub(super) fn columns(
             ));
             continue;
         };
+        let mut clause = clause;
+        // OceanBase gets one clause at a time, and a column cannot take NULL while it is in the primary key.
+        let key = old
+            .primary_key()
+            .and_then(IndexDefinition::whole_columns)
+            .unwrap_or_default();
+        if flavor == Flavor::OceanBase
+            && column.nullable
+            && key.iter().any(|part| lower(part) == lower(&from.name))
+        {
+            list.push(Change::new(
+                Rank::Nullable,
+                format!("MODIFY COLUMN {clause}"),
+                Vec::new(),
+            ));
+            let unchanged = ColumnDefinition {
+                name: column.name.clone(),
+                auto_increment: false,
+                ..from.clone()
+            };
+            clause = column_clause(&unchanged, flavor);
+        }
         let mut renamed = from.clone();
         renamed.name.clone_from(&column.name);
         let place = place(&mut order, before, &column.name);
@@ -241,8 +265,10 @@ pub(super) fn indexes(
         .cloned()
         .collect();
     for (from, to) in renamed {
-        if let Some(index) = before.iter_mut().find(|i| lower(&i.name) == lower(from))
-            && named(new, to).is_some()
+        // A key that takes the name of another, or loses a column, is dropped and added instead.
+        if (lower(from) == lower(to) || named(old, to).is_none())
+            && let Some(index) = before.iter_mut().find(|i| lower(&i.name) == lower(from))
+            && named(new, to).is_some_and(|after| after.parts == index.parts)
         {
             index.name.clone_from(to);
             list.push(Change::new(

@@ -1,16 +1,21 @@
 //! ALTER TABLE.
+//!
+//! Servers do not apply clauses from left to right. Everything that is dropped, changed or renamed is looked up in the table as it
+//! was. Then columns are added and moved, in the order of their clauses; the old keys are bound to the resulting columns; and new
+//! keys come last.
 
 use oms_core::TableName;
 
 use super::{
     Result, SchemaTracker, TrackedTable, column,
-    column::{first_timestamp, fit_prefixes, insert, leave_keys, position_of},
+    column::{first_timestamp, fit_prefixes, insert, position_of},
+    conditional::effective_clauses,
     create::of_column,
     not_followed, partition, side_effects,
 };
 use crate::{
     AlterClause, AlterTable, ColumnDefinition, ColumnPosition, ColumnSpec, IndexDefinition, IndexKind,
-    StatementContext, TableElement, TableOption,
+    StatementContext, TableDefinition, TableElement, TableOption,
 };
 
 impl SchemaTracker {
@@ -29,8 +34,8 @@ impl SchemaTracker {
         let before = table.definition.clone();
         let charset = self.new_charset(&name.database, &mut table, &clauses);
         side_effects::of_conversion(name, (&before, &table.definition), &mut clauses, context)?;
-        let renamed = self.drop_and_change(name, &mut table, &clauses, &charset)?;
-        self.place_columns(name, &mut table, &clauses, &charset)?;
+        self.drop_and_rename_keys(name, &mut table, &clauses)?;
+        let renamed = self.alter_columns(name, &mut table, &clauses, &charset)?;
         for clause in &clauses {
             if let AlterClause::SetDefault { column, .. } = clause
                 && let Some(column) = table
@@ -43,7 +48,7 @@ impl SchemaTracker {
             }
         }
         side_effects::promote_first_timestamp(&mut table.definition, &clauses, context);
-        self.keys(name, &mut table, &clauses)?;
+        self.add_keys(name, &mut table, self.new_keys(&clauses), &before.foreign_keys)?;
         fit_prefixes(&mut table.definition, self.rules.flavor);
         for clause in &clauses {
             self.rest(name, &mut table, clause)?;
@@ -66,14 +71,13 @@ impl SchemaTracker {
         table: &TrackedTable,
         context: &StatementContext,
     ) -> Result<Vec<AlterClause>> {
-        let mut clauses = alter.clauses.clone();
+        let mut clauses = effective_clauses(&alter.clauses, &table.definition);
         let mut specs: Vec<ColumnSpec> = clauses.iter().filter_map(spec_of).cloned().collect();
         let mut first = None;
         if !context.explicit_timestamps {
             // Which column is the first shows when all are in their places.
             let (mut placed, charset) = (table.clone(), self.table_charset(&table.definition));
-            self.drop_and_change(&alter.table, &mut placed, &clauses, &charset)?;
-            self.place_columns(&alter.table, &mut placed, &clauses, &charset)?;
+            self.alter_columns(&alter.table, &mut placed, &clauses, &charset)?;
             first = first_timestamp(&placed.definition.columns);
         }
         column::timestamps(&mut specs, first.as_deref(), context);
@@ -109,7 +113,7 @@ impl SchemaTracker {
         Ok(clauses)
     }
 
-    /// Sets the table's character set, and that of its columns where it is converted.
+    /// Sets the table's character set, and that of its columns where it is converted. Returns that of new columns.
     fn new_charset(
         &self,
         database: &str,
@@ -126,6 +130,7 @@ impl SchemaTracker {
             })
             .collect();
         self.set_options(definition, &options, &before);
+        let default = self.table_charset(definition);
         for clause in clauses {
             let AlterClause::ConvertCharset { charset, collation } = clause else {
                 continue;
@@ -164,11 +169,20 @@ impl SchemaTracker {
             }
             (definition.options.charset, definition.options.collation) = (Some(pair.0), Some(pair.1));
         }
-        self.table_charset(definition)
+        let of_columns = self.table_charset(definition);
+        // MariaDB takes another default beside a conversion; MySQL refuses that.
+        if default.0 != of_columns.0
+            && options
+                .iter()
+                .any(|option| matches!(option, TableOption::Charset(_)))
+        {
+            (definition.options.charset, definition.options.collation) = (Some(default.0), Some(default.1));
+        }
+        of_columns
     }
 
-    /// Columns that go, are renamed or change where they are.
-    fn drop_and_change(
+    /// Applies the clauses about columns. Returns the old and new names of those that are renamed.
+    fn alter_columns(
         &self,
         name: &TableName,
         table: &mut TrackedTable,
@@ -176,135 +190,112 @@ impl SchemaTracker {
         charset: &(String, String),
     ) -> Result<Vec<(String, String)>> {
         let definition = &mut table.definition;
-        let mut renamed = Vec::new();
-        // Names are those in front of the statement: find all before changing any.
-        let mut changes: Vec<(usize, String, Option<ColumnDefinition>)> = Vec::new();
-        let mut dropped: Vec<String> = Vec::new();
+        let before = definition.clone();
         for clause in clauses {
-            match clause {
-                AlterClause::DropColumn {
-                    name: column,
-                    if_exists,
-                } => match position_of(definition, column) {
-                    Some(_) => dropped.push(column.clone()),
-                    None if *if_exists => {}
-                    None => return not_followed(name, format!("the column {column:?} is not known")),
-                },
-                AlterClause::ModifyColumn { spec, if_exists, .. } => {
-                    let new = self.rules.column(spec, charset);
-                    match position_of(definition, &spec.column.name) {
-                        Some(at) => changes.push((at, new.name.clone(), Some(new))),
-                        None if *if_exists || is_added(clauses, &spec.column.name) => {}
-                        None => {
-                            return not_followed(
-                                name,
-                                format!("the column {:?} is not known", spec.column.name),
-                            );
-                        }
-                    }
+            if let AlterClause::DropColumn { name: column, .. } = clause {
+                if before.column(column).is_none() {
+                    return not_followed(name, format!("the column {column:?} is not known"));
                 }
-                AlterClause::ChangeColumn {
-                    old, spec, if_exists, ..
-                } => {
-                    let new = self.rules.column(spec, charset);
-                    match position_of(definition, old) {
-                        Some(at) => {
-                            renamed.push((old.clone(), new.name.clone()));
-                            changes.push((at, new.name.clone(), Some(new)));
-                        }
-                        None if *if_exists => {}
-                        None => return not_followed(name, format!("the column {old:?} is not known")),
-                    }
-                }
-                AlterClause::RenameColumn { old, new, if_exists } => match position_of(definition, old) {
-                    Some(at) => {
-                        renamed.push((old.clone(), new.clone()));
-                        changes.push((at, new.clone(), None));
-                    }
-                    None if *if_exists => {}
-                    None => return not_followed(name, format!("the column {old:?} is not known")),
-                },
-                _ => {}
+                column::leave_keys(definition, column);
+                definition.columns.retain(|other| !same(&other.name, column));
             }
         }
-        column::rename(definition, &renamed);
-        for (at, new_name, new) in changes {
-            if let Some(column) = definition.columns.get_mut(at) {
-                match new {
-                    Some(new) => *column = new,
-                    None => column.name = new_name,
-                }
-            }
-        }
-        for column in dropped {
-            leave_keys(definition, &column);
-            if let Some(at) = position_of(definition, &column) {
-                definition.columns.remove(at);
-            }
-        }
-        // Columns of the primary key stay NOT NULL, whatever their new definition says.
+        let staying: Vec<String> = definition.columns.iter().map(|c| c.name.clone()).collect();
+        let renamed = self.change_columns(name, definition, clauses, charset)?;
+        self.place_columns(name, definition, clauses, &staying, charset)?;
+        self.set_attributes(name, definition, clauses)?;
+        column::rebind_keys(definition, &before, &staying, &renamed);
+        // Columns of a primary key that stays are NOT NULL, whatever their new definition says.
         if let Some(key) = definition.primary_key().cloned() {
             self.primary(&key, definition);
         }
         Ok(renamed)
     }
 
-    /// Columns that come or move, in the order of the clauses; then defaults and visibility.
+    /// Renames and redefines columns where they are.
+    fn change_columns(
+        &self,
+        name: &TableName,
+        definition: &mut TableDefinition,
+        clauses: &[AlterClause],
+        charset: &(String, String),
+    ) -> Result<Vec<(String, String)>> {
+        let mut renamed = Vec::new();
+        let mut changes = Vec::new();
+        for clause in clauses {
+            let Some((old, new)) = names_of(clause) else {
+                continue;
+            };
+            match position_of(definition, old) {
+                Some(at) => {
+                    renamed.extend((old != new).then(|| (old.clone(), new.clone())));
+                    changes.push((at, new, spec_of(clause)));
+                }
+                None if is_added(clauses, new) => {}
+                None => return not_followed(name, format!("the column {old:?} is not known")),
+            }
+        }
+        column::rename(definition, &renamed);
+        for (at, new, spec) in changes {
+            match (definition.columns.get_mut(at), spec) {
+                (Some(column), Some(spec)) => *column = self.rules.column(spec, charset),
+                (Some(column), None) => column.name.clone_from(new),
+                (None, _) => {}
+            }
+        }
+        Ok(renamed)
+    }
+
+    /// Adds and moves columns, in the order of the clauses. `staying` has the old names of those that are not dropped.
     fn place_columns(
         &self,
         name: &TableName,
-        table: &mut TrackedTable,
+        definition: &mut TableDefinition,
         clauses: &[AlterClause],
+        staying: &[String],
         charset: &(String, String),
     ) -> Result<()> {
-        let definition = &mut table.definition;
         for clause in clauses {
-            match clause {
-                AlterClause::AddColumn {
-                    spec,
-                    position,
-                    if_not_exists,
-                } => {
-                    if position_of(definition, &spec.column.name).is_some() {
-                        if *if_not_exists {
-                            continue;
-                        }
-                        return not_followed(name, format!("the column {:?} is there", spec.column.name));
-                    }
-                    let column = self.rules.column(spec, charset);
-                    insert(name, definition, column, position)?;
+            let (AlterClause::AddColumn { spec, position, .. }
+            | AlterClause::ModifyColumn { spec, position, .. }
+            | AlterClause::ChangeColumn { spec, position, .. }) = clause
+            else {
+                continue;
+            };
+            let column = &spec.column.name;
+            match names_of(clause) {
+                None if definition.column(column).is_some() => {
+                    return not_followed(name, format!("the column {column:?} is there"));
                 }
-                AlterClause::ModifyColumn { spec, position, .. }
-                | AlterClause::ChangeColumn { spec, position, .. }
-                    if *position != ColumnPosition::Unsaid || is_added(clauses, &spec.column.name) =>
+                None => {}
+                Some((old, _))
+                    if *position == ColumnPosition::Unsaid && staying.iter().any(|c| same(c, old)) =>
                 {
-                    if let Some(at) = position_of(definition, &spec.column.name) {
-                        let mut column = definition.columns.remove(at);
-                        if is_added(clauses, &spec.column.name) {
-                            column = self.rules.column(spec, charset);
-                        }
-                        match position {
-                            ColumnPosition::Unsaid => definition.columns.insert(at, column),
-                            said => insert(name, definition, column, said)?,
-                        }
-                    }
+                    continue;
                 }
-                _ => {}
+                // It moves. So does one that MariaDB adds and changes in one statement: to the end, if no place is given.
+                Some(_) => definition.columns.retain(|other| !same(&other.name, column)),
             }
+            insert(name, definition, self.rules.column(spec, charset), position)?;
         }
+        Ok(())
+    }
+
+    /// Sets defaults and visibility.
+    fn set_attributes(
+        &self,
+        name: &TableName,
+        definition: &mut TableDefinition,
+        clauses: &[AlterClause],
+    ) -> Result<()> {
         for clause in clauses {
             match clause {
-                AlterClause::SetDefault {
-                    column,
-                    value,
-                    if_exists,
-                } => match position_of(definition, column) {
+                AlterClause::SetDefault { column, value, .. } => match position_of(definition, column) {
                     Some(at) => {
                         if let Some(column) = definition.columns.get_mut(at) {
                             side_effects::set_default(column, value.as_ref(), self.rules.flavor);
                         }
                     }
-                    None if *if_exists => {}
                     None => return not_followed(name, format!("the column {column:?} is not known")),
                 },
                 AlterClause::ColumnVisibility { column, visible } => match position_of(definition, column) {
@@ -321,10 +312,15 @@ impl SchemaTracker {
         Ok(())
     }
 
-    /// Keys and constraints: those that go, then those that come.
+    /// Drops keys and constraints, then renames the remaining keys all at once.
     // A guard of a match that changes the table would hide the change.
     #[expect(clippy::collapsible_match)]
-    fn keys(&self, name: &TableName, table: &mut TrackedTable, clauses: &[AlterClause]) -> Result<()> {
+    fn drop_and_rename_keys(
+        &self,
+        name: &TableName,
+        table: &mut TrackedTable,
+        clauses: &[AlterClause],
+    ) -> Result<()> {
         for clause in clauses {
             match clause {
                 AlterClause::DropIndex {
@@ -360,14 +356,25 @@ impl SchemaTracker {
                         return not_followed(name, format!("the constraint {constraint:?} is not known"));
                     }
                 }
-                AlterClause::RenameIndex { old, new, if_exists } => {
-                    if !rename_index(table, old, new) && !if_exists {
-                        return not_followed(name, format!("the key {old:?} is not known"));
-                    }
-                }
                 _ => {}
             }
         }
+        let names: Vec<String> = table.definition.indexes.iter().map(|i| i.name.clone()).collect();
+        for clause in clauses {
+            if let AlterClause::RenameIndex { old, new, if_exists } = clause {
+                let mut indexes = names.iter().zip(&mut table.definition.indexes);
+                match indexes.find(|(former, _)| same(former, old)) {
+                    Some((_, index)) => index.name.clone_from(new),
+                    None if *if_exists => {}
+                    None => return not_followed(name, format!("the key {old:?} is not known")),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The keys and constraints that the clauses add.
+    fn new_keys(&self, clauses: &[AlterClause]) -> Vec<TableElement> {
         let mut elements = Vec::new();
         for clause in clauses {
             match clause {
@@ -376,32 +383,14 @@ impl SchemaTracker {
                 | AlterClause::ChangeColumn { spec, .. } => {
                     elements.extend(of_column(spec, self.rules.inline_references));
                 }
-                AlterClause::AddIndex { index, if_not_exists } => {
-                    if !(*if_not_exists && has_index(table, index)) {
-                        elements.push(TableElement::Index(index.clone()));
-                    }
-                }
-                AlterClause::AddForeignKey { spec } => {
-                    let there = table
-                        .definition
-                        .foreign_keys
-                        .iter()
-                        .any(|k| same(&k.name, &spec.key.name));
-                    if !(spec.if_not_exists && there) {
-                        elements.push(TableElement::ForeignKey(spec.clone()));
-                    }
-                }
-                AlterClause::AddCheck { check, if_not_exists } => {
-                    let there = table.definition.checks.iter().any(|c| c.name == check.name);
-                    if !(*if_not_exists && there) {
-                        elements.push(TableElement::Check(check.clone()));
-                    }
-                }
+                AlterClause::AddIndex { index, .. } => elements.push(TableElement::Index(index.clone())),
+                AlterClause::AddForeignKey { spec } => elements.push(TableElement::ForeignKey(spec.clone())),
+                AlterClause::AddCheck { check, .. } => elements.push(TableElement::Check(check.clone())),
                 AlterClause::AddPeriod { period } => elements.push(TableElement::Period(period.clone())),
                 _ => {}
             }
         }
-        self.add_keys(name, table, elements)
+        elements
     }
 
     /// What is left: attributes of keys, partitions, periods.
@@ -482,7 +471,17 @@ impl SchemaTracker {
     }
 }
 
-fn spec_of(clause: &AlterClause) -> Option<&ColumnSpec> {
+/// The old and the new name of the column that a clause changes.
+fn names_of(clause: &AlterClause) -> Option<(&String, &String)> {
+    match clause {
+        AlterClause::ModifyColumn { spec, .. } => Some((&spec.column.name, &spec.column.name)),
+        AlterClause::ChangeColumn { old, spec, .. } => Some((old, &spec.column.name)),
+        AlterClause::RenameColumn { old, new, .. } => Some((old, new)),
+        _ => None,
+    }
+}
+
+pub(super) fn spec_of(clause: &AlterClause) -> Option<&ColumnSpec> {
     match clause {
         AlterClause::AddColumn { spec, .. }
         | AlterClause::ModifyColumn { spec, .. }
@@ -498,19 +497,8 @@ fn is_added(clauses: &[AlterClause], name: &str) -> bool {
         .any(|clause| matches!(clause, AlterClause::AddColumn { spec, .. } if same(&spec.column.name, name)))
 }
 
-fn same(a: &str, b: &str) -> bool {
+pub(super) fn same(a: &str, b: &str) -> bool {
     a.to_lowercase() == b.to_lowercase()
-}
-
-fn has_index(table: &TrackedTable, index: &IndexDefinition) -> bool {
-    let primary = index.kind == IndexKind::Primary && table.definition.primary_key().is_some();
-    primary
-        || (!index.name.is_empty()
-            && table
-                .definition
-                .indexes
-                .iter()
-                .any(|i| same(&i.name, &index.name)))
 }
 
 fn drop_index(table: &mut TrackedTable, name: &str) -> bool {
@@ -540,14 +528,4 @@ fn drop_check(table: &mut TrackedTable, name: &str) -> bool {
         .checks
         .retain(|c| !c.name.as_deref().is_some_and(|n| same(n, name)));
     table.definition.checks.len() < before
-}
-
-fn rename_index(table: &mut TrackedTable, old: &str, new: &str) -> bool {
-    match table.definition.indexes.iter_mut().find(|i| same(&i.name, old)) {
-        Some(index) => {
-            new.clone_into(&mut index.name);
-            true
-        }
-        None => false,
-    }
 }

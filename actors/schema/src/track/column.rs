@@ -2,7 +2,7 @@
 
 use oms_core::TableName;
 
-use super::{Result, not_followed};
+use super::{Result, alter::same, not_followed};
 use crate::{
     ColumnDefinition, ColumnPosition, ColumnSpec, DataType, DefaultValue, Flavor, IndexKind, IndexPartKey,
     StatementContext, TableDefinition, syntax,
@@ -122,7 +122,7 @@ pub(super) fn insert(
 }
 
 /// Takes a column out of the keys. A key that has no column left goes.
-pub(super) fn leave_keys(table: &mut TableDefinition, column: &str) {
+pub(crate) fn leave_keys(table: &mut TableDefinition, column: &str) {
     let is_it =
         |name: &str| name.eq_ignore_ascii_case(column) || name.to_lowercase() == column.to_lowercase();
     for index in &mut table.indexes {
@@ -140,6 +140,55 @@ pub(super) fn leave_keys(table: &mut TableDefinition, column: &str) {
             .any(|word| columns.contains(&word.to_lowercase()) && !is_it(word));
         others || !named.iter().any(|word| is_it(word))
     });
+}
+
+/// Gives the table the keys of `before`. Each part goes to the first column that had its name or is added under it, so a column
+/// that is dropped and added again stays in its keys. `staying` has the old names of the columns that were not dropped.
+pub(super) fn rebind_keys(
+    table: &mut TableDefinition,
+    before: &TableDefinition,
+    staying: &[String],
+    renamed: &[(String, String)],
+) {
+    let new_name = |name: &str| {
+        renamed
+            .iter()
+            .find(|(old, _)| same(old, name))
+            .map(|(_, new)| new.clone())
+    };
+    let length = |column: &ColumnDefinition| match column.ty {
+        DataType::Char(n) | DataType::VarChar(n) | DataType::Binary(n) | DataType::VarBinary(n) => Some(n),
+        _ => None,
+    };
+    table.indexes.clone_from(&before.indexes);
+    for index in &mut table.indexes {
+        let has_prefixes = index.kind != IndexKind::FullText;
+        index.parts.retain_mut(|part| {
+            let name = match &mut part.key {
+                IndexPartKey::Column(name) => name,
+                IndexPartKey::Expression(text) => {
+                    *text = syntax::rename_columns(text, &new_name);
+                    return true;
+                }
+            };
+            let found = table.columns.iter().find(|column| {
+                let former = renamed.iter().find(|(_, new)| same(new, &column.name));
+                same(former.map_or(&column.name, |(old, _)| old), name)
+            });
+            let Some(column) = found else {
+                return false;
+            };
+            let successor = new_name(name);
+            if successor.as_ref().is_some_and(|new| same(new, &column.name)) {
+                name.clone_from(&column.name);
+            } else if has_prefixes && (successor.is_some() || !staying.iter().any(|c| same(c, name))) {
+                // Over an added column the part keeps its former length.
+                part.prefix = part.prefix.or_else(|| before.column(name).and_then(length));
+            }
+            true
+        });
+    }
+    table.indexes.retain(|index| !index.parts.is_empty());
 }
 
 /// Renames columns in everything of the table that names them. `names` is old and new, all at once.

@@ -54,7 +54,7 @@ impl SchemaTracker {
                 other => keys.push(other.clone()),
             }
         }
-        self.add_keys(name, &mut table, keys)?;
+        self.add_keys(name, &mut table, keys, &[])?;
         super::column::fit_prefixes(&mut table.definition, self.rules.flavor);
         table.definition.partitioning = create.partitioning.clone().map(super::partition::counted);
         if let Some(partitioning) = &mut table.definition.partitioning {

@@ -4,8 +4,8 @@ use oms_core::TableName;
 
 use super::{Result, SchemaTracker, TrackedTable, not_followed};
 use crate::{
-    CheckDefinition, DataType, DefaultValue, Flavor, ForeignKeySpec, IndexDefinition, IndexKind, IndexPart,
-    IndexPartKey, TableDefinition, TableElement,
+    CheckDefinition, DataType, DefaultValue, Flavor, ForeignKeyDefinition, ForeignKeySpec, IndexDefinition,
+    IndexKind, IndexPart, IndexPartKey, TableDefinition, TableElement,
 };
 
 /// A key before it has a name, and whether the server made it for a foreign key.
@@ -15,12 +15,13 @@ struct Candidate {
 }
 
 impl SchemaTracker {
-    /// Adds keys and constraints in the order of the text.
+    /// Adds keys and constraints in the order of the text. The numbers of `former` foreign keys are not used again.
     pub(super) fn add_keys(
         &self,
         name: &TableName,
         table: &mut TrackedTable,
         elements: Vec<TableElement>,
+        former: &[ForeignKeyDefinition],
     ) -> Result<()> {
         let generated = std::mem::take(&mut table.generated);
         let mut list: Vec<Candidate> = std::mem::take(&mut table.definition.indexes)
@@ -37,7 +38,7 @@ impl SchemaTracker {
                     generated: false,
                 }),
                 TableElement::ForeignKey(spec) => {
-                    let index = self.foreign_key(name, &mut table.definition, spec);
+                    let index = self.foreign_key(name, &mut table.definition, spec, former);
                     list.push(Candidate {
                         index,
                         generated: true,
@@ -95,6 +96,7 @@ impl SchemaTracker {
         name: &TableName,
         table: &mut TableDefinition,
         spec: ForeignKeySpec,
+        former: &[ForeignKeyDefinition],
     ) -> IndexDefinition {
         let mut key = spec.key;
         let mut index_name = if self.rules.flavor == Flavor::MariaDb {
@@ -112,7 +114,10 @@ impl SchemaTracker {
         }
         if key.name.is_empty() {
             let start = format!("{}_ibfk_", name.table);
-            let most = numbers(table.foreign_keys.iter().map(|k| k.name.as_str()), &start);
+            let most = numbers(
+                table.foreign_keys.iter().chain(former).map(|k| k.name.as_str()),
+                &start,
+            );
             key.name = format!("{start}{}", most + 1);
         }
         let database = key.database.clone().unwrap_or_else(|| name.database.clone());

@@ -3,6 +3,7 @@
 mod alter;
 mod column;
 mod compare;
+mod conditional;
 mod create;
 mod key;
 mod online;
@@ -16,8 +17,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use column::rename as rename_columns;
+pub(crate) use column::{leave_keys, rename as rename_columns};
 pub use compare::layout_differences;
+pub(crate) use conditional::effective_clauses;
 pub use online::{OnlineChange, OnlineTable};
 pub(crate) use rename::generated_names;
 pub use rules::TrackerRules;

@@ -9,3 +9,7 @@ CREATE TABLE n (id int PRIMARY KEY, p int REFERENCES bb (b), q bigint unsigned z
 ALTER TABLE n DROP COLUMN p, DROP FOREIGN KEY n_ibfk_1
 CREATE TABLE o LIKE m2
 ALTER TABLE o ADD h int DEFAULT 3 INVISIBLE, ALTER b SET DEFAULT (1 + 1), DROP COLUMN g
+CREATE TABLE limited (a int, b int, CONSTRAINT positive CHECK (b > 0))
+ALTER TABLE limited DROP b, DROP CHECK positive
+CREATE TABLE taken (a int, KEY ka (a))
+ALTER TABLE taken CHANGE a x int, ADD a int FIRST

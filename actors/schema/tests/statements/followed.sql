@@ -69,3 +69,15 @@ ALTER TABLE e DROP c, ADD c int FIRST
 CREATE TABLE same (a int, b int, UNIQUE KEY b (a), KEY (b), KEY (b, a), KEY b_4 (b))
 DROP TABLE IF EXISTS same, nowhere
 ALTER TABLE b ADD COLUMN ts int, ADD COLUMN ab int, DROP COLUMN e, RENAME TO bb
+CREATE TABLE ordered (a int PRIMARY KEY, b int, c int, d int, e varchar(20), f int, KEY kb (b), KEY kc (c), KEY kd (d), KEY ke (e), KEY kf (f))
+ALTER TABLE ordered DROP COLUMN f, DROP INDEX kf
+ALTER TABLE ordered MODIFY a int, DROP PRIMARY KEY
+ALTER TABLE ordered RENAME INDEX kb TO kc, RENAME INDEX kc TO kb
+ALTER TABLE ordered RENAME INDEX kb TO kc, DROP INDEX kc
+ALTER TABLE ordered CHANGE b d bigint, DROP d
+ALTER TABLE ordered DROP e, ADD e varchar(30) FIRST
+ALTER TABLE ordered CHANGE c x int, ADD c int
+ALTER TABLE ordered ADD y int AFTER z, CHANGE x z int, ADD PRIMARY KEY (a)
+ALTER TABLE ordered ADD FOREIGN KEY (y) REFERENCES ordered (a)
+ALTER TABLE ordered DROP FOREIGN KEY ordered_ibfk_1, ADD FOREIGN KEY (z) REFERENCES ordered (a)
+ALTER TABLE ordered DROP FOREIGN KEY ordered_ibfk_2

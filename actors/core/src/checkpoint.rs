@@ -132,6 +132,19 @@ impl ApplyCheckpoint {
         })
     }
 
+    /// Whether it has everything that another checkpoint of the same component has.
+    pub fn covers(&self, other: &Self) -> bool {
+        let (own, theirs) = (&self.watermark, &other.watermark);
+        let is_older =
+            own.applied < theirs.applied || own.applied == theirs.applied && own.position < theirs.position;
+        let mut above = other
+            .above
+            .ranges()
+            .iter()
+            .flat_map(|(first, last)| *first..=*last);
+        !is_older && above.all(|number| self.contains(number))
+    }
+
     /// Whether the transaction with this number is at the destination already.
     pub fn contains(&self, number: u64) -> bool {
         number <= self.watermark.applied || self.above.contains(number)

@@ -89,7 +89,7 @@ pub use schema_registry::SchemaRegistry;
 pub use secret::Secret;
 pub use sink::{
     Announcement, Applier, ApplyMode, ChunkReceipt, ChunkWriter, Claim, ClaimToken, Definer, DefinitionKind,
-    ExistingRows, LaneId, META_DATABASE, Origin, RowOp, Sink, SinkOptions, WriteOutcome,
+    ExistingRows, FenceEpochs, LaneId, META_DATABASE, Origin, RowOp, Sink, SinkOptions, WriteOutcome,
 };
 pub use source::{
     Capture, CapturedRecord, ChunkRange, DecodeProgress, KeyOrder, LogDecoder, LogRetention, RowBatch,

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use oms_types::codes;
 
-use crate::{ApplyCheckpoint, ClaimNumber, ClaimToken, ComponentId, Failure, LaneId, LaneState};
+use crate::{ApplyCheckpoint, ClaimNumber, ClaimToken, ComponentId, Failure, LaneId, LaneState, ProjectId};
 
 /// A queue that messages are written to. Cheap to share.
 ///
@@ -35,6 +35,13 @@ pub trait MessageSink: Send + Sync + std::fmt::Debug {
 
     /// The component's notes as they are committed now, without claiming. None where nothing was ever kept.
     async fn notes(&self, component: &ComponentId) -> Result<BTreeMap<String, Bytes>, Failure>;
+
+    /// The sum of a topic's end offsets, which falls only when messages are lost. By broker where partitions belong to brokers,
+    /// without those that are away; otherwise under an empty name. Empty for a missing topic.
+    async fn end_offsets(&self, topic: &str) -> Result<BTreeMap<String, u64>, Failure>;
+
+    /// The name of the empty topic whose existence records that a project has ended. A record in a topic could expire.
+    fn end_topic(&self, project: &ProjectId) -> String;
 
     /// Removes what the queue keeps for a component, but no message. Idempotent.
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure>;

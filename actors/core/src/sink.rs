@@ -1,9 +1,9 @@
 //! Writing, fenced.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_types::{ClaimNumber, ComponentId, Epoch, codes};
+use oms_types::{ClaimNumber, ComponentId, ComponentKind, Epoch, ProjectId, codes};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
 /// owner's epoch, the number of its claim and the lane's [`LaneState`]. Every transaction that
 /// writes rows updates such a row under the condition that epoch and claim are still the writer's,
 /// *in the same transaction*. A transaction of a former owner therefore cannot commit, and position
-/// and data commit together.
+/// and data commit together. A claim is also fenced once the destination has lost a transaction that was committed under it.
 #[async_trait]
 pub trait Sink: Send + Sync + std::fmt::Debug {
     /// The definitions of the tables, in the order asked for; `None` for one that does not exist.
@@ -43,6 +43,11 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     /// What was applied for a component, without claiming: as far as it is committed now. The owner may
     /// commit more at any moment. `None`: nothing ever.
     async fn applied(&self, component: &ComponentId) -> Result<Option<ApplyCheckpoint>, Failure>;
+
+    /// The epochs that have claimed for a project's components, without claiming. `None`: there is no fence table.
+    async fn fence_epochs(&self, _project: &ProjectId) -> Result<Option<FenceEpochs>, Failure> {
+        Ok(None)
+    }
 
     /// A reader of the component's records ([`Claim::record_writer`]); `None` where the destination cannot
     /// keep any.
@@ -72,7 +77,7 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
         Ok(0)
     }
 
-    /// Removes everything that the sink keeps for a component. Idempotent.
+    /// Removes everything that the sink keeps for a component, except that [`Epoch::ENDED`] has claimed. Idempotent.
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure>;
 
     /// In words for the user: what [`Sink::forget`] would remove, and where it is.
@@ -84,6 +89,9 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     /// would give them for the destination's definition.
     async fn open_snapshot(&self) -> Result<Box<dyn crate::SnapshotReader>, Failure>;
 }
+
+/// The latest epoch of each component that has claimed.
+pub type FenceEpochs = BTreeMap<ComponentKind, Epoch>;
 
 /// The usual name of the hidden database.
 pub const META_DATABASE: &str = "omsnode_meta";

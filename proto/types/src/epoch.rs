@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize};
 pub struct Epoch(pub u64);
 
 impl Epoch {
+    /// Claimed at a destination when a direction ends, and never assigned. The highest that every destination can store.
+    pub const ENDED: Self = Self(u64::MAX >> 1);
+
     /// The epoch that follows this one.
     pub fn next(self) -> Self {
         Self(self.0.saturating_add(1))

@@ -1,8 +1,8 @@
 //! The engine of full import.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use oms_core::{ClaimToken, Counters, Failure, Sink, SinkOptions, Source, TablePair, codes};
+use oms_core::{Claim, ClaimToken, Counters, Failure, Sink, SinkOptions, Source, TablePair, codes};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -41,6 +41,7 @@ pub struct Importer {
     back_pressure: Arc<BackPressure>,
     counters: Arc<Counters>,
     progress: Arc<ImportProgress>,
+    final_claim: Mutex<Option<Arc<dyn Claim>>>,
 }
 
 impl Importer {
@@ -57,6 +58,7 @@ impl Importer {
             tuning: watch::Sender::new(config.tuning),
             back_pressure: Arc::default(),
             counters: Arc::default(),
+            final_claim: Mutex::default(),
             source,
             sink,
             token,
@@ -68,6 +70,14 @@ impl Importer {
     /// Rows, bytes and chunks that were written by this value.
     pub fn counters(&self) -> Arc<Counters> {
         self.counters.clone()
+    }
+
+    /// Takes the claim under which the import finished. A commit under it proves that the destination still has every chunk.
+    pub fn take_claim(&self) -> Option<Arc<dyn Claim>> {
+        self.final_claim
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take()
     }
 
     /// The progress of each table.
@@ -169,7 +179,7 @@ impl Importer {
             groups,
             source: self.source.clone(),
             sink: self.sink.clone(),
-            claim,
+            claim: claim.clone(),
             tables: self.tables.clone(),
             config: self.config.clone(),
             work: work.clone(),
@@ -184,7 +194,11 @@ impl Importer {
         tokio::select! {
             biased;
             never = self.back_pressure.operate(self.sink.pressure_gauge(), self.tuning.subscribe()) => match never {},
-            ended = WorkerPool::new(pass, self.tuning.subscribe()).work(cancel) => ended,
+            ended = WorkerPool::new(pass, self.tuning.subscribe()).work(cancel) => ended?,
         }
+        if !cancel.is_cancelled() {
+            *self.final_claim.lock().unwrap_or_else(PoisonError::into_inner) = Some(claim);
+        }
+        Ok(())
     }
 }

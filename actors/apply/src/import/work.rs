@@ -55,14 +55,15 @@ impl Work {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Before a new pass: nobody works, and what is not finished is looked at again.
+    /// Before a new pass: nobody works, and all receipts are read again, since the destination may have lost some.
     pub(super) async fn reset(&self) {
         for plan in &self.plans {
             *plan.lock().await = None;
         }
         for table in self.tables().iter_mut() {
             table.workers = 0;
-            table.taken = table.finished || table.report.failure.is_some();
+            table.finished = false;
+            table.taken = table.report.failure.is_some();
         }
     }
 

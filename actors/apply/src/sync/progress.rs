@@ -1,6 +1,6 @@
 //! What a run shows of itself.
 
-use oms_core::Watermark;
+use oms_core::{AppliedSet, ApplyCheckpoint, Watermark};
 
 /// How far a run is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -10,6 +10,8 @@ pub struct ApplyProgress {
     /// What the destination itself knows to be applied: a new claim's checkpoint is not before it. It may
     /// be behind `watermark` by transactions without rows and by heartbeats.
     pub durable: Option<Watermark>,
+    /// The number of the transaction that a lane committed last; it may be above `durable`.
+    pub last_committed: Option<u64>,
     /// When the source committed the last transaction of the prefix, or said that there is nothing
     /// more: now minus this is the lag. In microseconds since the epoch.
     pub source_time_us: Option<i64>,
@@ -25,4 +27,17 @@ pub struct ApplyProgress {
     pub peak_bytes: usize,
     /// Whether a transaction larger than memory is being streamed.
     pub streaming: bool,
+}
+
+impl ApplyProgress {
+    /// A checkpoint that the destination's covers, unless the destination has lost its latest commits.
+    pub fn committed(&self) -> Option<ApplyCheckpoint> {
+        let mut above = AppliedSet::default();
+        if let Some(number) = self.last_committed {
+            above.insert(number);
+        }
+        let watermark = self.durable.clone()?;
+        above.remove_through(watermark.applied);
+        Some(ApplyCheckpoint { watermark, above })
+    }
 }

@@ -90,6 +90,7 @@ pub(super) struct Running<'a> {
     told: Instant,
     /// The highest watermark that some lane has written.
     durable: Watermark,
+    last_committed: Option<u64>,
     marking: bool,
     tick: Interval,
     /// Set while a streamed transaction waits for its roll-back.
@@ -161,6 +162,7 @@ impl<'a> Running<'a> {
             reason,
             mark,
             durable: watermark,
+            last_committed: None,
             told: Instant::now(),
             marking: false,
             tick: every(config.mark_interval),
@@ -296,6 +298,7 @@ impl<'a> Running<'a> {
                 if newer {
                     self.durable = watermark;
                 }
+                self.last_committed = numbers.last().copied().or(self.last_committed);
                 let mut moved = false;
                 for number in numbers {
                     self.leave(number, lane)?;
@@ -377,6 +380,7 @@ impl<'a> Running<'a> {
         self.progress.send_replace(ApplyProgress {
             watermark: Some(self.tracker.watermark().clone()),
             durable: Some(self.durable.clone()),
+            last_committed: self.last_committed,
             source_time_us: self.tracker.time_us(),
             transactions_in_flight: self.tracker.span(),
             lanes: self.pace.lanes(),

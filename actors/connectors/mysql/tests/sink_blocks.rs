@@ -239,3 +239,26 @@ async fn values_arrive_as_in_steps() {
     );
     bed.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_commit_fences_every_writer_of_the_claim() {
+    let mut lane = Lane::start(bed().await).await;
+    let mut idle = lane.claim.chunk_writer().await.unwrap();
+    assert!(lane.applier.try_at_once(&[insert(2)], &state(2)).await.unwrap());
+    // No restore is faster than this.
+    let restore = [
+        "DO SLEEP(0.1)",
+        "UPDATE omsnode_meta.fence_v1 SET turn = turn - 1 WHERE lane = 0",
+    ];
+    lane.other.run_all(&restore).await.unwrap();
+    let refusals = [
+        lane.applier.try_at_once(&[insert(3)], &state(3)).await.err(),
+        idle.begin(0, oms_core::ExistingRows::Replace).await.err(),
+        lane.claim.applier(LaneId(0)).await.err(),
+    ];
+    assert_eq!(
+        refusals.map(|failure| failure.map(|f| f.code())),
+        [Some(codes::apply::FENCED); 3]
+    );
+    lane.bed.finish().await;
+}

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_core::{
-    ApplyCheckpoint, Claim, ClaimToken, ComponentId, Failure, PressureGauge, RecordReader, Sink, SinkOptions,
-    SnapshotReader, TableName, TableSchema,
+    ApplyCheckpoint, Claim, ClaimToken, ComponentId, Failure, FenceEpochs, PressureGauge, ProjectId,
+    RecordReader, Sink, SinkOptions, SnapshotReader, TableName, TableSchema,
 };
 use oms_mysql::{
     connection::Endpoint,
@@ -75,6 +75,10 @@ impl Sink for OceanBaseSink {
 
     async fn applied(&self, component: &ComponentId) -> Result<Option<ApplyCheckpoint>, Failure> {
         self.inner.applied(component).await
+    }
+
+    async fn fence_epochs(&self, project: &ProjectId) -> Result<Option<FenceEpochs>, Failure> {
+        self.inner.fence_epochs(project).await
     }
 
     fn records(&self, component: &ComponentId) -> Option<Arc<dyn RecordReader>> {

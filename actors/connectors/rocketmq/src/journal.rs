@@ -23,7 +23,7 @@ pub(crate) fn topic_of(component: &ComponentId) -> String {
 pub(crate) struct Journal {
     cluster: Arc<Cluster>,
     topic: String,
-    queue: Queue,
+    pub(crate) queue: Queue,
 }
 
 /// The journal of a component and what it says, if there is one. Should it have begun anew at another broker while its own was

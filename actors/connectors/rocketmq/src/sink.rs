@@ -1,15 +1,11 @@
 //! A RocketMQ cluster as destination.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{
-    ApplyCheckpoint, ClaimToken, ComponentId, Failure, MessageClaim, MessageSink, TopicPlan, codes,
+    ApplyCheckpoint, ClaimToken, ComponentId, Failure, MessageClaim, MessageSink, ProjectId, TopicPlan, codes,
 };
 use oms_publish::journal::{Book, checkpoint, notes};
 use parking_lot::Mutex;
@@ -47,8 +43,8 @@ pub struct RocketmqSink {
     tag: String,
     layouts: Arc<Layouts>,
     under_way: Arc<RwLock<()>>,
-    /// Components whose journal was seen: it is not begun anew when its broker is away.
-    seen: Arc<Mutex<BTreeSet<ComponentId>>>,
+    /// The broker of each journal that was seen: no other journal is begun while that broker is away.
+    seen: Arc<Mutex<BTreeMap<ComponentId, String>>>,
 }
 
 impl RocketmqSink {
@@ -175,7 +171,10 @@ impl MessageSink for RocketmqSink {
         let component = &token.component;
         let mut found = find(&self.cluster, component).await?;
         if found.is_none() {
-            if self.seen.lock().contains(component) {
+            let broker = self.seen.lock().get(component).cloned();
+            if let Some(broker) = broker
+                && !self.cluster.masters().await?.contains_key(&broker)
+            {
                 let what = format!("the broker with topic `{}` is away", topic_of(component));
                 return Err(Failure::new(codes::dst::UNREACHABLE, what));
             }
@@ -186,7 +185,9 @@ impl MessageSink for RocketmqSink {
             let what = format!("topic `{}` existed just before", topic_of(component));
             Failure::new(codes::dst::TRANSIENT, what)
         })?;
-        self.seen.lock().insert(component.clone());
+        self.seen
+            .lock()
+            .insert(component.clone(), journal.queue.broker.clone());
         let book = Arc::new(Book::claim(Arc::new(journal), kept, token.epoch).await?);
         self.layouts.load(&notes(&book.entries().await)?)?;
         let post = Post {
@@ -219,6 +220,21 @@ impl MessageSink for RocketmqSink {
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure> {
         self.seen.lock().remove(component);
         self.cluster.delete_topic(&topic_of(component)).await
+    }
+
+    async fn end_offsets(&self, topic: &str) -> Result<BTreeMap<String, u64>, Failure> {
+        let mut ends = BTreeMap::<String, u64>::new();
+        let route = self.cluster.route(topic).await?;
+        for queue in route.map(|route| route.queues()).unwrap_or_default() {
+            let end = self.cluster.end(topic, &queue).await?;
+            let sum = ends.entry(queue.broker).or_default();
+            *sum = sum.saturating_add(u64::try_from(end).unwrap_or_default());
+        }
+        Ok(ends)
+    }
+
+    fn end_topic(&self, project: &ProjectId) -> String {
+        format!("omsnode_{project}_ended")
     }
 
     fn keeps(&self, component: &ComponentId) -> String {

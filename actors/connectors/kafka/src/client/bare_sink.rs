@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{
     ApplyCheckpoint, ClaimNumber, ClaimToken, ComponentId, Failure, LaneId, LaneState, Message, MessageClaim,
-    MessageProducer, MessageSink, TopicPlan, codes,
+    MessageProducer, MessageSink, ProjectId, TopicPlan, codes,
 };
 
 use super::{
@@ -66,6 +66,14 @@ impl MessageSink for BareSink {
 
     async fn forget(&self, _: &ComponentId) -> Result<(), Failure> {
         Ok(())
+    }
+
+    async fn end_offsets(&self, topic: &str) -> Result<BTreeMap<String, u64>, Failure> {
+        self.topics.end_offsets(topic).await
+    }
+
+    fn end_topic(&self, project: &ProjectId) -> String {
+        self.topics.end_topic(project)
     }
 
     fn keeps(&self, _: &ComponentId) -> String {

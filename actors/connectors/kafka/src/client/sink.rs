@@ -12,7 +12,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{
-    ApplyCheckpoint, ClaimToken, ComponentId, Failure, MessageClaim, MessageSink, TopicPlan, codes,
+    ApplyCheckpoint, ClaimToken, ComponentId, Failure, MessageClaim, MessageSink, ProjectId, TopicPlan, codes,
 };
 use parking_lot::Mutex;
 use rdkafka::{
@@ -474,6 +474,34 @@ impl MessageSink for KafkaSink {
             }
         }
         Ok(())
+    }
+
+    async fn end_offsets(&self, topic: &str) -> Result<BTreeMap<String, u64>, Failure> {
+        let Some(partitions) = self.partitions(topic).await? else {
+            return Ok(BTreeMap::new());
+        };
+        let (admin, topic) = (self.admin().await?, topic.to_owned());
+        blocking(move || {
+            let mut sum = 0u64;
+            for partition in 0..i32::try_from(partitions).unwrap_or(i32::MAX) {
+                let marks = admin.inner().fetch_watermarks(&topic, partition, LOOK_BOUND);
+                // The topic was there a moment ago: its leader is not known yet, or is away.
+                let (_, end) = marks.map_err(|e| {
+                    Failure::new(
+                        codes::dst::TRANSIENT,
+                        format!("reading the offsets of topic `{topic}`"),
+                    )
+                    .with_source(e)
+                })?;
+                sum = sum.saturating_add(u64::try_from(end).unwrap_or_default());
+            }
+            Ok(BTreeMap::from([(String::new(), sum)]))
+        })
+        .await
+    }
+
+    fn end_topic(&self, project: &ProjectId) -> String {
+        format!("__omsnode.{project}.ended")
     }
 
     fn keeps(&self, component: &ComponentId) -> String {

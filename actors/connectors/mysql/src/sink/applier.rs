@@ -151,7 +151,7 @@ impl MysqlApplier {
         {
             return Ok(None);
         }
-        let mut block = self.fence.block(&self.session, state)?;
+        let mut block = self.fence.block(&mut self.session, state).await?;
         add_all(&mut self.session, &mut block, &self.plans, ops, Matching::Key).await?;
         Ok(block
             .finish()
@@ -522,7 +522,7 @@ impl Applier for MysqlApplier {
         self.index_for(ops, true).await?;
         self.has_written = true;
         self.bound(false).await?;
-        let opening = self.fence.opening(&self.session);
+        let opening = self.fence.opening(&mut self.session).await?;
         execute(&mut self.session, &self.plans, ops, Some(opening), Matching::Key).await?;
         self.note(ops).await?;
         self.stage = Stage::Open;
@@ -536,6 +536,9 @@ impl Applier for MysqlApplier {
             Some(sql) => self.run_block(&sql).await?,
             None => false,
         };
+        if committed {
+            self.fence.note_commit();
+        }
         self.stage = Stage::Idle;
         Ok(committed)
     }

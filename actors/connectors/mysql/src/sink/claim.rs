@@ -87,6 +87,7 @@ pub(crate) async fn take(
         component: token.component,
         epoch: token.epoch,
         claim: ClaimNumber(claim),
+        turns: Mutex::default(),
     };
     tracing::debug!(component = %holder.component, epoch = %holder.epoch, claim, "claimed the destination");
     Ok(MysqlClaim {

@@ -160,7 +160,7 @@ impl Definer for MysqlDefiner {
         if changes_rows && let Some(bound) = self.session.dialect().transaction_bound(true) {
             self.session.run(bound.as_bytes()).await?;
         }
-        let opening = self.fence.opening(&self.session);
+        let opening = self.fence.opening(&mut self.session).await?;
         let mut packet = opening.sql().to_vec();
         if self.session.server.flavor == Flavor::OceanBase {
             packet.extend_from_slice(format!("/* {} */ ", self.lock).as_bytes());

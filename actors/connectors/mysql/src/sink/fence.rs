@@ -3,9 +3,15 @@
 //! The component's own row has lane -1 and the highest claim; each lane and each concurrent chunk
 //! writer has a row of its own, so that none waits for another.
 
-use std::sync::Arc;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
 
-use oms_core::{ApplyCheckpoint, ClaimNumber, ComponentId, Epoch, Failure, LaneState, codes};
+use oms_core::{
+    ApplyCheckpoint, ClaimNumber, ComponentId, Epoch, Failure, FenceEpochs, LaneState, ProjectId, codes,
+};
 
 use super::{
     block::Block,
@@ -18,13 +24,17 @@ use super::{
 pub(crate) const COMPONENT_ROW: i64 = -1;
 /// Lane of the first chunk writer.
 pub(crate) const FIRST_WRITER: i64 = 1_000_000;
+/// Too short for a backup and its restore. A lane that commits more often than this finds a restore in its own row.
+const BUSY: Duration = Duration::from_millis(50);
 
 /// Who holds the right to write.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) struct Holder {
     pub(crate) component: ComponentId,
     pub(crate) epoch: Epoch,
     pub(crate) claim: ClaimNumber,
+    /// The last turn that each lane has committed under this claim.
+    pub(crate) turns: Mutex<BTreeMap<i64, u64>>,
 }
 
 impl Holder {
@@ -33,15 +43,51 @@ impl Holder {
             component,
             epoch,
             claim,
+            ..
         } = self;
         Failure::new(
             codes::apply::FENCED,
-            format!("{component}: claim {claim} of epoch {epoch} is not the latest"),
+            format!(
+                "{component}: claim {claim} of epoch {epoch} is not the latest, or the destination was restored"
+            ),
         )
     }
 
     pub(crate) fn component_literal(&self) -> String {
         component_literal(&self.component)
+    }
+
+    fn turns(&self) -> MutexGuard<'_, BTreeMap<i64, u64>> {
+        self.turns.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Changes whenever a lane other than this one commits.
+    fn turns_beside(&self, lane: i64) -> u64 {
+        let turns = self.turns();
+        let others = turns.iter().filter(|(other, _)| **other != lane);
+        others.fold(0, |sum, (_, turn)| sum.wrapping_add(*turn))
+    }
+
+    /// Reads the turn of a lane.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0004`, also when the destination has lost a commit of any lane.
+    async fn read_turn(&self, session: &mut Session, lane: i64) -> Result<u64, Failure> {
+        let Self { epoch, claim, .. } = self;
+        let committed = self.turns().clone();
+        let sql = format!(
+            "SELECT lane, turn FROM {} WHERE component={} AND epoch={epoch} AND claim={claim}",
+            session.meta().fence(),
+            self.component_literal()
+        );
+        let found: Vec<(i64, u64)> = session.rows(sql).await?;
+        let found = BTreeMap::from_iter(found);
+        let intact = committed.iter().all(|(lane, turn)| found.get(lane) >= Some(turn));
+        found
+            .get(&lane)
+            .copied()
+            .filter(|_| intact)
+            .ok_or_else(|| self.fenced())
     }
 
     fn row(&self, lane: i64) -> String {
@@ -67,6 +113,12 @@ pub(crate) struct Fence {
     holder: Arc<Holder>,
     lane: i64,
     turn: u64,
+    /// The row's turn is at least this, unless the destination was restored.
+    committed: u64,
+    /// When the row was last read or committed.
+    used: Instant,
+    /// [`Holder::turns_beside`] as of the last commit that [`Fence::check_others`] preceded, and as of its last call.
+    others: (u64, u64),
 }
 
 impl Fence {
@@ -93,15 +145,37 @@ impl Fence {
         if !taken {
             return Err(holder.fenced());
         }
-        let turn: Vec<(u64,)> = session
-            .rows(format!("SELECT turn FROM {table} WHERE {}", holder.row(lane)))
-            .await?;
-        let turn = turn.first().ok_or_else(|| holder.fenced())?.0;
+        let turn = holder.read_turn(session, lane).await?;
         Ok(Self {
             holder: holder.clone(),
             lane,
             turn,
+            committed: turn,
+            used: Instant::now(),
+            others: (0, 0),
         })
+    }
+
+    /// Precedes every transaction. The own row does not show the loss of what other lanes committed while this one was idle,
+    /// and this lane's next watermark would cover it.
+    async fn check_others(&mut self, session: &mut Session) -> Result<(), Failure> {
+        self.others.1 = self.holder.turns_beside(self.lane);
+        if self.others.0 != self.others.1 && self.used.elapsed() > BUSY {
+            self.holder.read_turn(session, self.lane).await?;
+            self.used = Instant::now();
+        }
+        Ok(())
+    }
+
+    /// The transaction that was begun last has committed.
+    pub(crate) fn note_commit(&mut self) {
+        (self.committed, self.used, self.others.0) = (self.turn, Instant::now(), self.others.1);
+        self.holder.turns().insert(self.lane, self.turn);
+    }
+
+    /// The condition on the own row.
+    fn row(&self) -> String {
+        format!("{} AND turn>={}", self.holder.row(self.lane), self.committed)
     }
 
     /// Begins a transaction whose first statement locks the row.
@@ -109,12 +183,13 @@ impl Fence {
     /// # Errors
     /// `OMS-APPLY-0004`.
     pub(crate) async fn begin(&mut self, session: &mut Session) -> Result<(), Failure> {
+        self.check_others(session).await?;
         self.turn += 1;
         let sql = format!(
             "BEGIN;UPDATE {} SET turn={} WHERE {}",
             session.meta().fence(),
             self.turn,
-            self.holder.row(self.lane)
+            self.row()
         );
         let outcomes = session.run_all(sql.as_bytes(), 2).await?;
         if outcomes.last().is_none_or(|o| o.affected != 1) {
@@ -127,29 +202,32 @@ impl Fence {
     /// What begins a transaction ahead of its first changes in one packet: [`Opening::STATEMENTS`] statements. Where the
     /// row is no longer the holder's the last of them fails by itself (NULL for a NOT NULL column), so the server does not
     /// come to the changes.
-    pub(crate) fn opening(&mut self, session: &Session) -> Opening {
+    pub(crate) async fn opening(&mut self, session: &mut Session) -> Result<Opening, Failure> {
+        self.check_others(session).await?;
         self.turn += 1;
         let Holder { epoch, claim, .. } = *self.holder;
         let sql = format!(
-            "BEGIN;UPDATE {} SET turn=IF(epoch={epoch} AND claim={claim},{},NULL) WHERE component={} AND lane={};",
+            "BEGIN;UPDATE {} SET turn=IF(epoch={epoch} AND claim={claim} AND turn>={},{},NULL) WHERE component={} AND lane={};",
             session.meta().fence(),
+            self.committed,
             self.turn,
             self.holder.component_literal(),
             self.lane
         );
-        Opening {
+        Ok(Opening {
             sql: sql.into_bytes(),
             holder: self.holder.clone(),
-        }
+        })
     }
 
     /// Begins a transaction that is sent as a whole: its first statement locks the row and writes the lane's state.
-    pub(crate) fn block(&mut self, session: &Session, state: &LaneState) -> Result<Block, Failure> {
+    pub(crate) async fn block(&mut self, session: &mut Session, state: &LaneState) -> Result<Block, Failure> {
+        self.check_others(session).await?;
         self.turn += 1;
         let mut sql = format!("UPDATE {} SET turn={},state=", session.meta().fence(), self.turn).into_bytes();
         literal::text(&mut sql, &encode_state(state)?);
         sql.extend_from_slice(b" WHERE ");
-        sql.extend_from_slice(self.holder.row(self.lane).as_bytes());
+        sql.extend_from_slice(self.row().as_bytes());
         Ok(Block::new(&sql))
     }
 
@@ -163,7 +241,7 @@ impl Fence {
             return Err(self.unknown(&error));
         }
         session.run(b"ROLLBACK").await.map_err(|_| self.unknown(&error))?;
-        let (table, row) = (session.meta().fence(), self.holder.row(self.lane));
+        let (table, row) = (session.meta().fence(), self.row());
         let sql = format!("SELECT turn FROM {table} WHERE {row}");
         let turn: Vec<(u64,)> = session.rows(sql).await.map_err(|_| self.unknown(&error))?;
         match turn.first() {
@@ -182,7 +260,7 @@ impl Fence {
     /// # Errors
     /// `OMS-APPLY-0005` when it is not known whether the transaction was committed.
     pub(crate) async fn commit(
-        &self,
+        &mut self,
         session: &mut Session,
         state: Option<&LaneState>,
         receipt: Option<&[u8]>,
@@ -216,8 +294,9 @@ impl Fence {
             .as_bytes(),
         );
         let done = session.run_all(&sql, statements).await;
-        done.map(drop)
-            .map_err(|error| self.after_commit(error, statements - 1))
+        done.map_err(|error| self.after_commit(error, statements - 1))?;
+        self.note_commit();
+        Ok(())
     }
 
     /// `commit` is the place of COMMIT among the statements.
@@ -323,6 +402,28 @@ pub(crate) async fn read_checkpoint(
         .map(|(state,)| decode_state(state))
         .collect::<Result<_, _>>()?;
     Ok(ApplyCheckpoint::from_lanes(states))
+}
+
+/// The epochs in the own rows of a project's components; `None` without the hidden tables.
+pub(crate) async fn read_epochs(
+    session: &mut Session,
+    project: &ProjectId,
+) -> Result<Option<FenceEpochs>, Failure> {
+    // Ids have only letters, digits and `_`; '/' is the byte after '.'.
+    let sql = format!(
+        "SELECT component, epoch FROM {} WHERE component>'{project}.' AND component<'{project}/' AND lane={COMPONENT_ROW}",
+        session.meta().fence()
+    );
+    let stored: Vec<(Vec<u8>, u64)> = match session.rows(sql).await {
+        Ok(stored) => stored,
+        Err(error) if matches!(error.number, Some(1146 | 1049)) => return Ok(None),
+        Err(error) => return Err(error.into()),
+    };
+    let epochs = stored.iter().filter_map(|(component, epoch)| {
+        let component: ComponentId = std::str::from_utf8(component).ok()?.parse().ok()?;
+        Some((component.kind(), Epoch(*epoch)))
+    });
+    Ok(Some(epochs.collect()))
 }
 
 pub(crate) fn encode_state(state: &LaneState) -> Result<Vec<u8>, Failure> {

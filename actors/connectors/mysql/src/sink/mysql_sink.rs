@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_core::{
-    ApplyCheckpoint, Claim, ClaimToken, ComponentId, Failure, PressureGauge, RecordReader, Sink, SinkOptions,
-    SnapshotReader, TableName, TableSchema, codes,
+    ApplyCheckpoint, Claim, ClaimToken, ComponentId, Epoch, Failure, FenceEpochs, PressureGauge, ProjectId,
+    RecordReader, Sink, SinkOptions, SnapshotReader, TableName, TableSchema, codes,
 };
 
 use super::{
@@ -205,6 +205,10 @@ impl Sink for MysqlSink {
         fence::read_checkpoint(&mut session, component).await
     }
 
+    async fn fence_epochs(&self, project: &ProjectId) -> Result<Option<FenceEpochs>, Failure> {
+        fence::read_epochs(&mut Session::open(&self.shared).await?, project).await
+    }
+
     fn records(&self, component: &ComponentId) -> Option<Arc<dyn RecordReader>> {
         Some(Arc::new(MysqlRecordReader::new(
             self.shared.clone(),
@@ -225,8 +229,15 @@ impl Sink for MysqlSink {
         let component = fence::component_literal(component);
         let meta = &self.shared.meta;
         // The fences first: what is removed behind them stays removed.
-        for table in [meta.fence(), meta.receipt(), meta.record(), meta.journal()] {
-            let sql = format!("DELETE FROM {table} WHERE component={component} LIMIT {FORGET_ROWS}");
+        let unless_ended = format!(" AND (lane<>{} OR epoch<>{})", fence::COMPONENT_ROW, Epoch::ENDED);
+        for (table, condition) in [
+            (meta.fence(), unless_ended.as_str()),
+            (meta.receipt(), ""),
+            (meta.record(), ""),
+            (meta.journal(), ""),
+        ] {
+            let sql =
+                format!("DELETE FROM {table} WHERE component={component}{condition} LIMIT {FORGET_ROWS}");
             loop {
                 match session.run(sql.as_bytes()).await {
                     // Nothing was ever written here.

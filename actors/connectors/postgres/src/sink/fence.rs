@@ -3,7 +3,15 @@
 //! Every transaction holds the component's advisory lock shared, and then checks that its claim is the latest. A claim takes the lock
 //! exclusively. So once a claim has committed, no transaction of an earlier one is open, and none passes the check.
 
-use oms_core::{ApplyCheckpoint, ClaimNumber, ClaimToken, ComponentId, Failure, LaneState, codes};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use oms_core::{
+    ApplyCheckpoint, ClaimNumber, ClaimToken, ComponentId, Epoch, Failure, FenceEpochs, LaneState, ProjectId,
+    codes,
+};
 
 use super::{
     impossible,
@@ -14,6 +22,8 @@ use crate::{connection::Session, sql};
 
 /// The lane of the component's own row, which has the claim and the first checkpoint.
 pub(super) const OWN_ROW: i64 = -1;
+/// From this lane on, `claim` counts the commits of one server process under the latest claim.
+const FIRST_COUNTER: i64 = 1_000_000;
 /// Lock waits of a second each before a claim gives up for now.
 const ATTEMPTS: usize = 10;
 
@@ -22,6 +32,8 @@ const ATTEMPTS: usize = 10;
 pub(super) struct Holder {
     pub(super) token: ClaimToken,
     pub(super) number: ClaimNumber,
+    /// Acknowledged commits. A destination that counts fewer was restored.
+    commits: Arc<AtomicU64>,
 }
 
 fn literal(component: &ComponentId) -> String {
@@ -38,7 +50,7 @@ fn fenced(token: &ClaimToken) -> Failure {
     Failure::new(
         codes::apply::FENCED,
         format!(
-            "{}: epoch {} has not the latest claim",
+            "{}: epoch {} has not the latest claim, or the destination was restored",
             token.component, token.epoch
         ),
     )
@@ -84,24 +96,46 @@ pub(super) async fn claim(session: &Session, token: ClaimToken) -> Result<Holder
         "WITH raised AS (INSERT INTO {FENCE} AS f VALUES ({component}, {OWN_ROW}, {epoch}, 1, NULL) ON CONFLICT (component, lane) \
          DO UPDATE SET epoch = {epoch}, claim = f.claim + 1 WHERE f.epoch <= {epoch} RETURNING claim) \
          SELECT set_config('omsnode.claim', coalesce((SELECT claim::text FROM raised), ''), false); \
+         DELETE FROM {FENCE} WHERE component = {component} AND lane >= {FIRST_COUNTER} AND {in_order}; \
          DELETE FROM {MARKER} WHERE component = {component}"
     );
     exclusively(session, &token.component, &raise, &in_order).await?;
     let [number] = session.texts("SELECT current_setting('omsnode.claim')").await?;
     let number = ClaimNumber(number.parse().map_err(|_| fenced(&token))?);
-    Ok(Holder { token, number })
+    Ok(Holder {
+        token,
+        number,
+        commits: Arc::default(),
+    })
 }
 
-/// Removes all rows of a component, which fences its claims.
+/// Removes all rows of a component, which fences its claims. The row that records its end stays.
 pub(super) async fn forget(session: &Session, component: &ComponentId) -> Result<(), Failure> {
     let delete = |table| format!("DELETE FROM {table} WHERE component = {};", literal(component));
-    exclusively(
-        session,
-        component,
-        &[FENCE, MARKER, RECEIPT, RECORD].map(delete).concat(),
-        "true",
-    )
-    .await
+    let statements = format!(
+        "DELETE FROM {FENCE} WHERE component = {} AND epoch IS DISTINCT FROM {}; {}",
+        literal(component),
+        Epoch::ENDED,
+        [MARKER, RECEIPT, RECORD].map(delete).concat()
+    );
+    exclusively(session, component, &statements, "true").await
+}
+
+/// The epochs in the own rows of a project's components.
+pub(super) async fn epochs(session: &Session, project: &ProjectId) -> Result<FenceEpochs, Failure> {
+    let query = format!(
+        "SELECT component, epoch FROM {FENCE} WHERE split_part(component, '.', 1) = $1 AND lane = {OWN_ROW}"
+    );
+    let mut epochs = FenceEpochs::new();
+    for row in &session.rows(&query, &[&project.as_str()]).await? {
+        if let Ok(component) = session.get::<&str>(row, 0)?.parse::<ComponentId>() {
+            epochs.insert(
+                component.kind(),
+                Epoch(session.get::<i64>(row, 1)?.unsigned_abs()),
+            );
+        }
+    }
+    Ok(epochs)
 }
 
 /// What the lanes of a component have committed.
@@ -128,7 +162,9 @@ impl Holder {
     fn is_latest(&self) -> String {
         let (component, epoch, claim) = (self.component(), self.token.epoch.0, self.number.0);
         format!(
-            "FROM {FENCE} WHERE component = {component} AND lane = {OWN_ROW} AND epoch = {epoch} AND claim = {claim}"
+            "FROM {FENCE} WHERE component = {component} AND lane = {OWN_ROW} AND epoch = {epoch} AND claim = {claim} \
+             AND (SELECT coalesce(sum(claim), 0) FROM {FENCE} WHERE component = {component} AND lane >= {FIRST_COUNTER}) >= {}",
+            self.commits.load(Ordering::Relaxed)
         )
     }
 
@@ -158,7 +194,15 @@ impl Holder {
 
     /// Executes last statements, each ended by a semicolon, and commits.
     pub(super) async fn commit(&self, session: &Session, statements: &str) -> Result<(), Failure> {
-        let committed = session.execute(&format!("{statements} COMMIT")).await;
+        let request = format!(
+            "{statements} INSERT INTO {FENCE} AS f (component, lane, claim) VALUES ({}, {FIRST_COUNTER} + pg_backend_pid()::int8, 1) \
+             ON CONFLICT (component, lane) DO UPDATE SET claim = f.claim + 1; COMMIT",
+            self.component()
+        );
+        let committed = session.execute(&request).await;
+        if committed.is_ok() {
+            self.commits.fetch_add(1, Ordering::Relaxed);
+        }
         committed.map_err(|failure| match failure.code() == codes::dst::UNREACHABLE {
             true => Failure::new(
                 codes::apply::COMMIT_UNKNOWN,

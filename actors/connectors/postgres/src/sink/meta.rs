@@ -4,7 +4,7 @@ use oms_core::{Failure, ProjectId};
 
 use crate::{connection::Session, slot::Slot, sql};
 
-/// A row for each component (lane -1) with the latest claim, and one for each lane with what it has applied.
+/// A row for each component (lane -1) with the latest claim, one for each lane with what it has applied, and commit counters.
 pub(super) const FENCE: &str = "omsnode_meta.fence";
 /// Changed first by every transaction, so that readers of the log know whose it is.
 pub(super) const MARKER: &str = "omsnode_meta.marker";

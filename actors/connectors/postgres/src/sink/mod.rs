@@ -15,8 +15,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
-    ApplyCheckpoint, Claim, ClaimToken, ComponentId, Failure, META_DATABASE, RecordReader, Sink, SinkOptions,
-    SnapshotReader, TableName, TableSchema, codes,
+    ApplyCheckpoint, Claim, ClaimToken, ComponentId, Failure, FenceEpochs, META_DATABASE, ProjectId,
+    RecordReader, Sink, SinkOptions, SnapshotReader, TableName, TableSchema, codes,
 };
 
 pub(crate) use self::{
@@ -142,6 +142,14 @@ impl Sink for PostgresSink {
         let session = writing_session(&self.endpoint).await?;
         match meta::exists(&session).await? {
             true => fence::checkpoint(&session, component).await,
+            false => Ok(None),
+        }
+    }
+
+    async fn fence_epochs(&self, project: &ProjectId) -> Result<Option<FenceEpochs>, Failure> {
+        let session = writing_session(&self.endpoint).await?;
+        match meta::exists(&session).await? {
+            true => fence::epochs(&session, project).await.map(Some),
             false => Ok(None),
         }
     }

@@ -9,7 +9,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{
-    ApplyCheckpoint, ClaimToken, ComponentId, Failure, MessageClaim, MessageSink, TopicPlan, codes,
+    ApplyCheckpoint, ClaimToken, ComponentId, Failure, MessageClaim, MessageSink, ProjectId, TopicPlan, codes,
 };
 use oms_publish::journal::{self, Book, Kept};
 use rdkafka::error::RDKafkaErrorCode;
@@ -205,6 +205,14 @@ impl MessageSink for AtLeastOnceSink {
         let book = Book::claim(journal, kept, epoch).await?;
         let left = book.entries().await.into_keys().map(|name| (name, None));
         book.write(left.collect()).await
+    }
+
+    async fn end_offsets(&self, topic: &str) -> Result<BTreeMap<String, u64>, Failure> {
+        self.topics.end_offsets(topic).await
+    }
+
+    fn end_topic(&self, project: &ProjectId) -> String {
+        self.topics.end_topic(project)
     }
 
     fn keeps(&self, component: &ComponentId) -> String {

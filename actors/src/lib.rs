@@ -11,6 +11,7 @@
 mod behavior;
 mod clock;
 mod context;
+mod destination;
 mod factory;
 mod live;
 mod log;
@@ -35,6 +36,7 @@ pub use components::{
     Ends, PrimaryWatch, precheck_items, reverse_missing, shared_topics, sub_step, untracked_plan,
 };
 pub use context::Context;
+pub use destination::{PendingEnds, ProjectDestination};
 pub use factory::ComponentFactory;
 pub use live::Live;
 pub use log::{ComponentLog, LogLevel, LogLine};

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use oms_core::{ErrorCode, Failure, Position};
+use oms_core::{ApplyCheckpoint, ErrorCode, Failure, Position};
 use oms_proto::v1::TableCounts;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -42,6 +42,8 @@ pub struct Progress {
     pub position: String,
     /// Incremental synchronization: everything up to here is at the destination.
     pub applied: Option<Position>,
+    /// Incremental synchronization: the destination's checkpoint covers this one, unless it has lost commits.
+    pub committed: Option<ApplyCheckpoint>,
     /// What is being worked on.
     pub detail: String,
     /// For the watchdog, while the component has work that must advance: a number that changes when it does. `None` while it is

@@ -438,7 +438,15 @@ async fn pause_everywhere_then_release_and_start_over() {
             .query_strings(&format!("SELECT * FROM omsnode_meta.`{}`", table[0]))
             .await
             .unwrap();
-        assert!(!format!("{text:?}").contains(&id), "{table:?} still has {text:?}");
+        // Only the record of its end stays, for full import and incr-sync.
+        let left = text.iter().filter(|row| row.concat().contains(&id));
+        let epochs: Vec<_> = left.map(|row| row[2].clone()).collect();
+        let ends = if table[0] == "fence_v1" { 2 } else { 0 };
+        assert_eq!(
+            epochs,
+            vec![oms_types::Epoch::ENDED.0.to_string(); ends],
+            "{table:?} still has {text:?}"
+        );
     }
     assert!(!hidden.is_empty());
     // The record can be read until it is deleted.

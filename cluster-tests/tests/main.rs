@@ -74,6 +74,7 @@ mod postgres;
 mod recopy;
 mod release;
 mod released;
+mod restored;
 mod retrying;
 mod reverse;
 mod rocketmq_sync;

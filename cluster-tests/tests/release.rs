@@ -86,7 +86,9 @@ async fn trial(destination: ServerKind) {
     let released = wait(&scenario, "release", |p| p.state() == ProjectState::Released).await;
     assert_eq!(released.error, None);
     assert!(released.left_behind.is_empty(), "{:?}", released.left_behind);
-    assert_eq!(hidden_rows(&scenario, &waiting.id).await, [""; 0]);
+    // Only the record of its end stays.
+    let ends = ["full-import", "incr-sync"].map(|kind| format!("fence_v1 {}.{kind}", waiting.id));
+    assert_eq!(hidden_rows(&scenario, &waiting.id).await, ends);
     scenario.project.delete(&scenario.node).await.unwrap().unwrap();
     let mut there = scenario.destination.client().await.unwrap();
     there.query_drop("DROP DATABASE d").await.unwrap();

@@ -22,14 +22,14 @@ use tempfile::TempDir;
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A MariaDB and a node, with the data source `src`.
-struct Bed {
-    source: Server,
-    node: OmsNode,
+pub(crate) struct Bed {
+    pub(crate) source: Server,
+    pub(crate) node: OmsNode,
     folder: TempDir,
 }
 
 impl Bed {
-    async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let source = Server::start(ServerKind::MariaDb, ServerOptions::source().gtid(true))
             .await
@@ -49,7 +49,12 @@ impl Bed {
         bed
     }
 
-    async fn register(&self, name: &str, connection: Connection, password: &str) -> anyhow::Result<()> {
+    pub(crate) async fn register(
+        &self,
+        name: &str,
+        connection: Connection,
+        password: &str,
+    ) -> anyhow::Result<()> {
         let request = CreateDataSourceRequest {
             name: name.to_owned(),
             connection: Some(connection),
@@ -113,7 +118,7 @@ fn spec(name: &str, rocketmq: Option<RocketmqOptions>) -> ProjectSpec {
     }
 }
 
-fn connection(cluster: &RocketmqCluster, access_key: &str) -> Connection {
+pub(crate) fn connection(cluster: &RocketmqCluster, access_key: &str) -> Connection {
     Connection {
         kind: DataSourceKind::Rocketmq as i32,
         host: "127.0.0.1".to_owned(),

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use oms_actors::{
-    ComponentFactory, ComponentHost, ComponentLog, Context, ProgressCell, Reporter as _, RunState,
-    SystemClock,
+    ComponentFactory, ComponentHost, ComponentLog, Context, PendingEnds, ProgressCell, Reporter as _,
+    RunState, SystemClock,
 };
 use oms_core::{ComponentId, ComponentKind, Epoch, Failure};
 use oms_meta::MetaState;
@@ -67,13 +67,17 @@ impl Agent {
         let mut status = self.metadata.watch();
         let mut permission = self.permission.clone();
         let mut sources = BTreeMap::new();
+        let mut ends = PendingEnds::default();
         loop {
             status.borrow_and_update();
             if permission.is_given() {
                 match self.metadata.state() {
                     // What was interrupted may have completed meanwhile, which only a later state shows.
                     Ok(state) if self.interrupt_moved(&state, &mut sources).await => continue,
-                    Ok(state) => self.round(&state).await,
+                    Ok(state) => {
+                        ends.update(&self.factory.metadata, &state);
+                        self.round(&state).await;
+                    }
                     Err(failure) => tracing::error!("the metadata cannot be read: {failure}"),
                 }
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oms_actors::{ComponentHost, Observation};
-use oms_core::{ComponentId, ComponentKind, Position};
+use oms_core::{ApplyCheckpoint, ComponentId, ComponentKind, Position};
 use oms_proto::{
     meta::{ComponentRecord, ProjectRecord},
     v1::{Component, ErrorInfo, Project, StepProgress, StepState},
@@ -62,6 +62,14 @@ impl Observer {
         let observation = self.host.observe(&id).await?;
         let lag = observation.progress.lag_ms.unwrap_or_default();
         observation.progress.applied.map(|p| (p, lag))
+    }
+
+    /// The commits of incremental synchronization, if it runs on this node and has applied everything up to `target`.
+    pub(crate) async fn committed(&self, project: &str, target: &Position) -> Option<ApplyCheckpoint> {
+        let id = ComponentId::new(project.parse().ok()?, ComponentKind::IncrSync);
+        let progress = self.host.observe(&id).await?.progress;
+        let reached = progress.applied? >= *target && self.elsewhere.assigned(&id).is_none();
+        progress.committed.filter(|_| reached)
     }
 
     /// A component as the API shows it.

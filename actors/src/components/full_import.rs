@@ -15,7 +15,7 @@ use super::{
     pairs::{load_pairs, with_reproduced_keys},
     plural::counted,
 };
-use crate::{Behavior, Completion, Context, Facts, Live, Retrying};
+use crate::{Behavior, Completion, Context, Facts, Live, Retrying, destination::DestinationGuard};
 
 /// How often progress is published.
 const TICK: Duration = Duration::from_millis(250);
@@ -43,6 +43,7 @@ pub struct FullImport {
     settings: FullImportSettings,
     left_out: Option<Arc<LeftOut>>,
     cascades: Option<CascadeScope>,
+    guard: Option<Arc<DestinationGuard>>,
 }
 
 impl FullImport {
@@ -54,7 +55,14 @@ impl FullImport {
             settings,
             left_out: None,
             cascades: None,
+            guard: None,
         }
+    }
+
+    /// Marks its end at the destination.
+    pub(crate) fn guarded(mut self, guard: Arc<DestinationGuard>) -> Self {
+        self.guard = Some(guard);
+        self
     }
 
     /// Tells in its progress what the source leaves out.
@@ -259,9 +267,15 @@ impl Behavior for FullImport {
                 ));
             }
         }
-        if self.settings.log_position {
-            // Nothing of the import can commit any more: what was read is older than this.
-            let safe_until = self.source.current_position().await?;
+        // Nothing of the import can commit any more: what was read is older than this.
+        let safe_until = match self.settings.log_position {
+            true => Some(self.source.current_position().await?),
+            false => None,
+        };
+        if let Some((guard, claim)) = self.guard.as_ref().zip(importer.take_claim()) {
+            guard.mark(context, &*claim, safe_until.as_ref()).await?;
+        }
+        if let Some(safe_until) = safe_until {
             let snapshots = report
                 .tables
                 .iter()

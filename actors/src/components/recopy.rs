@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{definitions::forget_definitions, pairs::load_pairs, plural::counted};
-use crate::{Behavior, Completion, Context, FullImport, Metadata};
+use crate::{Behavior, Completion, Context, FullImport, Metadata, destination::DestinationGuard};
 
 /// Changes on their way from the comparison, and in one transaction of a repair.
 const REPAIR_ROWS: usize = 64;
@@ -23,6 +23,7 @@ const REPAIR_ROWS: usize = 64;
 /// Prepares the destination once, whoever owns the component, and then imports.
 pub(crate) struct Recopy {
     pub(crate) import: FullImport,
+    pub(crate) guard: Arc<DestinationGuard>,
     pub(crate) metadata: Metadata,
     pub(crate) source: Arc<dyn Source>,
     pub(crate) sink: Arc<dyn Sink>,
@@ -91,6 +92,8 @@ impl Recopy {
         }
         let pairs = load_pairs(&*self.source, &*self.sink, &self.emptied).await?;
         let claim = self.claim(context, pairs.clone()).await?;
+        // For metadata that is restored from before this recopy.
+        self.guard.mark(context, &*claim, None).await?;
         for (number, pair) in (0..).zip(pairs.iter()) {
             show(context, format!("emptying {}", pair.destination.name));
             claim.clear_table(number).await?;
@@ -106,6 +109,10 @@ impl Recopy {
                 counted(changes, "change")
             ));
         }
+        // A destination that goes back to before this has the former receipts again.
+        drop(claim);
+        let claim = self.claim(context, Arc::default()).await?;
+        self.guard.mark(context, &*claim, None).await?;
         Ok(position)
     }
 

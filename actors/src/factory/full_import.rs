@@ -20,10 +20,11 @@ use super::Assignment;
 use crate::{
     Behavior, FullImport, FullImportSettings, Live,
     components::{Recopy, StoppedSync, cascade_scope},
+    destination::DestinationGuard,
 };
 
 impl Assignment<'_> {
-    pub(super) fn full_import(&self) -> Result<Arc<dyn Behavior>, Failure> {
+    pub(super) fn full_import(&self, guard: Arc<DestinationGuard>) -> Result<Arc<dyn Behavior>, Failure> {
         let (project, spec) = (self.project, &self.spec);
         let (metadata, id, first) = (self.metadata(), self.id.project().clone(), full::tuning(spec));
         let tuning = Live::new(move || {
@@ -58,6 +59,7 @@ impl Assignment<'_> {
         let sink = self.sink(&source)?;
         let import = FullImport::new(source.clone(), sink.clone(), settings)
             .cascading(cascade_scope(spec, &project.selection))
+            .guarded(guard.clone())
             .leaving_out(left_out);
         let Some(recopy) = &project.recopy else {
             return Ok(Arc::new(import));
@@ -72,6 +74,7 @@ impl Assignment<'_> {
         };
         Ok(Arc::new(Recopy {
             import,
+            guard,
             metadata: self.metadata(),
             source,
             sink,

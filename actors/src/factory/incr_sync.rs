@@ -17,10 +17,11 @@ use oms_proto::{
 use super::{Assignment, ddl, reconciling, shared_log};
 use crate::{
     Behavior, DdlPosition, IncrSync, IncrSyncSettings, Interventions, Settle, components::cascade_scope,
+    destination::DestinationGuard,
 };
 
 impl Assignment<'_> {
-    pub(super) fn incr_sync(&self) -> Result<Arc<dyn Behavior>, Failure> {
+    pub(super) fn incr_sync(&self, guard: Arc<DestinationGuard>) -> Result<Arc<dyn Behavior>, Failure> {
         let (id, project, spec, source) = (self.id.project(), self.project, &self.spec, &self.source);
         let filter = LoopFilter::of(id);
         let has_markers = source.capabilities().loop_prevention == LoopPrevention::LogMarker;
@@ -46,6 +47,7 @@ impl Assignment<'_> {
             self.factory.log_registry.clone(),
             self.sync_settings()?,
         )
+        .guarded(guard)
         .leaving_out(left_out)
         .comparing_columns(columns, spec.follows_columns())
         .after(interventions(project)?)
@@ -86,7 +88,8 @@ impl Assignment<'_> {
             .destination
             .as_queue()
             .is_ok_and(|queue| queue.may_forget_checkpoints());
-        let noted = facts(project, ComponentKind::IncrSync).filter(|_| forgets);
+        let accepted = project.destination.as_ref().is_some_and(|d| d.accepted);
+        let noted = facts(project, ComponentKind::IncrSync).filter(|_| forgets || accepted);
         let start = position(noted.as_ref().map(|f| f.applied.as_str()))?.unwrap_or(start);
         Ok(IncrSyncSettings {
             tables: mappings(project),

@@ -13,7 +13,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use oms_connector::{DataSource, SourceOptions};
 use oms_core::{ComponentId, ComponentKind, Failure};
-use oms_meta::prepares_constraints;
+use oms_meta::{direction_ended, prepares_constraints};
 use oms_plan::{
     mappings, message_options, options::incremental::applies_partial_rows, server_id, spec_of, table_name,
 };
@@ -25,6 +25,7 @@ use oms_proto::{
 use crate::{
     Behavior, LogRegistry, Metadata,
     components::{Phase, Precheck, SchemaMigration, Switchover, TopicCreation},
+    destination::{DestinationGuard, Guarded, ProjectDestination},
 };
 
 /// Builds the work of components.
@@ -73,17 +74,32 @@ impl ComponentFactory {
         };
         match id.kind() {
             ComponentKind::Precheck => Ok(assignment.precheck()),
-            ComponentKind::SchemaMigration => assignment.schema_migration(),
+            ComponentKind::SchemaMigration => assignment.guarded(|a, _| a.schema_migration()),
+            // It is only removed then. Capture must not depend on the destination.
+            ComponentKind::Store if direction_ended(project) => assignment.guarded(|a, _| a.store()),
             ComponentKind::Store => assignment.store(),
-            ComponentKind::FullImport => assignment.full_import(),
-            ComponentKind::IncrSync => assignment.incr_sync(),
-            ComponentKind::FullVerification => assignment.verification(),
+            ComponentKind::FullImport => assignment.guarded(|a, guard| a.full_import(guard)),
+            ComponentKind::IncrSync => assignment.guarded(|a, guard| a.incr_sync(guard)),
+            ComponentKind::FullVerification => assignment.guarded(|a, _| a.verification()),
+            // It checks before each piece of work, since cancelling must not depend on the destination.
             ComponentKind::Switchover => Ok(Arc::new(Switchover::new(self.metadata.clone()))),
         }
     }
 }
 
 impl Assignment<'_> {
+    fn guarded(
+        self,
+        build: impl FnOnce(Self, Arc<DestinationGuard>) -> Result<Arc<dyn Behavior>, Failure>,
+    ) -> Result<Arc<dyn Behavior>, Failure> {
+        let guard = Arc::new(DestinationGuard {
+            metadata: self.metadata(),
+            destination: ProjectDestination::new(&self.destination, self.project)?,
+        });
+        let inner = build(self, guard.clone())?;
+        Ok(Arc::new(Guarded { guard, inner }))
+    }
+
     fn metadata(&self) -> Metadata {
         self.factory.metadata.clone()
     }

@@ -120,6 +120,34 @@ async fn assert_same_bank(bed: &Bed) {
     }
 }
 
+/// PostgreSQL loses a transaction together with its checkpoint, and keeps its connections.
+async fn restore_under_the_reverse_project(bed: &Bed) {
+    let admin = bed.source.superuser().await.unwrap();
+    let write = async |n: i32| {
+        bed.at_destination(&format!("INSERT INTO shop.transfers VALUES ({n}, 'again')"))
+            .await;
+        omsnode(&bed.node, 0, "project wait BACK --timeout 2m");
+    };
+    write(-1).await;
+    admin
+        .execute("SET default_transaction_read_only = off")
+        .await
+        .unwrap();
+    admin
+        .execute("CREATE TEMPORARY TABLE saved AS TABLE omsnode_meta.fence")
+        .await
+        .unwrap();
+    write(-2).await;
+    let restore = "LOCK omsnode_meta.fence; DELETE FROM omsnode_meta.fence; INSERT INTO omsnode_meta.fence TABLE saved; \
+        DELETE FROM public.transfers WHERE n = -2; DROP TABLE saved";
+    admin.execute(restore).await.unwrap();
+    write(-3).await;
+    let arrived = admin
+        .query_one("SELECT sum(n) FROM public.transfers WHERE n < 0")
+        .await;
+    assert_eq!(arrived.unwrap(), "-6");
+}
+
 async fn over_and_back(release: u32, destination: ServerKind) {
     let mut bed = bed(release, destination).await;
     bed.migrate("").await;
@@ -169,6 +197,7 @@ async fn over_and_back(release: u32, destination: ServerKind) {
         bed.at_destination("SELECT MAX(id) FROM shop.accounts").await[0][0],
         "41"
     );
+    restore_under_the_reverse_project(&bed).await;
     let stop = Arc::new(AtomicBool::new(false));
     let load = tokio::spawn({
         let stop = stop.clone();
@@ -218,10 +247,11 @@ async fn over_and_back(release: u32, destination: ServerKind) {
     assert_eq!(bed.kept().await, "0 0");
     assert_eq!(
         bed.sql
-            .query_one("SELECT count(*) FROM omsnode_meta.fence")
+            .query_one("SELECT string_agg(coalesce(epoch, 0)::text, ' ') FROM omsnode_meta.fence")
             .await
             .unwrap(),
-        "0"
+        format!("{0} {0}", oms_core::Epoch::ENDED),
+        "only the ends of the direction and of its switchover stay"
     );
 }
 

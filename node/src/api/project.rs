@@ -182,6 +182,7 @@ impl ProjectService for Projects {
             change: ProjectChange::Resume as i32,
             skip_transaction: r.skip_transaction,
             ddl_applied: r.ddl_applied,
+            accept_destination: r.accept_destination,
             ..Default::default()
         };
         if r.safe_mode {

@@ -13,6 +13,7 @@ use oms_types::{ComponentKind, codes};
 
 use crate::{
     changes::note_removal,
+    destination,
     node::is_removed,
     project::{bump, touch},
     recopy,
@@ -150,6 +151,10 @@ impl MetaState {
                 ),
             );
         }
+        if let Some(reported) = &c.destination {
+            destination::report(record, reported);
+            return Ok(0);
+        }
         // Where a Store begins is decided once: rows may have been read since.
         let known = component.facts.as_ref().filter(|f| !f.store_start.is_empty());
         if let (Some(known), true) = (known, c.facts.as_ref().is_some_and(|f| f.shares_log)) {
@@ -183,6 +188,9 @@ impl MetaState {
                 known.snapshots = earlier;
             }
             recopy::note_snapshots(record, &facts.snapshots);
+            if !facts.applied.is_empty() {
+                destination::note_applied(record);
+            }
             if c.kind == ComponentKind::IncrSync.as_str()
                 && let Some(project) = record.public.as_mut()
             {

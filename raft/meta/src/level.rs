@@ -115,6 +115,8 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             .map_or(1, of_spec)
             .max(4),
         Body::SetProject(c) => c.spec.as_ref().map_or(1, of_spec).max(4),
+        Body::ReportComponent(r) if r.destination.is_some() => crate::TRACKS_DESTINATION,
+        Body::ChangeProject(c) if c.accept_destination => crate::TRACKS_DESTINATION,
         Body::CreateDataSource(c) => of_data_source(c.record.as_ref()),
         Body::UpdateDataSource(c) => of_data_source(c.record.as_ref()),
         // An older node would pass over the assignment.

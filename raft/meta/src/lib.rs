@@ -14,6 +14,7 @@ mod command;
 mod component;
 mod data_source;
 mod definitions;
+mod destination;
 mod leadership;
 mod level;
 mod node;
@@ -40,6 +41,7 @@ mod voters;
 
 pub use capabilities::{RECORDS_CAPABILITIES, capabilities_of};
 pub use command::{MetaCommand, command, command_of};
+pub use destination::{TRACKS_DESTINATION, direction_ended, may_have_ended};
 pub use leadership::{Followers, Handover, LeadershipPolicy, Tenure, successor};
 pub use level::{FEATURE_LEVEL, chooses_rows_or_columns, level_of};
 pub use operations::{

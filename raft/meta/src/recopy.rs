@@ -218,6 +218,7 @@ fn rewind(record: &mut ProjectRecord, recopy: &Recopy) {
 fn forget_log(record: &mut ProjectRecord) {
     record.joined.clear();
     record.log_start.clear();
+    crate::destination::reset(record);
     record.ddl_decisions.clear();
     record.stops = None;
     record.existing_rows_accepted = false;

@@ -7,11 +7,11 @@ use oms_proto::{
     v1::NodeState,
 };
 
-use crate::{node::is_removed, state::MetaState};
+use crate::{TRACKS_DESTINATION, destination, node::is_removed, state::MetaState};
 
 /// More than any cluster assigns its components while it lives: what the lost part of a cluster assigned
 /// without this part's knowledge stays below.
-const EPOCHS: u64 = 1 << 20;
+pub(crate) const EPOCHS: u64 = 1 << 20;
 
 impl MetaState {
     /// Makes the state that of a new cluster with one node: `survivor`, which is one of its nodes or, with id
@@ -22,6 +22,11 @@ impl MetaState {
     /// destination once the new one has claimed it. Join tokens and freezes end, because both were
     /// decided about nodes that are no more.
     pub fn recover(&mut self, now_ms: i64, survivor: NodeRecord) -> u64 {
+        if self.feature_level() < TRACKS_DESTINATION {
+            for project in self.projects.values_mut() {
+                destination::note_restore(Arc::make_mut(project));
+            }
+        }
         let id = match survivor.id {
             0 => self.last_node_id.saturating_add(1),
             id => id,

@@ -47,10 +47,15 @@ pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) ->
         !c.safe_mode_until.is_empty(),
         c.skip_transaction != 0,
         c.ddl_applied,
+        c.accept_destination,
     ];
     if decisions.into_iter().filter(|given| *given).count() > 1 {
-        let words = "safe mode, a skipped transaction and applied DDL exclude each other";
+        let words =
+            "safe mode, a skipped transaction, applied DDL and an accepted destination exclude each other";
         return refuse(codes::api::INVALID_ARGUMENT, words);
+    }
+    if c.accept_destination {
+        crate::destination::accept(record)?;
     }
     let Some(project) = record.public.as_mut() else {
         return refuse(codes::api::INTERNAL, "the project's record is empty");

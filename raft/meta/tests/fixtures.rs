@@ -276,6 +276,7 @@ fn project() -> ProjectRecord {
             changes: Vec::new(),
             reverse_of: String::new(),
         }),
+        destination: None,
         source_id: "e_1".into(),
         destination_id: "e_2".into(),
         components: vec![ComponentRecord {
@@ -452,6 +453,7 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                 safe_mode_until: String::new(),
                 skip_transaction: 0,
                 ddl_applied: false,
+                accept_destination: false,
                 id: project_name(),
                 change: ProjectChange::Verify as i32,
                 verify_scope: v1::VerifyScope::All as i32,
@@ -501,6 +503,7 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                 epoch: 3,
                 state: v1::ComponentState::Failed as i32,
                 error: Some(error()),
+                destination: None,
                 facts: Some(facts()),
                 removed: true,
                 left_behind: "l".into(),
@@ -1345,6 +1348,52 @@ fn comparing_where_changes_are_lost_and_verifying_again_need_level_6() {
     };
     let bytes = bytes("set_project_lost_changes", 6, &command.encode_to_vec());
     assert_eq!(Command::decode(bytes.as_slice()).unwrap(), command);
+}
+
+#[test]
+fn the_state_of_a_destination_needs_level_8_and_reads_as_it_was_written() {
+    let report = ReportComponent {
+        destination: Some(DestinationState {
+            import_marker: 1,
+            join_marker: 2,
+            topic_ends: vec![TopicEnd {
+                topic: "t".into(),
+                broker: "b".into(),
+                offset: 3,
+            }],
+            accepted: true,
+            end_recorded: true,
+            restored: Some(RestoredEpochs {
+                incr_sync: 4,
+                verification: 5,
+                claimed: true,
+            }),
+        }),
+        ..Default::default()
+    };
+    let accept = ChangeProject {
+        accept_destination: true,
+        ..Default::default()
+    };
+    for (name, body) in [
+        (
+            "report_component_destination",
+            command::Body::ReportComponent(report),
+        ),
+        (
+            "change_project_accept_destination",
+            command::Body::ChangeProject(accept),
+        ),
+    ] {
+        assert_eq!(level_of(&body), 8, "{name}");
+        let command = Command {
+            version: 1,
+            body: Some(body),
+            ..Default::default()
+        };
+        let bytes = bytes(name, 8, &command.encode_to_vec());
+        assert_eq!(Command::decode(bytes.as_slice()).unwrap(), command, "{name}");
+    }
 }
 
 #[test]

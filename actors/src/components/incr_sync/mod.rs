@@ -35,7 +35,7 @@ use super::{
     reconciled_log::{ReconciledLog, Reconciling},
     truncation::Truncation,
 };
-use crate::{Behavior, Completion, Context, Facts};
+use crate::{Behavior, Completion, Context, Facts, destination::DestinationGuard};
 
 /// How often progress is published and retention is told what is still needed.
 const TICK: Duration = Duration::from_millis(200);
@@ -123,6 +123,7 @@ pub struct IncrSync {
     loops: Option<LoopCount>,
     reconciling: Option<Reconciling>,
     cascades: Option<CascadeScope>,
+    guard: Option<Arc<DestinationGuard>>,
     truncation: Option<Arc<Truncation>>,
     failure_memory: FailureMemory,
     /// Goes on over all runs.
@@ -154,6 +155,7 @@ impl IncrSync {
             loops: None,
             reconciling: None,
             cascades: None,
+            guard: None,
             truncation: None,
             failure_memory: FailureMemory::default(),
             statistics: OnceLock::new(),
@@ -214,6 +216,12 @@ impl IncrSync {
     #[must_use]
     pub fn truncating(mut self, tables: Option<Vec<TableName>>) -> Self {
         self.truncation = tables.map(|tables| Arc::new(Truncation::new(tables, &self.settings)));
+        self
+    }
+
+    /// Has the checkpoint of every claim checked.
+    pub(crate) fn guarded(mut self, guard: Arc<DestinationGuard>) -> Self {
+        self.guard = Some(guard);
         self
     }
 
@@ -280,6 +288,7 @@ impl IncrSync {
             self.publish_counts(context, &mut published);
             let now = progress.borrow().clone();
             let done = counters.read();
+            let committed = now.committed();
             let Some(watermark) = now.watermark else { continue };
             let lag_ms = now
                 .source_time_us
@@ -311,6 +320,7 @@ impl IncrSync {
                     self.loop_words()
                 );
                 p.applied = Some(watermark.position.clone());
+                p.committed = committed;
             });
             let within = lag_ms.is_some_and(|lag| u128::from(lag) <= self.settings.caught_up.as_millis());
             if within && !*caught_up {
@@ -392,7 +402,12 @@ impl IncrSync {
         };
         context.progress.advance();
         let claim = self.sink.claim(Self::token(context), options).await?;
-        let mut checkpoint = resume_or_initialize(&*claim, &self.settings.start).await?;
+        let restart = match &self.guard {
+            Some(guard) => Box::pin(guard.admit(context, &*claim)).await?,
+            None => None,
+        };
+        let start = restart.as_ref().unwrap_or(&self.settings.start);
+        let mut checkpoint = resume_or_initialize(&*claim, start).await?;
         if self.settings.source_awaits_apply {
             // These numbers may name other transactions by now.
             checkpoint.above = AppliedSet::default();

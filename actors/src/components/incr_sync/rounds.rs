@@ -228,6 +228,9 @@ impl IncrSync {
                 None => None,
                 Some(settle) => {
                     if let Some(at) = self.settled(settle, &round.checkpoint) {
+                        if let Some(guard) = &self.guard {
+                            Box::pin(guard.mark_join(context, &*round.claim)).await?;
+                        }
                         context.log.info(format!("settled at {at}"));
                         context.reporter.facts(Facts::Settled(at.clone())).await?;
                         context.cancel.cancelled().await;

@@ -22,7 +22,7 @@ use oms_proto::{
     v1::{ErrorInfo, SwitchStepKind, SwitchoverAccount, SwitchoverItem},
 };
 
-use crate::{Behavior, Completion, Context, Metadata, components::plural::counted};
+use crate::{Behavior, Completion, Context, Metadata, ProjectDestination, components::plural::counted};
 pub use ends::Ends;
 pub use logs::untracked_plan;
 use reverse::ReverseStep;
@@ -94,6 +94,10 @@ impl Switchover {
     ) -> Result<Option<Report>, Failure> {
         let started = order.step.name().replace('_', "-");
         context.progress.update(|p| p.detail = started);
+        if !matches!(order.work, SwitchoverWork::Undo { .. }) {
+            let record = &ends.scope.record;
+            Box::pin(ProjectDestination::new(&ends.destination, record)?.check_switchover(record)).await?;
+        }
         let report = match &order.work {
             SwitchoverWork::Precheck => {
                 self.can_come_back(context, ends).await?;

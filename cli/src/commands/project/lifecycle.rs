@@ -36,6 +36,9 @@ pub(crate) struct Decision {
     /// The DDL statement that the error names was applied at the destination by hand, or needs not be
     #[arg(long)]
     ddl_applied: bool,
+    /// Go on with a restored destination as it is: data that it has lost stays missing
+    #[arg(long)]
+    accept_destination: bool,
 }
 
 pub(super) fn name_of(project: &Project) -> &str {
@@ -205,6 +208,12 @@ pub(crate) async fn resume_confirmed(
         );
         confirm(context, &what, &name).await?;
     }
+    if decision.accept_destination {
+        let what = format!(
+            "Project {name} will write to its destination again; data that the destination has lost stays missing"
+        );
+        confirm(context, &what, &name).await?;
+    }
     if let Some(number) = decision.skip_transaction {
         let what = format!(
             "No change of transaction {number} will be applied, in any table: the destination may differ from the source"
@@ -216,6 +225,7 @@ pub(crate) async fn resume_confirmed(
         safe_mode: decision.safe_mode,
         skip_transaction: decision.skip_transaction.unwrap_or_default(),
         ddl_applied: decision.ddl_applied,
+        accept_destination: decision.accept_destination,
     };
     let project = client
         .resume_project(request)

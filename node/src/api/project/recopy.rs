@@ -85,6 +85,7 @@ impl Projects {
             codes::apply::POSITION_BEHIND_STORE,
             codes::hbase::PEER_LOST,
             codes::hbase::BULK_LOAD,
+            codes::apply::DESTINATION_REWOUND,
         ];
         let wrong = |words: String| {
             Err(Failure::new(

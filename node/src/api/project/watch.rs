@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use futures::{Stream, TryStreamExt as _, future::join_all, stream};
-use oms_core::{Failure, codes};
+use oms_actors::ProjectDestination;
+use oms_core::{Failure, Position, codes};
 use oms_proto::v1::{
     CaughtUpProgress, ListProjectsRequest, Project, ProjectSnapshot, ProjectSnapshots, ProjectState,
 };
@@ -85,6 +86,24 @@ impl Projects {
         ))
     }
 
+    /// Asks the destination itself: an idle component may not have noticed yet that it was restored.
+    async fn destination_holds(&self, id: &str, target: &Position) -> Result<bool, Failure> {
+        const ASK_AGAIN: Duration = Duration::from_millis(200);
+        let state = self.0.metadata.state()?;
+        let record = find(&state, id)?;
+        let committed = self.0.observer.committed(id, target).await;
+        let destination =
+            ProjectDestination::new(&self.0.data_source(&state, &record.destination_id)?, record)?;
+        match destination.holds(record, target, committed.as_ref()).await {
+            Ok(true) => Ok(true),
+            Err(failure) if !failure.is_transient() => Err(failure),
+            Ok(false) | Err(_) => {
+                tokio::time::sleep(ASK_AGAIN).await;
+                Ok(false)
+            }
+        }
+    }
+
     async fn snapshots(&self, request: &ListProjectsRequest) -> Result<ProjectSnapshots, Failure> {
         let listed = self.listed(request).await?.projects;
         let state = self.0.metadata.state()?;
@@ -138,6 +157,11 @@ impl Projects {
                 Err(failure) => return Some((Err(status(failure)), None)),
             };
             let done = applied.as_ref().is_some_and(|(p, _)| *p >= target);
+            let done = done
+                && match Box::pin(projects.destination_holds(&id, &target)).await {
+                    Ok(holds) => holds,
+                    Err(failure) => return Some((Err(status(failure)), None)),
+                };
             let progress = CaughtUpProgress {
                 target: target.to_string(),
                 applied: applied.as_ref().map(|(p, _)| p.to_string()).unwrap_or_default(),

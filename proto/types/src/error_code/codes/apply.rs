@@ -43,6 +43,15 @@ area! {
     STALLED = "OMS-APPLY-0015", Retry, "the component made no progress and was restarted",
         "It had work and did not advance for ten minutes. It continues from its last checkpoint, and gets twice as long each time.",
         "If it repeats, look for locks and long transactions at both databases (SHOW PROCESSLIST), and at the component's log.";
+    DESTINATION_REWOUND = "OMS-APPLY-0016", StopAndAsk, "the destination has lost data that cannot be replayed",
+        "It was restored from an older backup, its checkpoint was removed, or a topic was created again.",
+        "Copy the tables again: `omsnode project recopy PROJECT --all`; to a queue, `omsnode project restart-capture PROJECT --resend`. If a restore is still running, resume after it. To go on with the destination as it is, `omsnode project resume PROJECT --accept-destination`, and verify.";
+    DIRECTION_ENDED = "OMS-APPLY-0017", StopAndAsk, "the project has switched over or was released",
+        "The destination records that this project has ended. This cluster's metadata is older: it was restored or cut off. Nothing was written.",
+        "Remove it here, too: `omsnode project release PROJECT --force`. That changes no rows.";
+    DIRECTION_MAY_HAVE_ENDED = "OMS-APPLY-0018", StopAndAsk, "the project may have ended after the backup",
+        "The backup is of a version that did not record a switchover or a release at the destination, and the destination looks as it would after one. Nothing was written.",
+        "If it has ended, `omsnode project release PROJECT --force`. If it has not, `omsnode project resume PROJECT --accept-destination`.";
     CRASHED = "OMS-APPLY-0010", Bug, "the component crashed again and again",
         "Its worker ended abnormally several times in a row on this node.",
         "Another node takes the component over if there is one. Report it with the component's log.";

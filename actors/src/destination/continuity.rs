@@ -1,0 +1,242 @@
+//! Compares a destination with what the metadata knows of it.
+
+use std::collections::BTreeMap;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use oms_core::{ApplyCheckpoint, ComponentId, ComponentKind, Failure, Position, codes};
+use oms_meta::direction_ended;
+use oms_plan::{facts, mappings, message_options, position, published_tables, spec_of, topics};
+use oms_proto::meta::{ProjectRecord, TopicEnd};
+
+use super::{ProjectDestination, Target};
+
+/// Topics whose offsets are read at the same time.
+const TOPICS_AT_ONCE: usize = 8;
+
+fn lost(detail: impl Into<String>) -> Failure {
+    Failure::new(codes::apply::DESTINATION_REWOUND, detail)
+}
+
+pub(super) fn is_lost(failure: &Failure) -> bool {
+    failure.code() == codes::apply::DESTINATION_REWOUND
+}
+
+/// The position that incremental synchronization last noted as durable.
+pub(super) fn noted_position(record: &ProjectRecord) -> Result<Option<Position>, Failure> {
+    position(
+        facts(record, ComponentKind::IncrSync)
+            .map(|f| f.applied)
+            .as_deref(),
+    )
+}
+
+/// The project's topics, sorted.
+fn topics_of(record: &ProjectRecord) -> Result<Vec<String>, Failure> {
+    let Some(options) = message_options(&spec_of(record)) else {
+        return Ok(Vec::new());
+    };
+    let tables = published_tables(&options, mappings(record))?;
+    Ok(topics(&options, &tables).into_keys().map(str::to_owned).collect())
+}
+
+/// Refuses a replay from `at` that would pass changes which came to the destination in another way.
+fn check_replay(record: &ProjectRecord, at: &Position) -> Result<(), Failure> {
+    let copies = record.joined.iter().map(|j| (&j.position, "tables were copied"));
+    let by_hand = record.stops.iter().flat_map(|stops| &stops.applied_ddl);
+    for (encoded, event) in copies.chain(by_hand.map(|ddl| (&ddl.position, "DDL was applied by hand"))) {
+        if let Some(later) = position(Some(encoded))?.filter(|later| at < later) {
+            return Err(lost(format!(
+                "its checkpoint went back to {at}, before {event} at {later}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Arguments that say what is expected must have been read before the destination is. A loss is `OMS-APPLY-0016`.
+impl ProjectDestination {
+    /// Whether the destination now has everything up to `target`, which incremental synchronization says it has applied.
+    /// With [`crate::Progress::committed`] of that moment, the checkpoint needs not have reached `target` yet.
+    ///
+    /// # Errors
+    /// When the destination cannot be read.
+    pub async fn holds(
+        &self,
+        record: &ProjectRecord,
+        target: &Position,
+        committed: Option<&ApplyCheckpoint>,
+    ) -> Result<bool, Failure> {
+        let reached = |found: ApplyCheckpoint| {
+            found.watermark.position >= *target || committed.is_some_and(|c| found.covers(c))
+        };
+        if !self.checkpoint().await?.is_some_and(reached) {
+            return Ok(false);
+        }
+        match self.check_evidence(record).await {
+            Err(failure) if is_lost(&failure) => Ok(false),
+            checked => checked.map(|()| true),
+        }
+    }
+
+    /// Lets a switchover act only on a destination that is complete, and not once more after it was done.
+    ///
+    /// # Errors
+    /// Also a transient one until a restored destination is replayed, and those of [`Self::refuse_ended`].
+    pub(crate) async fn check_switchover(&self, record: &ProjectRecord) -> Result<(), Failure> {
+        self.refuse_ended(record).await?;
+        self.check_evidence(record).await?;
+        match self.rewind(record, None, self.checkpoint().await?.as_ref())? {
+            Some(rewind) if direction_ended(record) => Err(lost(format!(
+                "{rewind}, and the project applies nothing any more; restore a later state and retry"
+            ))),
+            Some(rewind) => Err(Failure::new(codes::dst::TRANSIENT, rewind)),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) async fn checkpoint(&self) -> Result<Option<ApplyCheckpoint>, Failure> {
+        let component = ComponentId::new(self.project.clone(), ComponentKind::IncrSync);
+        match &self.target {
+            Target::Database(sink) => sink.applied(&component).await,
+            Target::Queue(queue) => queue.applied(&component).await,
+        }
+    }
+
+    /// Describes how the checkpoint went back, if it did and a replay makes up for that.
+    pub(super) fn rewind(
+        &self,
+        record: &ProjectRecord,
+        committed: Option<&ApplyCheckpoint>,
+        found: Option<&ApplyCheckpoint>,
+    ) -> Result<Option<String>, Failure> {
+        let own = committed.map(|c| c.watermark.position.clone());
+        let Some(expected) = own.or(noted_position(record)?) else {
+            return Ok(None);
+        };
+        let accepted = record.destination.as_ref().is_some_and(|d| d.accepted);
+        let Some(found) = found else {
+            let gone = format!("the destination's checkpoint, last at {expected}, is gone");
+            return match accepted || self.forgets_checkpoints {
+                true => Ok(Some(gone)),
+                false => Err(lost(gone)),
+            };
+        };
+        let at = &found.watermark.position;
+        if !committed.map_or(*at < expected, |committed| !found.covers(committed)) {
+            return Ok(None);
+        }
+        // The topics' offsets tell whether a queue has lost more than its checkpoint.
+        if !accepted && !self.is_queue() {
+            check_replay(record, at)?;
+        }
+        Ok(Some(format!("the destination went back to {at}")))
+    }
+
+    /// Checks the markers of a database, or the topics of a queue.
+    pub(super) async fn check_evidence(&self, record: &ProjectRecord) -> Result<(), Failure> {
+        let Some(known) = &record.destination else {
+            return Ok(());
+        };
+        let markers = [
+            (
+                ComponentKind::FullImport,
+                known.import_marker,
+                "the last copy of its tables",
+            ),
+            (ComponentKind::IncrSync, known.join_marker, "objects were added"),
+        ];
+        for (kind, number, event) in markers {
+            if number != 0
+                && self
+                    .markers(kind, number)
+                    .await?
+                    .first()
+                    .is_none_or(|m| m.number != number)
+            {
+                return Err(lost(format!(
+                    "its hidden tables are gone, or went back to before {event}"
+                )));
+            }
+        }
+        if !known.topic_ends.is_empty() {
+            self.topic_ends(record).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses to apply changes over a recopy that restored metadata does not know, unless the checkpoint has passed it.
+    pub(super) async fn check_later_copy(
+        &self,
+        record: &ProjectRecord,
+        found: Option<&ApplyCheckpoint>,
+    ) -> Result<(), Failure> {
+        let known = record.destination.as_ref().map_or(0, |d| d.import_marker);
+        if known == 0 {
+            return Ok(());
+        }
+        let Some(last) = self
+            .markers(ComponentKind::FullImport, known.saturating_add(1))
+            .await?
+            .pop()
+        else {
+            return Ok(());
+        };
+        match last.imported_at.zip(found) {
+            Some((end, found)) if found.watermark.position >= end => Ok(()),
+            _ => Err(lost(
+                "a recopy that began after the backup of the metadata has not finished",
+            )),
+        }
+    }
+
+    /// Reads and checks the ends of the project's topics. Those that cannot be seen stay as they were noted.
+    pub(super) async fn topic_ends(&self, record: &ProjectRecord) -> Result<Vec<TopicEnd>, Failure> {
+        let Target::Queue(queue) = &self.target else {
+            return Ok(Vec::new());
+        };
+        let topics = topics_of(record)?;
+        let mut ends = BTreeMap::new();
+        for end in record.destination.iter().flat_map(|d| &d.topic_ends) {
+            if topics.binary_search(&end.topic).is_ok() {
+                ends.insert((end.topic.clone(), end.broker.clone()), end.offset);
+            }
+        }
+        let read = |topic: String| async move { queue.end_offsets(&topic).await.map(|ends| (topic, ends)) };
+        let found: Vec<_> = stream::iter(topics)
+            .map(read)
+            .buffered(TOPICS_AT_ONCE)
+            .try_collect()
+            .await?;
+        for (topic, by_broker) in found {
+            // Where partitions belong to brokers, the topic's may just be away.
+            if by_broker.is_empty()
+                && ends
+                    .get(&(topic.clone(), String::new()))
+                    .is_some_and(|offset| *offset > 0)
+            {
+                return Err(Failure::new(
+                    codes::message::TOPIC_MISSING,
+                    format!("topic `{topic}` was deleted"),
+                ));
+            }
+            for (broker, offset) in by_broker {
+                if let Some(before) = ends
+                    .insert((topic.clone(), broker), offset)
+                    .filter(|before| *before > offset)
+                {
+                    return Err(lost(format!(
+                        "topic `{topic}` was created again or truncated: its end offsets add up to {offset}, and did to {before}"
+                    )));
+                }
+            }
+        }
+        Ok(ends
+            .into_iter()
+            .map(|((topic, broker), offset)| TopicEnd {
+                topic,
+                broker,
+                offset,
+            })
+            .collect())
+    }
+}

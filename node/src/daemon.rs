@@ -300,7 +300,10 @@ impl Daemon {
         let gate = Gate::new(config.clients == "known").opening_metrics(config.metrics_clients == "anyone");
         let connections = incoming.accept(place.listener);
         let server = server::serve(connections, gate, backend.clone(), &raft, cancel.clone());
-        let lease = Arc::new(Lease::default());
+        let lease = Arc::new(Lease::new(lease_length, {
+            let metadata = metadata.clone();
+            move || metadata.is_sole_voter()
+        }));
         let (guard, permission) = Guard::new(lease.clone(), host.clone(), lease_length);
         let agent = Agent {
             metadata: metadata.clone(),

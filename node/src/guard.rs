@@ -144,7 +144,7 @@ mod tests {
         const LEASE: Duration = Duration::from_millis(2_500);
         let host = ComponentHost::start(Arc::new(SystemClock), RestartPolicy::default());
         let host = Arc::new(host.await.unwrap());
-        let lease = Arc::new(Lease::default());
+        let lease = Arc::new(Lease::new(LEASE, || false));
         let (guard, mut permission) = Guard::new(lease.clone(), host.clone(), LEASE);
         assert!(!permission.is_given());
         let cancel = CancellationToken::new();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::watch, time::Instant};
 
 /// How long this node may run components without hearing from the leader again.
@@ -10,28 +10,41 @@ use tokio::{sync::watch, time::Instant};
 /// A renewal counts from the moment the question was *sent*, not from the moment it was answered: the leader
 /// counts from when it heard, which is later, so it never takes a node for lost that still holds its lease
 /// (see `node/docs/design/membership.md`). Only monotonic time is used; setting the clock has no effect.
-#[derive(Debug)]
+///
+/// The lease of a sole voter does not expire: it is its own majority, so no other node can take over.
 pub(crate) struct Lease {
     until: Mutex<Option<Instant>>,
     holds: watch::Sender<bool>,
     renewed: watch::Sender<u64>,
+    length: Duration,
+    is_sole_voter: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
-impl Default for Lease {
-    fn default() -> Self {
+impl Lease {
+    /// A lease that is not held yet. `is_sole_voter` tells whether this node leads and no other has a vote.
+    pub(crate) fn new(length: Duration, is_sole_voter: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self {
             until: Mutex::new(None),
             holds: watch::Sender::new(false),
             renewed: watch::Sender::new(0),
+            length,
+            is_sole_voter: Box::new(is_sole_voter),
         }
     }
-}
 
-impl Lease {
+    /// Locks the end of the lease. A sole voter's is extended here, since its heartbeat may be starved or frozen.
+    fn until(&self, now: Instant) -> MutexGuard<'_, Option<Instant>> {
+        let mut until = self.until.lock();
+        if until.is_some_and(|until| until <= now) && *self.holds.borrow() && (self.is_sole_voter)() {
+            *until = Some(now + self.length);
+        }
+        until
+    }
+
     /// The leader acknowledged a heartbeat that was sent at `sent`. An answer that came too late changes nothing,
     /// and no answer shortens what an earlier one gave.
     pub(crate) fn renew(&self, sent: Instant, length: Duration, now: Instant) {
-        let mut until = self.until.lock();
+        let mut until = self.until(now);
         let end = sent + length;
         if end <= now || until.is_some_and(|known| known >= end) {
             return;
@@ -55,7 +68,7 @@ impl Lease {
 
     /// Whether components may run. A process that slept asks this before it acts.
     pub(crate) fn held(&self, now: Instant) -> bool {
-        self.until.lock().is_some_and(|until| now < until)
+        self.until(now).is_some_and(|until| now < until)
     }
 
     /// Ends the lease at once: the node was refused.
@@ -70,7 +83,7 @@ impl Lease {
 
     /// Notes the loss if the lease has run out. True if so.
     fn expire(&self, now: Instant) -> bool {
-        let until = self.until.lock();
+        let until = self.until(now);
         let over = until.is_none_or(|until| until <= now);
         if over {
             self.holds
@@ -117,7 +130,7 @@ mod tests {
 
     #[test]
     fn counts_from_the_question_not_from_the_answer() {
-        let (lease, sent) = (Lease::default(), Instant::now());
+        let (lease, sent) = (Lease::new(LEASE, || false), Instant::now());
         let answered = sent + Duration::from_millis(900);
         assert!(!lease.held(answered));
         lease.renew(sent, LEASE, answered);
@@ -127,7 +140,7 @@ mod tests {
 
     #[test]
     fn late_and_overtaken_answers_change_nothing() {
-        let (lease, sent) = (Lease::default(), Instant::now());
+        let (lease, sent) = (Lease::new(LEASE, || false), Instant::now());
         lease.renew(sent, LEASE, sent + LEASE);
         assert!(!lease.held(sent), "an answer that came after its own end");
         lease.renew(sent + LEASE, LEASE, sent + LEASE);
@@ -139,7 +152,7 @@ mod tests {
 
     #[test]
     fn a_loss_in_a_freeze_is_seen_before_the_lease_is_gained_again() {
-        let (lease, sent) = (Lease::default(), Instant::now());
+        let (lease, sent) = (Lease::new(LEASE, || false), Instant::now());
         lease.renew(sent, LEASE, sent);
         let mut holds = lease.watch();
         assert!(*holds.borrow_and_update());
@@ -152,7 +165,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_loss_is_told_when_it_happens() {
-        let lease = std::sync::Arc::new(Lease::default());
+        let lease = std::sync::Arc::new(Lease::new(LEASE, || false));
         let keeper = tokio::spawn({
             let lease = lease.clone();
             async move { lease.keep().await }
@@ -172,5 +185,24 @@ mod tests {
         holds.changed().await.unwrap();
         assert!(!*holds.borrow_and_update());
         keeper.abort();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sole_voter_keeps_its_lease_until_others_vote() {
+        let (voters, seen) = watch::channel(1);
+        let lease = Lease::new(LEASE, move || *seen.borrow() == 1);
+        assert!(!lease.held(Instant::now()), "it was never granted");
+        lease.renew(Instant::now(), LEASE, Instant::now());
+        let holds = lease.watch();
+
+        // Frozen, then without heartbeats.
+        tokio::time::advance(LEASE * 4).await;
+        lease.renew(Instant::now(), LEASE, Instant::now());
+        let _ = tokio::time::timeout(LEASE * 10, lease.keep()).await;
+        assert!(lease.held(Instant::now()) && !holds.has_changed().unwrap());
+
+        voters.send_replace(3);
+        let _ = tokio::time::timeout(LEASE * 11 / 10, lease.keep()).await;
+        assert!(!lease.held(Instant::now()) && !*holds.borrow());
     }
 }

@@ -146,6 +146,14 @@ impl Metadata {
         self.raft.watch().borrow().leader
     }
 
+    /// Whether this node leads and no other has a vote, not even in a change that is under way.
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        let metrics = self.raft.metrics();
+        metrics.status.leader == Some(metrics.node_id)
+            && metrics.voters.iter().eq([&metrics.node_id])
+            && metrics.status.applied >= metrics.voters_at
+    }
+
     /// Who takes part in consensus, as far as this node knows.
     pub(crate) fn members(&self) -> Members {
         let metrics = self.raft.metrics();

@@ -11,12 +11,15 @@ use super::{
     Endpoint, Side, TlsMode,
     failure::{Meaning, failure},
     greeting::{Answer, ask},
-    session,
+    session, unless_lost,
 };
 use crate::wire::login;
 
 /// How long opening a connection may take, from name resolution to the end of the login.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long the dozen statements that set a session up may take together.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The protocol's own limit. The driver otherwise refuses to *read* rows longer than the server's
 /// `max_allowed_packet`, which does not limit what a server sends. What may be *sent* is in
@@ -50,11 +53,29 @@ pub async fn connect(endpoint: &Endpoint, side: Side) -> Result<Conn, Failure> {
         Ok(conn) => conn,
         Err(error) => return Err(explain(endpoint, side, error, begun).await.context(place)),
     };
-    match tokio::time::timeout(CONNECT_TIMEOUT, session::prepare(&mut conn, side)).await {
-        Ok(Ok(())) => Ok(conn),
-        Ok(Err(error)) => Err(failure(error, side).context(place)),
-        Err(_) => Err(explain(endpoint, side, None, begun).await.context(place)),
-    }
+    let prepared = async {
+        let prepared = session::prepare(&mut conn, side).await;
+        prepared.map_err(|error| failure(error, side).context(place))
+    };
+    Box::pin(set_up(endpoint, side, prepared)).await?;
+    Ok(conn)
+}
+
+/// Waits for the statements that set a session up: long for a server that is slow, briefly for one that is lost.
+async fn set_up<T>(
+    endpoint: &Endpoint,
+    side: Side,
+    statements: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let outcome = tokio::time::timeout(SETUP_TIMEOUT, unless_lost(endpoint, side, statements)).await;
+    outcome.unwrap_or_else(|_| {
+        let seconds = SETUP_TIMEOUT.as_secs();
+        let detail = format!(
+            "{}: the session was not set up within {seconds} s",
+            endpoint.place()
+        );
+        Err(Failure::new(Meaning::Unreachable.code(side), detail))
+    })
 }
 
 /// `None` instead of an error: the time was up.

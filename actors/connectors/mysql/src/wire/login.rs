@@ -17,6 +17,8 @@ const TRANSACTIONS: u32 = 1 << 13;
 const SECURE_CONNECTION: u32 = 1 << 15;
 const PLUGIN_AUTH: u32 = 1 << 19;
 
+const COM_QUIT: u8 = 0x01;
+
 /// utf8mb4_general_ci, which every server since 5.5 has.
 const COLLATION: u8 = 45;
 
@@ -133,13 +135,18 @@ pub(crate) async fn open(
 
 /// Whether the account logs in, and by a signature.
 pub(crate) async fn succeeds_by_signature(endpoint: &Endpoint) -> bool {
-    const COM_QUIT: u8 = 0x01;
     let Ok((mut packets, _, method)) = log_in(endpoint, 1 << 16, Abilities::default()).await else {
         return false;
     };
     // What was asked is known; how the farewell ends changes nothing.
     let _ = packets.command(&[COM_QUIT]).await;
     method.signs()
+}
+
+/// Logs in and out on a connection whose greeting is still unread. Servers block hosts that abort many handshakes.
+pub(crate) async fn log_in_and_out(tcp: TcpStream, endpoint: &Endpoint) -> Result<(), Failure> {
+    let (mut packets, ..) = handshake(tcp, endpoint, 1 << 16, Abilities::default()).await?;
+    packets.command(&[COM_QUIT]).await.map_err(broken)
 }
 
 async fn log_in(
@@ -150,6 +157,15 @@ async fn log_in(
     let tcp = TcpStream::connect((endpoint.host.as_str(), endpoint.port))
         .await
         .map_err(broken)?;
+    handshake(tcp, endpoint, limit, wanted).await
+}
+
+async fn handshake(
+    tcp: TcpStream,
+    endpoint: &Endpoint,
+    limit: usize,
+    wanted: Abilities,
+) -> Result<(PacketStream<Stream>, Abilities, Method), Failure> {
     tcp.set_nodelay(true).map_err(broken)?;
     let keepalive = socket2::TcpKeepalive::new()
         .with_time(Duration::from_secs(30))

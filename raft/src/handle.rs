@@ -62,16 +62,17 @@ impl<S: StateMachine> RaftHandle<S> {
     ) -> RaftResult<Self> {
         let settings = Arc::new(config.to_openraft()?);
         let (checked_engine, checked_config) = (Arc::clone(&engine), config.clone());
+        let snapshots = SnapshotStore::new(Arc::clone(&engine));
+        let log = LogStore::new(Arc::clone(&engine), snapshots.covered());
         let machine = tokio::task::spawn_blocking(move || {
             check_folder(&*checked_engine, &checked_config)?;
-            Machine::open(machine, SnapshotStore::new(checked_engine))
+            Machine::open(machine, snapshots)
         })
         .await
         .map_err(|error| RaftError::Damaged(format!("opening ended abnormally: {error}")))??;
         let state = machine.shared();
         let peers = Arc::new(Peers::new(config.clone(), connect));
         let network = NetworkFactory(Arc::clone(&peers));
-        let log = LogStore::new(Arc::clone(&engine));
         let last_index = log.last_index();
         let raft = Raft::new(config.node_id, settings, network, log, machine)
             .await

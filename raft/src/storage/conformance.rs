@@ -1,13 +1,19 @@
-//! openraft's own storage suite, on both engines.
+//! openraft's own storage suite on both engines, and the order of snapshot and purge, which it leaves out.
 
+use std::io::Cursor;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use oms_kv::{KvEngine, MemoryEngine, SledEngine};
+use openraft::CommittedLeaderId;
+use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 use openraft::testing::{StoreBuilder, Suite};
 
-use super::{LogStore, Machine, SnapshotStore};
+use super::{LogStore, Machine, SnapshotStore, check_folder};
+use crate::config::{NodeInfo, RaftConfig};
 use crate::state_machine::{RestoreError, StateMachine};
-use crate::types::{StorageError, StorageIOError, TypeConfig};
+use crate::types::{LogId, SnapshotMeta, StorageError, StorageIOError, TypeConfig};
 
 /// Remembers how many commands it saw.
 struct Counter(u64);
@@ -35,7 +41,9 @@ impl StateMachine for Counter {
 
 fn stores(engine: Arc<dyn KvEngine>) -> (LogStore, Machine<Counter>) {
     let machine = Machine::open(Counter(0), SnapshotStore::new(Arc::clone(&engine))).unwrap();
-    (LogStore::new(engine), machine)
+    // The suite purges without taking snapshots.
+    let (_, covered) = tokio::sync::watch::channel(Some(u64::MAX));
+    (LogStore::new(engine, covered), machine)
 }
 
 struct OnMemory;
@@ -66,4 +74,40 @@ fn storage_on_the_memory_engine_conforms() {
 #[test]
 fn storage_on_the_sled_engine_conforms() {
     Suite::test_all(OnSled).unwrap();
+}
+
+#[tokio::test]
+async fn a_purge_waits_until_the_installed_snapshot_is_stored() {
+    let config = RaftConfig::new("c", 1, NodeInfo::default());
+    let end = LogId::new(CommittedLeaderId::new(1, 1), 40);
+    let meta = SnapshotMeta {
+        last_log_id: Some(end),
+        ..SnapshotMeta::default()
+    };
+    for (bytes, restores) in [(vec![0; 8], true), (vec![0; 3], false)] {
+        let engine = MemoryEngine::new();
+        let opens_after_a_crash = || {
+            engine.sync().unwrap();
+            check_folder(&engine.after_power_loss(0).unwrap(), &config).unwrap();
+        };
+        let snapshots = SnapshotStore::new(Arc::new(engine.clone()));
+        let mut log = LogStore::new(Arc::new(engine.clone()), snapshots.covered());
+        let mut machine = Machine::open(Counter(0), snapshots).unwrap();
+        let mut purging = log.clone();
+        let mut purge = pin!(purging.purge(end));
+        let early = tokio::time::timeout(Duration::from_millis(200), &mut purge).await;
+        opens_after_a_crash();
+        assert!(early.is_err());
+
+        let installed = machine
+            .install_snapshot(&meta, Box::new(Cursor::new(bytes)))
+            .await;
+        assert_eq!(installed.is_ok(), restores);
+        // As openraft's worker does after an error.
+        drop(machine);
+        assert_eq!(purge.await.is_ok(), restores);
+        let purged = log.get_log_state().await.unwrap().last_purged_log_id;
+        assert_eq!(purged, restores.then_some(end));
+        opens_after_a_crash();
+    }
 }

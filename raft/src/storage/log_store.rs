@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use oms_kv::{Durability, KvEngine, KvResult, ScanLimit, TypedKv, WriteBatch};
 use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
+use tokio::sync::watch;
 
 use super::blocking;
 use super::spaces::{COMMITTED, LogSpace, MarkSpace, PURGED, VoteSpace};
@@ -29,6 +30,8 @@ const PURGE_PART: usize = 64;
 pub(crate) struct LogStore {
     engine: Arc<dyn KvEngine>,
     last: LastIndex,
+    /// The last index of the durable snapshot.
+    covered: watch::Receiver<Option<u64>>,
 }
 
 /// Index of the last entry of the log, as of the last completed write.
@@ -43,10 +46,11 @@ impl LastIndex {
 }
 
 impl LogStore {
-    pub(crate) fn new(engine: Arc<dyn KvEngine>) -> Self {
+    pub(crate) fn new(engine: Arc<dyn KvEngine>, covered: watch::Receiver<Option<u64>>) -> Self {
         Self {
             engine,
             last: LastIndex::default(),
+            covered,
         }
     }
 
@@ -215,6 +219,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
+        // openraft purges while another task still installs the snapshot. If that task fails, the channel closes.
+        let stored = self.covered.wait_for(|covered| *covered >= Some(log_id.index));
+        if stored.await.is_err() {
+            let cause = openraft::AnyError::error("the snapshot that replaces the log could not be stored");
+            return Err(StorageIOError::write_logs(cause).into());
+        }
         self.run(
             |e| StorageIOError::write_logs(&e),
             move |engine| {

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use oms_kv::{Durability, KvEngine, KvResult, ScanLimit, TypedKv, WriteBatch};
 use oms_proto::raft as pb;
+use tokio::sync::watch;
 
 use super::spaces::{ChunkSpace, SnapshotSpace};
 use crate::codec;
@@ -32,6 +33,7 @@ pub(crate) struct SnapshotStore {
     engine: Arc<dyn KvEngine>,
     /// Building and installing may meet; they write one after the other.
     saving: Arc<Mutex<()>>,
+    covered: watch::Sender<Option<u64>>,
 }
 
 impl SnapshotStore {
@@ -39,7 +41,13 @@ impl SnapshotStore {
         Self {
             engine,
             saving: Arc::new(Mutex::new(())),
+            covered: watch::Sender::new(None),
         }
+    }
+
+    /// The last index of the durable snapshot, known from the first load or save. Closes when the last clone is dropped.
+    pub(crate) fn covered(&self) -> watch::Receiver<Option<u64>> {
+        self.covered.subscribe()
     }
 
     /// Makes this the current snapshot, durably. One that ends before the current one is not stored.
@@ -80,7 +88,9 @@ impl SnapshotStore {
         batch
             .put::<SnapshotSpace>(&(), &record)
             .delete_range::<ChunkSpace>(..(generation, 0));
-        self.engine.write(&batch, Durability::Durable)
+        self.engine.write(&batch, Durability::Durable)?;
+        self.covered.send_replace(last);
+        Ok(())
     }
 
     /// The current snapshot, checked.
@@ -113,7 +123,9 @@ impl SnapshotStore {
             ));
         }
         let meta = codec::required(record.meta, "meta").and_then(codec::snapshot_meta_from);
-        Ok(Some((meta.map_err(SnapshotError::Damaged)?, bytes)))
+        let meta = meta.map_err(SnapshotError::Damaged)?;
+        self.covered.send_replace(meta.last_log_id.map(|id| id.index));
+        Ok(Some((meta, bytes)))
     }
 }
 

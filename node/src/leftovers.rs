@@ -29,6 +29,7 @@ pub(crate) fn logs_dir(data_dir: &Path) -> PathBuf {
 }
 
 /// Removes logs of which this node's Stores have no more use.
+#[derive(Clone)]
 pub(crate) struct Leftovers {
     pub(crate) metadata: Metadata,
     pub(crate) host: Arc<ComponentHost>,

@@ -85,4 +85,7 @@ area! {
     RECOVERY_IMPOSSIBLE = "OMS-CLUSTER-0051", StopAndAsk, "the directory holds nothing to recover",
         "The data directory is not that of a node that was in a cluster, or its metadata is missing.",
         "Name the data directory of a node of the lost cluster with `--data-dir`.";
+    TASK_FAILED = "OMS-CLUSTER-0052", Bug, "a background task of the node has failed",
+        "The task that the message names panicked or ended unexpectedly. The node restarts it, or stops if it cannot work without it.",
+        "Start the node again if it has stopped; its projects continue from their checkpoints. Report it with the daemon's log.";
 }

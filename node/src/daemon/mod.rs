@@ -1,48 +1,31 @@
 //! One running node.
 
-use std::{
-    net::SocketAddr,
-    path::Path,
-    sync::{Arc, atomic::AtomicU64},
-    time::Duration,
-};
+mod startup;
+mod tasks;
 
-use oms_actors::{ComponentFactory, ComponentHost, LogRegistry, RestartPolicy, SystemClock};
+use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
+
+use oms_actors::ComponentHost;
 use oms_config::NodeConfig;
 use oms_core::{ErrorCode, Failure, codes};
-use oms_kv::{KvEngine, SledEngine};
-use oms_proto::{meta::NodeRecord, v1::NodeState};
-use oms_raft::{NodeInfo, RaftConfig, RaftError, RaftHandle, RaftTimings, Role, TcpConnect};
+use oms_raft::{RaftHandle, Role, TcpConnect};
 use thiserror::Error;
 use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
+use self::tasks::Tasks;
 use crate::{
-    access::Authentication,
-    agent::Agent,
-    alerts,
-    api::Backend,
-    controller,
-    data_dir::{self, LOGS_DIR},
+    data_dir,
     ending::Ending,
-    guard::Guard,
-    heartbeat::{Heart, Leave},
+    heartbeat::Leave,
     identity::{self, Identity},
     join::{self, JoinOptions, Newcomer},
-    leadership::{Deed, Leadership},
+    leadership::Deed,
     lease::Lease,
-    leftovers::{Leftovers, logs_dir},
-    liveness::LivenessTable,
-    membership,
-    metadata::{Machine, Metadata},
-    monitoring::{HISTORY_DIR, InfluxDb, Monitor, Sampler},
-    observer::Observer,
-    peer::{Elsewhere, PeerChannels},
-    removal::Removals,
+    metadata::Machine,
+    peer::PeerChannels,
     secrets::Vault,
-    server,
-    trust::{Authority, Gate, Incoming, NodeConnect, NodeTls, TLS_LEVEL, all_can, console_tls},
-    wiring::Wiring,
+    trust::{Authority, NodeConnect, NodeTls, TLS_LEVEL},
 };
 
 /// Directory of the metadata in the data directory.
@@ -101,7 +84,7 @@ pub struct Daemon {
     host: Arc<ComponentHost>,
     raft: RaftHandle<Machine>,
     server: JoinHandle<Result<(), tonic::transport::Error>>,
-    loops: Vec<JoinHandle<()>>,
+    tasks: Tasks,
     lease: Arc<Lease>,
     ending: Ending,
     leave: Leave,
@@ -182,7 +165,7 @@ impl Daemon {
             None => Identity::founder(),
         };
         identity.write(dir)?;
-        Box::pin(Self::run(config, place, identity)).await
+        Box::pin(startup::run(config, place, identity)).await
     }
 
     /// Starts a node as part of an existing cluster. With an empty data directory it asks the seeds to be let
@@ -214,185 +197,7 @@ impl Daemon {
                 Box::pin(admit(config, &options, &place, identity, &peers)).await?
             }
         };
-        Box::pin(Self::run(config, place, identity)).await
-    }
-
-    async fn run(config: &NodeConfig, place: Place, identity: Identity) -> Result<Self, DaemonError> {
-        let dir = &config.data_dir;
-        let influxdb = InfluxDb::of(&config.telemetry)?;
-        for below in [LOGS_DIR, HISTORY_DIR] {
-            data_dir::create_private(&dir.join(below)).map_err(|e| io_error(dir, &e))?;
-        }
-        let vault = Arc::new(Vault::open(dir, !identity.joined)?);
-        let node = NodeInfo {
-            address: place.advertised(config),
-            region: config.region.clone(),
-            zone: config.zone.clone(),
-        };
-        let record = NodeRecord {
-            id: identity.node,
-            address: node.address.clone(),
-            region: node.region.clone(),
-            zone: node.zone.clone(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            witness: identity.witness,
-            feature_level: oms_meta::FEATURE_LEVEL,
-            folder_id: identity.folder.clone(),
-            ..NodeRecord::default()
-        };
-        let lease_length = Duration::from_millis(config.lease_ms);
-        let tls = own_tls(&identity, &vault)?;
-        let connect = NodeConnect::new(tls.client, identity.secured);
-        let raft = open_consensus(dir, &identity, node, lease_length, connect.clone()).await?;
-        let metadata = Metadata::new(raft.clone());
-        refuse_removed(&metadata)?;
-        // A node that is a majority by itself leads in a moment. For any other it may take until somebody
-        // else comes, and until then it serves what it can.
-        let founds = !identity.joined && !raft.is_initialized().await.map_err(refused)?;
-        let registered = match founds || raft.metrics().voters.iter().eq([&identity.node]) {
-            true => {
-                raft.initialize_single().await.map_err(refused)?;
-                // The first command of a run also commits what earlier runs acknowledged last, and before
-                // that a read could miss it.
-                Some(Heart::register(&metadata, &record).await?)
-            }
-            false => None,
-        };
-        let host = ComponentHost::start(Arc::new(SystemClock), RestartPolicy::default())
-            .await
-            .map_err(|e| DaemonError::new(codes::api::INTERNAL, e.to_string()))?;
-        let host = Arc::new(host.keeping_logs(dir.join(LOGS_DIR)));
-        if all_can(&*metadata.state()?) {
-            connect.secure();
-        }
-        let peers = Arc::new(PeerChannels::new(Arc::new(connect.clone())));
-        let cluster = identity.cluster.clone();
-        let elsewhere = Arc::new(Elsewhere::new(metadata.clone(), peers.clone(), cluster.clone()));
-        let observer = Arc::new(Observer {
-            host: host.clone(),
-            elsewhere: elsewhere.clone(),
-        });
-        let log_registry = Arc::new(LogRegistry::new(elsewhere));
-        let liveness = Arc::new(LivenessTable::new(identity.node, lease_length));
-        let wiring = Arc::new(Wiring {
-            metadata: metadata.clone(),
-            vault: vault.clone(),
-        });
-        let backend = Backend {
-            wiring: wiring.clone(),
-            metadata: metadata.clone(),
-            vault: vault.clone(),
-            host: host.clone(),
-            observer,
-            cluster_id: cluster.clone(),
-            liveness: liveness.clone(),
-            peers: peers.clone(),
-            log_registry: log_registry.clone(),
-            authentication: Arc::new(Authentication::new(metadata.clone(), dir, config.require_login)?),
-            monitor: Arc::new(Monitor::new(dir)?),
-        };
-        let cancel = CancellationToken::new();
-        let incoming = Incoming {
-            tls: tls.server,
-            console_tls: console_tls(&config.console)?,
-            nodes: connect.clone(),
-        };
-        let gate = Gate::new(config.clients == "known").opening_metrics(config.metrics_clients == "anyone");
-        let connections = incoming.accept(place.listener);
-        let server = server::serve(connections, gate, backend.clone(), &raft, cancel.clone());
-        let lease = Arc::new(Lease::new(lease_length, {
-            let metadata = metadata.clone();
-            move || metadata.is_sole_voter()
-        }));
-        let (guard, permission) = Guard::new(lease.clone(), host.clone(), lease_length);
-        let agent = Agent {
-            metadata: metadata.clone(),
-            host: host.clone(),
-            factory: ComponentFactory {
-                metadata: wiring.clone(),
-                log_registry,
-                logs_dir: logs_dir(dir),
-                reserve_bytes: config.disk_reserve_mb << 20,
-            },
-            removals: Removals::new(metadata.clone()),
-            permission,
-        };
-        let ending = Ending::default();
-        let deed = Deed {
-            metadata: metadata.clone(),
-            liveness: liveness.clone(),
-            lease: lease.clone(),
-            peers: peers.clone(),
-            cluster_id: cluster.clone(),
-        };
-        let leadership = Leadership::new(deed.clone());
-        let heart = Heart {
-            metadata: metadata.clone(),
-            lease: lease.clone(),
-            liveness: liveness.clone(),
-            peers,
-            connect: connect.clone(),
-            host: host.clone(),
-            ending: ending.clone(),
-            cluster_id: cluster,
-            record,
-            data_dir: dir.clone(),
-            generation: Arc::default(),
-            granted: AtomicU64::default(),
-        };
-        let leave = heart.leave();
-        let leftovers = Leftovers {
-            metadata: metadata.clone(),
-            host: host.clone(),
-            data_dir: dir.clone(),
-        };
-        let loops = vec![
-            tokio::spawn(guard.run(cancel.clone())),
-            tokio::spawn(heart.run(registered, cancel.clone())),
-            tokio::spawn(agent.run(cancel.clone())),
-            tokio::spawn(controller::run(
-                metadata.clone(),
-                liveness.clone(),
-                cancel.clone(),
-            )),
-            tokio::spawn(crate::primaries::follow(wiring, cancel.clone())),
-            tokio::spawn(leftovers.run(cancel.clone())),
-            tokio::spawn(Sampler::new(backend.clone(), dir.clone(), influxdb).run(cancel.clone())),
-            tokio::spawn(alerts::evaluate(backend.clone(), cancel.clone())),
-            tokio::spawn(alerts::dispatch(backend.clone(), cancel.clone())),
-            tokio::spawn(backend.authentication.clone().warn_if_open(cancel.clone())),
-            tokio::spawn({
-                let (cancel, metadata) = (cancel.clone(), metadata.clone());
-                let (dir, identity) = (dir.clone(), identity.clone());
-                async move {
-                    cancel
-                        .run_until_cancelled_owned(connect.clone().secure_when_possible(metadata))
-                        .await;
-                    // Else the first calls behind a restart, before the metadata are read, would be in plain text.
-                    if connect.is_secured()
-                        && !identity.secured
-                        && let Err(failure) = identity.secured().write(&dir)
-                    {
-                        tracing::warn!("not noted that nodes talk under TLS: {failure}");
-                    }
-                }
-            }),
-            tokio::spawn(membership::run(metadata, liveness, leadership, cancel.clone())),
-        ];
-        tracing::info!(address = %place.address, node = identity.node, data_dir = %dir.display(), "node is ready");
-        Ok(Self {
-            address: place.address,
-            cancel,
-            host,
-            raft,
-            server,
-            loops,
-            lease,
-            ending,
-            leave,
-            deed,
-            _lock: place.lock,
-        })
+        Box::pin(startup::run(config, place, identity)).await
     }
 
     /// The node's id in its cluster.
@@ -405,7 +210,7 @@ impl Daemon {
         self.address
     }
 
-    /// Waits until the node ends by itself, which is an error: its server failed, its metadata cannot be
+    /// Waits until the node ends by itself, which is an error: its server or a critical task failed, its metadata cannot be
     /// written any more, or it is no part of its cluster any more. A node without metadata must not go on,
     /// because nobody could tell what it does.
     /// Cancel safe.
@@ -413,6 +218,8 @@ impl Daemon {
         let failed = |code, message| StopReason::Failed { code, message };
         let mut status = self.raft.watch();
         tokio::select! {
+            // Tasks end when consensus does, which is then the cause.
+            biased;
             _ = status.wait_for(|s| s.role == Role::Stopped) => {
                 let cause = self.raft.metrics().stopped_because;
                 let cause = cause.unwrap_or_else(|| "it was shut down".to_owned());
@@ -439,9 +246,7 @@ impl Daemon {
         let lame = !(writable && self.lease.held(tokio::time::Instant::now()));
         let grace = if lame { LAME_GRACE } else { STOP_GRACE };
         let components = async {
-            for task in self.loops {
-                let _ = task.await;
-            }
+            self.tasks.join().await;
             self.host.shutdown().await;
         };
         if tokio::time::timeout(grace, components).await.is_err() {
@@ -494,55 +299,6 @@ fn own_tls(identity: &Identity, vault: &Vault) -> Result<NodeTls, Failure> {
     Authority::new(&identity.cluster, vault.expose())?.node()
 }
 
-async fn open_consensus(
-    dir: &Path,
-    identity: &Identity,
-    node: NodeInfo,
-    lease: Duration,
-    connect: NodeConnect,
-) -> Result<RaftHandle<Machine>, DaemonError> {
-    let kv_dir = dir.join(METADATA);
-    let engine = tokio::task::spawn_blocking(move || SledEngine::open(&kv_dir))
-        .await
-        .map_err(|e| DaemonError::new(codes::api::INTERNAL, e.to_string()))?
-        .map_err(|e| DaemonError::new(e.code(), e.to_string()))?;
-    let engine: Arc<dyn KvEngine> = Arc::new(engine);
-    let mut config = RaftConfig::new(identity.cluster.clone(), identity.node, node);
-    config.timings = timings(lease);
-    RaftHandle::open(config, engine, Machine::default(), Arc::new(connect))
-        .await
-        .map_err(refused)
-}
-
-/// The times of consensus that fit a lease: a new leader must be there well within the time for which the
-/// leases of the old one are waited for. The heartbeat is also the deadline of a replication call: by default
-/// it bears a round trip of 160 ms and a disk sync.
-fn timings(lease: Duration) -> RaftTimings {
-    RaftTimings {
-        heartbeat: lease / 8,
-        election_base: lease * 7 / 25,
-        election_step: lease * 3 / 125,
-        ..RaftTimings::default()
-    }
-}
-
-/// A node that knows that it was removed does not even try.
-fn refuse_removed(metadata: &Metadata) -> Result<(), DaemonError> {
-    let id = metadata.node_id();
-    let state = metadata.state()?;
-    match state.node(id) {
-        Some(node) if node.state() == NodeState::Removed => Err(DaemonError::new(
-            codes::cluster::NODE_REMOVED,
-            format!("node {id} was removed from the cluster"),
-        )),
-        _ => Ok(()),
-    }
-}
-
-fn refused(e: RaftError) -> DaemonError {
-    DaemonError::new(e.code(), e.to_string())
-}
-
 /// Refuses a full disk. The metadata may have room left in its own files, and would end the node some writes later.
 fn check_room(dir: &Path) -> Result<(), DaemonError> {
     const LEAST_BYTES: u64 = 1 << 20;
@@ -566,4 +322,32 @@ fn io_error(dir: &Path, e: &std::io::Error) -> DaemonError {
         _ => codes::cluster::METADATA_IO,
     };
     DaemonError::new(code, format!("{}: {e}", dir.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_node_ends_when_a_critical_task_panics() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = NodeConfig {
+            data_dir: dir.path().to_owned(),
+            listen: "127.0.0.1:0".to_owned(),
+            ..NodeConfig::default()
+        };
+        let mut daemon = Daemon::start(&config).await.unwrap();
+        let healthy = tokio::time::timeout(Duration::from_secs(1), daemon.ended()).await;
+        assert!(healthy.is_err(), "{healthy:?}");
+        daemon.tasks.critical("faulty", |_| async { panic!("injected") });
+        let StopReason::Failed { code, message } = daemon.ended().await else {
+            panic!("the node has ended without an error");
+        };
+        assert_eq!(code, codes::cluster::TASK_FAILED);
+        assert!(
+            message.contains("faulty") && message.contains("injected"),
+            "{message}"
+        );
+        Box::pin(daemon.stop()).await;
+    }
 }

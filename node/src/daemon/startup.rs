@@ -1,0 +1,330 @@
+//! Assembles a node: consensus, the API and the background tasks.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
+
+use oms_actors::{ComponentFactory, ComponentHost, LogRegistry, RestartPolicy, SystemClock};
+use oms_config::NodeConfig;
+use oms_core::codes;
+use oms_kv::{KvEngine, SledEngine};
+use oms_proto::{meta::NodeRecord, v1::NodeState};
+use oms_raft::{NodeInfo, RaftConfig, RaftError, RaftHandle, RaftTimings};
+use tokio_util::sync::CancellationToken;
+
+use super::{Daemon, DaemonError, METADATA, Place, io_error, own_tls, tasks::Tasks};
+use crate::{
+    access::Authentication,
+    agent::Agent,
+    alerts,
+    api::Backend,
+    controller,
+    data_dir::{self, LOGS_DIR},
+    ending::Ending,
+    guard::Guard,
+    heartbeat::Heart,
+    identity::Identity,
+    leadership::{Deed, Leadership},
+    lease::Lease,
+    leftovers::{Leftovers, logs_dir},
+    liveness::LivenessTable,
+    membership,
+    metadata::{Machine, Metadata},
+    monitoring::{HISTORY_DIR, InfluxDb, Monitor, Sampler},
+    observer::Observer,
+    peer::{Elsewhere, PeerChannels},
+    primaries,
+    removal::Removals,
+    secrets::Vault,
+    server,
+    trust::{Gate, Incoming, NodeConnect, all_can, console_tls},
+    wiring::Wiring,
+};
+
+/// Starts the node of a data directory that has its identity.
+pub(super) async fn run(
+    config: &NodeConfig,
+    place: Place,
+    identity: Identity,
+) -> Result<Daemon, DaemonError> {
+    let dir = &config.data_dir;
+    let influxdb = InfluxDb::of(&config.telemetry)?;
+    for below in [LOGS_DIR, HISTORY_DIR] {
+        data_dir::create_private(&dir.join(below)).map_err(|e| io_error(dir, &e))?;
+    }
+    let vault = Arc::new(Vault::open(dir, !identity.joined)?);
+    let (node, record) = describe(config, &place, &identity);
+    let lease_length = Duration::from_millis(config.lease_ms);
+    let tls = own_tls(&identity, &vault)?;
+    let connect = NodeConnect::new(tls.client, identity.secured);
+    let raft = open_consensus(dir, &identity, node, lease_length, connect.clone()).await?;
+    let metadata = Metadata::new(raft.clone());
+    refuse_removed(&metadata)?;
+    let registered = register_if_sole_voter(&raft, &metadata, &identity, &record).await?;
+    if all_can(&*metadata.state()?) {
+        connect.secure();
+    }
+
+    let backend = backend(config, &identity, metadata.clone(), vault, connect.clone()).await?;
+    let cancel = CancellationToken::new();
+    let incoming = Incoming {
+        tls: tls.server,
+        console_tls: console_tls(&config.console)?,
+        nodes: connect.clone(),
+    };
+    let gate = Gate::new(config.clients == "known").opening_metrics(config.metrics_clients == "anyone");
+    let connections = incoming.accept(place.listener);
+    let server = server::serve(connections, gate, backend.clone(), &raft, cancel.clone());
+
+    let ending = Ending::default();
+    let lease = Arc::new(Lease::new(lease_length, move || metadata.is_sole_voter()));
+    let heart = Heart {
+        metadata: backend.metadata.clone(),
+        lease: lease.clone(),
+        liveness: backend.liveness.clone(),
+        peers: backend.peers.clone(),
+        connect: connect.clone(),
+        host: backend.host.clone(),
+        ending: ending.clone(),
+        cluster_id: backend.cluster_id.clone(),
+        record,
+        data_dir: dir.clone(),
+        generation: Arc::default(),
+        granted: AtomicU64::default(),
+    };
+    let leave = heart.leave();
+    let mut tasks = Tasks::new(cancel.clone(), ending.clone());
+    tasks.critical("heartbeat", |cancel| heart.run(registered, cancel));
+    spawn_agent(&mut tasks, config, &backend, lease.clone());
+    let deed = spawn_leader_tasks(&mut tasks, &backend, lease.clone());
+    spawn_housekeeping(&mut tasks, &backend, dir, influxdb);
+    tracing::info!(address = %place.address, node = identity.node, data_dir = %dir.display(), "node is ready");
+    tasks.once("peer TLS", |cancel| {
+        secure_peers(connect, backend.metadata.clone(), identity, dir.clone(), cancel)
+    });
+    Ok(Daemon {
+        address: place.address,
+        cancel,
+        host: backend.host,
+        raft,
+        server,
+        tasks,
+        lease,
+        ending,
+        leave,
+        deed,
+        _lock: place.lock,
+    })
+}
+
+/// This node for consensus and for the metadata.
+fn describe(config: &NodeConfig, place: &Place, identity: &Identity) -> (NodeInfo, NodeRecord) {
+    let node = NodeInfo {
+        address: place.advertised(config),
+        region: config.region.clone(),
+        zone: config.zone.clone(),
+    };
+    let record = NodeRecord {
+        id: identity.node,
+        address: node.address.clone(),
+        region: node.region.clone(),
+        zone: node.zone.clone(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        witness: identity.witness,
+        feature_level: oms_meta::FEATURE_LEVEL,
+        folder_id: identity.folder.clone(),
+        ..NodeRecord::default()
+    };
+    (node, record)
+}
+
+/// Returns the generation of a sole voter, which leads in a moment. Any other node may have to wait for a majority, so its
+/// heartbeat registers it, and until then it serves what it can.
+async fn register_if_sole_voter(
+    raft: &RaftHandle<Machine>,
+    metadata: &Metadata,
+    identity: &Identity,
+    record: &NodeRecord,
+) -> Result<Option<u64>, DaemonError> {
+    let founds = !identity.joined && !raft.is_initialized().await.map_err(refused)?;
+    if !founds && !raft.metrics().voters.iter().eq([&identity.node]) {
+        return Ok(None);
+    }
+    raft.initialize_single().await.map_err(refused)?;
+    // The first command of a run also commits what earlier runs acknowledged last, and before that a read could miss it.
+    Ok(Some(Heart::register(metadata, record).await?))
+}
+
+/// The services that the API and the background tasks share.
+async fn backend(
+    config: &NodeConfig,
+    identity: &Identity,
+    metadata: Metadata,
+    vault: Arc<Vault>,
+    connect: NodeConnect,
+) -> Result<Backend, DaemonError> {
+    let dir = &config.data_dir;
+    let host = ComponentHost::start(Arc::new(SystemClock), RestartPolicy::default())
+        .await
+        .map_err(|e| DaemonError::new(codes::api::INTERNAL, e.to_string()))?;
+    let host = Arc::new(host.keeping_logs(dir.join(LOGS_DIR)));
+    let peers = Arc::new(PeerChannels::new(Arc::new(connect)));
+    let elsewhere = Arc::new(Elsewhere::new(
+        metadata.clone(),
+        peers.clone(),
+        identity.cluster.clone(),
+    ));
+    Ok(Backend {
+        wiring: Arc::new(Wiring {
+            metadata: metadata.clone(),
+            vault: vault.clone(),
+        }),
+        observer: Arc::new(Observer {
+            host: host.clone(),
+            elsewhere: elsewhere.clone(),
+        }),
+        cluster_id: identity.cluster.clone(),
+        liveness: Arc::new(LivenessTable::new(
+            identity.node,
+            Duration::from_millis(config.lease_ms),
+        )),
+        log_registry: Arc::new(LogRegistry::new(elsewhere)),
+        authentication: Arc::new(Authentication::new(metadata.clone(), dir, config.require_login)?),
+        monitor: Arc::new(Monitor::new(dir)?),
+        metadata,
+        vault,
+        host,
+        peers,
+    })
+}
+
+/// Starts the tasks that run this node's components while it holds its lease.
+fn spawn_agent(tasks: &mut Tasks, config: &NodeConfig, backend: &Backend, lease: Arc<Lease>) {
+    let (guard, permission) = Guard::new(lease, backend.host.clone(), backend.liveness.lease());
+    let agent = Agent {
+        metadata: backend.metadata.clone(),
+        host: backend.host.clone(),
+        factory: ComponentFactory {
+            metadata: backend.wiring.clone(),
+            log_registry: backend.log_registry.clone(),
+            logs_dir: logs_dir(&config.data_dir),
+            reserve_bytes: config.disk_reserve_mb << 20,
+        },
+        removals: Removals::new(backend.metadata.clone()),
+        permission,
+    };
+    tasks.critical("lease guard", |cancel| guard.run(cancel));
+    tasks.critical("agent", |cancel| agent.run(cancel));
+}
+
+/// Starts the tasks that act while this node leads; returns the handle that transfers leadership.
+fn spawn_leader_tasks(tasks: &mut Tasks, backend: &Backend, lease: Arc<Lease>) -> Deed {
+    let Backend {
+        metadata, liveness, ..
+    } = backend;
+    let deed = Deed {
+        metadata: metadata.clone(),
+        liveness: liveness.clone(),
+        lease,
+        peers: backend.peers.clone(),
+        cluster_id: backend.cluster_id.clone(),
+    };
+    let leadership = Leadership::new(deed.clone());
+    tasks.critical("controller", |cancel| {
+        controller::run(metadata.clone(), liveness.clone(), cancel)
+    });
+    tasks.critical("membership", |cancel| {
+        membership::run(metadata.clone(), liveness.clone(), leadership, cancel)
+    });
+    tasks.restarting("primary watch", backend.wiring.clone(), primaries::follow);
+    tasks.restarting("alert evaluator", backend.clone(), alerts::evaluate);
+    tasks.restarting("alert dispatcher", backend.clone(), alerts::dispatch);
+    deed
+}
+
+fn spawn_housekeeping(tasks: &mut Tasks, backend: &Backend, dir: &Path, influxdb: Option<InfluxDb>) {
+    let leftovers = Leftovers {
+        metadata: backend.metadata.clone(),
+        host: backend.host.clone(),
+        data_dir: dir.to_owned(),
+    };
+    tasks.restarting("file cleanup", leftovers, Leftovers::run);
+    let sampler = (backend.clone(), dir.to_owned(), influxdb);
+    tasks.restarting("sampler", sampler, |(backend, dir, influxdb), cancel| {
+        Sampler::new(backend, dir, influxdb).run(cancel)
+    });
+    tasks.once("login warning", |cancel| {
+        backend.authentication.clone().warn_if_open(cancel)
+    });
+}
+
+/// Switches to TLS between nodes once all of them can, and records that.
+async fn secure_peers(
+    connect: NodeConnect,
+    metadata: Metadata,
+    identity: Identity,
+    dir: PathBuf,
+    cancel: CancellationToken,
+) {
+    cancel
+        .run_until_cancelled_owned(connect.clone().secure_when_possible(metadata))
+        .await;
+    // Else the first calls after a restart, before the metadata are read, would be in plain text.
+    if connect.is_secured()
+        && !identity.secured
+        && let Err(failure) = identity.secured().write(&dir)
+    {
+        tracing::warn!("not noted that nodes talk under TLS: {failure}");
+    }
+}
+
+async fn open_consensus(
+    dir: &Path,
+    identity: &Identity,
+    node: NodeInfo,
+    lease: Duration,
+    connect: NodeConnect,
+) -> Result<RaftHandle<Machine>, DaemonError> {
+    let kv_dir = dir.join(METADATA);
+    let engine = tokio::task::spawn_blocking(move || SledEngine::open(&kv_dir))
+        .await
+        .map_err(|e| DaemonError::new(codes::api::INTERNAL, e.to_string()))?
+        .map_err(|e| DaemonError::new(e.code(), e.to_string()))?;
+    let engine: Arc<dyn KvEngine> = Arc::new(engine);
+    let mut config = RaftConfig::new(identity.cluster.clone(), identity.node, node);
+    config.timings = timings(lease);
+    RaftHandle::open(config, engine, Machine::default(), Arc::new(connect))
+        .await
+        .map_err(refused)
+}
+
+/// The times of consensus that fit a lease: a new leader must be there well within the time for which the
+/// leases of the old one are waited for. The heartbeat is also the deadline of a replication call: by default
+/// it bears a round trip of 160 ms and a disk sync.
+fn timings(lease: Duration) -> RaftTimings {
+    RaftTimings {
+        heartbeat: lease / 8,
+        election_base: lease * 7 / 25,
+        election_step: lease * 3 / 125,
+        ..RaftTimings::default()
+    }
+}
+
+/// A node that knows that it was removed does not even try.
+fn refuse_removed(metadata: &Metadata) -> Result<(), DaemonError> {
+    let id = metadata.node_id();
+    let state = metadata.state()?;
+    match state.node(id) {
+        Some(node) if node.state() == NodeState::Removed => Err(DaemonError::new(
+            codes::cluster::NODE_REMOVED,
+            format!("node {id} was removed from the cluster"),
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn refused(e: RaftError) -> DaemonError {
+    DaemonError::new(e.code(), e.to_string())
+}

@@ -33,7 +33,8 @@ pub use components::{
     StoreSettings, StoreSite, load_pairs_each, log_consumer,
 };
 pub use components::{
-    Ends, PrimaryWatch, precheck_items, reverse_missing, shared_topics, sub_step, untracked_plan,
+    Ends, PrimaryWatch, precheck_items, refuse_cycles, reverse_missing, shared_topics, sub_step,
+    untracked_plan,
 };
 pub use context::Context;
 pub use destination::{PendingEnds, ProjectDestination};

@@ -59,6 +59,15 @@ pub trait Database: Any + Send + Sync {
     /// Those of connecting; `OMS-API-0001` when the server is of another kind.
     async fn probe(&self) -> Result<ServerFacts, Failure>;
 
+    /// A text that is equal for two data sources only if they reach the same tables, under whatever address. It may change
+    /// when the server restarts, so it is compared at once and never stored. `None`: this kind cannot tell.
+    ///
+    /// # Errors
+    /// Those of connecting.
+    async fn identity(&self) -> Result<Option<String>, Failure> {
+        Ok(None)
+    }
+
     /// The best way to capture that the server and the account allow; unspecified for a kind that has no choice. Changes nothing.
     ///
     /// # Errors

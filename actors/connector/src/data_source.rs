@@ -42,6 +42,11 @@ impl DataSource {
         self.database.probe().await
     }
 
+    /// As [`Database::identity`].
+    pub async fn identity(&self) -> Result<Option<String>, Failure> {
+        self.database.identity().await
+    }
+
     /// As [`Database::best_capture`].
     pub async fn best_capture(&self) -> Result<CaptureMethod, Failure> {
         self.database.best_capture().await

@@ -37,7 +37,7 @@ pub use manual_ddl::DdlPosition;
 pub use other_nodes::{Alone, LogConsumer, LogStart, LogStream, OtherNodes, StoreSite, log_consumer};
 pub use pairs::load_pairs_each;
 pub(crate) use precheck::{Precheck, cascade_scope};
-pub use precheck::{precheck_items, shared_topics};
+pub use precheck::{precheck_items, refuse_cycles, shared_topics};
 pub use primary_watch::PrimaryWatch;
 pub use reconciled_log::{AsOf, Reconciling};
 pub(crate) use recopy::{Recopy, StoppedSync};

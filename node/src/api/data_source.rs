@@ -200,6 +200,7 @@ impl DataSources {
         if request.capture.is_some() {
             capture_method::choose(&state, &mut connection, &credentials).await?;
         }
+        let reconnects = data_source.connection.as_ref() != Some(&connection);
         data_source.connection = Some(connection);
         let id = data_source.id.clone();
         let record = self.record(&state, data_source, &credentials)?;
@@ -207,8 +208,24 @@ impl DataSources {
             record: Some(record),
             expected_version: request.version,
         });
+        if reconnects {
+            self.refuse_cycle(&id, body.clone()).await?;
+        }
         self.0.metadata.propose(body).await?;
         self.stored(&id).await
+    }
+
+    /// Refuses an update after which the projects of a data source would be part of a cycle.
+    async fn refuse_cycle(&self, id: &str, update: MetaCommand) -> Result<(), Failure> {
+        let mut state = Box::new(MetaState::clone(&*self.0.metadata.state()?));
+        state.apply_bytes(&oms_meta::command(self.0.metadata.now_ms(), update));
+        let projects: Vec<_> = state
+            .projects()
+            .filter(|p| p.source_id == id || p.destination_id == id)
+            .collect();
+        oms_actors::refuse_cycles(&*self.0.wiring, &state, &projects)
+            .await
+            .map(drop)
     }
 }
 

@@ -68,7 +68,7 @@ impl MetaState {
             selection: c.added.clone(),
             ..known
         };
-        if let Some((code, message)) = self.overlap(&wanted) {
+        if let Some((code, message)) = self.overlap_or_cycle(&wanted) {
             return refuse(code, message);
         }
         let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;

@@ -12,6 +12,7 @@ mod capture_method;
 mod changes;
 mod command;
 mod component;
+mod cycle;
 mod data_source;
 mod definitions;
 mod destination;

@@ -19,7 +19,7 @@ impl MetaState {
     ///
     /// Names are compared without regard to letter case, because many servers do so. Servers are the same when the data
     /// source is the same or their addresses are.
-    pub(crate) fn overlap(&self, wanted: &ProjectRecord) -> Option<(ErrorCode, String)> {
+    pub fn overlap(&self, wanted: &ProjectRecord) -> Option<(ErrorCode, String)> {
         if self.same_server(&wanted.source_id, &wanted.destination_id) {
             let onto_itself: Vec<_> = wanted
                 .selection
@@ -98,7 +98,7 @@ impl MetaState {
 }
 
 /// Host, port and, of OceanBase's `user@tenant#cluster`, what is behind the user.
-fn address(connection: &Connection) -> (String, u32, &str) {
+pub(crate) fn address(connection: &Connection) -> (String, u32, &str) {
     let tenant = connection.user.split_once('@').map_or("", |(_, tenant)| tenant);
     (
         connection.host.trim().to_ascii_lowercase(),
@@ -107,7 +107,7 @@ fn address(connection: &Connection) -> (String, u32, &str) {
     )
 }
 
-fn folded(name: &QualifiedName) -> (String, String) {
+pub(crate) fn folded(name: &QualifiedName) -> (String, String) {
     (name.database.to_lowercase(), name.table.to_lowercase())
 }
 

@@ -45,7 +45,10 @@ impl MetaState {
                 );
             }
         }
-        if let Some(refusal) = self.unfit_reverse(record).or_else(|| self.overlap(record)) {
+        if let Some(refusal) = self
+            .unfit_reverse(record)
+            .or_else(|| self.overlap_or_cycle(record))
+        {
             return Err(refusal);
         }
         let (owner, most) = (

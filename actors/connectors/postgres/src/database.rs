@@ -60,6 +60,14 @@ impl Database for PostgresDatabase {
         })
     }
 
+    async fn identity(&self) -> Result<Option<String>, Failure> {
+        // Not the system identifier, which a restored copy shares.
+        let query =
+            "SELECT extract(epoch FROM pg_postmaster_start_time())::text || ' ' || current_database()";
+        let [identity] = self.session().await?.texts(query).await?;
+        Ok(Some(identity))
+    }
+
     async fn link_probe(&self) -> Result<Option<Box<dyn LinkProbe>>, Failure> {
         Ok(Some(Box::new(self.session().await?)))
     }

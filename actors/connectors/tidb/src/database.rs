@@ -58,6 +58,10 @@ impl Database for TidbDatabase {
         Ok(facts)
     }
 
+    async fn identity(&self) -> Result<Option<String>, Failure> {
+        self.sql.identity().await
+    }
+
     async fn link_probe(&self) -> Result<Option<Box<dyn LinkProbe>>, Failure> {
         self.sql.link_probe().await
     }

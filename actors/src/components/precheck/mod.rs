@@ -1,6 +1,7 @@
 //! Prechecks: both ends are looked at before anything is changed.
 
 mod cascades;
+mod cycles;
 mod formats;
 mod items;
 mod merged_tables;
@@ -18,6 +19,7 @@ use oms_proto::{
 
 use crate::{Behavior, Completion, Context, Metadata};
 pub(crate) use cascades::scope as cascade_scope;
+pub use cycles::refuse_cycles;
 pub use items::precheck_items;
 use items::shown;
 pub use shared_topics::item as shared_topics;
@@ -101,6 +103,13 @@ impl Behavior for Precheck {
             items.extend(loops);
         }
         let state = self.metadata.latest().await?;
+        // Again, because two projects may have been created at once, or while a server was down.
+        let project = state.project(context.id.project().as_str());
+        for id in refuse_cycles(&*self.metadata, &state, project.as_slice()).await? {
+            context.log.warn(format!(
+                "data source {id} does not answer; a cycle through another address of its server is not ruled out"
+            ));
+        }
         items.extend(shared_topics(
             &state,
             &self.spec,

@@ -86,6 +86,7 @@ impl Projects {
             verify_run: 1,
             ..Default::default()
         };
+        self.refuse_cycle(&sub_project).await?;
         self.0
             .metadata
             .propose(MetaCommand::AddObjects(AddObjects {

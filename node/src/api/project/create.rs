@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_actors::{precheck_items, shared_topics};
+use oms_actors::{precheck_items, refuse_cycles, shared_topics};
 use oms_connector::DataSource;
 use oms_core::{Capabilities, CatalogObject, ComponentKind, Failure, LoopPrevention, TableName, codes};
 use oms_meta::{MetaCommand, MetaState, has_step, switched_over};
@@ -33,7 +33,8 @@ impl Projects {
         offline: bool,
     ) -> Result<ValidateProjectResponse, Failure> {
         let state = self.0.visible().await?;
-        let spec = &self.completed(&state, spec.clone(), offline).await?.spec;
+        let Completed { spec, reverse } = self.completed(&state, spec.clone(), offline).await?;
+        let spec = &spec;
         check_spec(spec, &capabilities(&state, &spec.source))?;
         check_expression_level(&spec.databases, state.feature_level())?;
         let (source, destination) = self.ends(&state, spec)?;
@@ -47,6 +48,17 @@ impl Projects {
         selecting.choose_index_step(&mut spec, state.feature_level());
         let (spec, selection) = (&spec, selecting.resolved.selected);
         check_transforms(spec, &source, &selection).await?;
+        let wanted = reverse.unwrap_or_else(|| ProjectRecord {
+            public: Some(Project {
+                spec: Some(spec.clone()),
+                ..Default::default()
+            }),
+            source_id: source.record.id.clone(),
+            destination_id: destination.record.id.clone(),
+            selection: selection.clone(),
+            ..Default::default()
+        });
+        self.refuse_cycle(&wanted).await?;
         let views = selection.iter().filter(|o| o.view).count() as u64;
         let now_us = self.0.metadata.now_ms().saturating_mul(1_000);
         let mut items = precheck_items(spec, &source, &destination, &selection, now_us).await?;
@@ -110,11 +122,22 @@ impl Projects {
             log_start,
             ..Default::default()
         };
+        self.refuse_cycle(&record).await?;
         self.0
             .metadata
             .propose(MetaCommand::CreateProject(CreateProject { record: Some(record) }))
             .await?;
         self.get(&id).await
+    }
+
+    /// Refuses tables that would close a cycle, also with projects that the caller does not see.
+    pub(super) async fn refuse_cycle(&self, wanted: &ProjectRecord) -> Result<(), Failure> {
+        let state = self.0.metadata.state()?;
+        // The state machine refuses an overlap, with its own code.
+        if state.overlap(wanted).is_none() {
+            refuse_cycles(&*self.0.wiring, &state, &[wanted]).await?;
+        }
+        Ok(())
     }
 
     /// Both ends of a spec, each able to play its part.

@@ -240,7 +240,7 @@ impl MetaState {
         sub.source_id.clone_from(&parent.source_id);
         sub.destination_id.clone_from(&parent.destination_id);
         sub.log_project.clone_from(&parent.log_project);
-        if let Some(refusal) = self.overlap(&sub) {
+        if let Some(refusal) = self.overlap_or_cycle(&sub) {
             return Err(refusal);
         }
         let state = project.state();

@@ -14,7 +14,7 @@ use oms_core::{
 };
 use oms_mysql::{
     MysqlSql,
-    connection::{Endpoint, Flavor, Side, TlsMode, failure},
+    connection::{Endpoint, Flavor, Side, TlsMode, failure, identity},
     precheck::{check_replicas, run_source},
     replicas::{Standby, find_primary},
 };
@@ -111,6 +111,12 @@ impl Database for FamilyDatabase {
             time_zone,
             charset,
         })
+    }
+
+    async fn identity(&self) -> Result<Option<String>, Failure> {
+        Box::pin(identity(&self.endpoint, self.member.flavor()))
+            .await
+            .map(Some)
     }
 
     async fn best_capture(&self) -> Result<CaptureMethod, Failure> {

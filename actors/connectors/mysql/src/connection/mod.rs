@@ -3,6 +3,7 @@
 mod endpoint;
 mod failure;
 mod greeting;
+mod identity;
 mod open;
 mod reach;
 mod server_info;
@@ -12,6 +13,7 @@ pub use crate::wire::tls_configuration;
 pub use endpoint::{Endpoint, Side, TlsMode};
 pub use failure::failure;
 pub(crate) use failure::{Meaning, io_meaning};
+pub use identity::identity;
 pub use oms_core::Secret;
 pub use open::{CONNECT_TIMEOUT, connect};
 pub(crate) use reach::{lost, unless_lost};

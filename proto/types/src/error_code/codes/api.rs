@@ -46,4 +46,7 @@ area! {
     QUOTA = "OMS-API-0015", StopAndAsk, "a quota is used up",
         "There are as many objects of this kind as there may be.",
         "Delete one, or raise the parameter that the message names with `omsnode parameter set`.";
+    REPLICATION_CYCLE = "OMS-API-0016", StopAndAsk, "the projects would replicate in a cycle",
+        "Changes of a table would come back to it, and be applied again without end.",
+        "For both directions between two databases, create the second project with `reverse_of: PROJECT`. Otherwise leave the table out, map it to another name, or release a project of the cycle.";
 }

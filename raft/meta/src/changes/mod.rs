@@ -30,6 +30,8 @@ const REMEMBERED: usize = 100;
 const LISTED: usize = 5;
 /// From this feature level on, objects can be removed from projects that select by rules.
 const REMOVES_BY_RULES: u32 = 7;
+/// From this feature level on, a database that is selected as a whole belongs to its project even without tables.
+const KEEPS_WHOLE_DATABASES: u32 = 8;
 
 /// Whether it has begun and not ended.
 pub(crate) fn is_under_way(c: &ObjectChange) -> bool {
@@ -218,7 +220,10 @@ impl MetaState {
         if follows_ddl(project) && project.state() != S::Init {
             let is_known = |name: &String| {
                 let mut known = parent.selection.iter().filter_map(|o| o.source.as_ref());
+                let mut databases = project.spec.iter().flat_map(|spec| &spec.databases);
                 known.any(|source| source.database == *name)
+                    || (self.feature_level() >= KEEPS_WHOLE_DATABASES
+                        && databases.any(|d| d.name == *name && d.tables.is_empty()))
             };
             let sources = sub.selection.iter().filter_map(|o| o.source.as_ref());
             let others: BTreeSet<String> = sources
@@ -391,7 +396,7 @@ impl MetaState {
         let left = record.selection.clone();
         if let Some(project) = record.public.as_mut() {
             if let Some(spec) = project.spec.as_mut() {
-                spec::take_out(spec, &change.objects, &left);
+                spec::take_out(spec, &change.objects, &left, level >= KEEPS_WHOLE_DATABASES);
             }
             remember(project, change);
         }

@@ -51,8 +51,14 @@ pub(super) fn add_to(
     }
 }
 
-/// Selects them no more; `left` is what the project still moves.
-pub(super) fn take_out(spec: &mut ProjectSpec, objects: &[ChangedObject], left: &[SelectedObject]) {
+/// Selects them no more; `left` is what the project still moves. With `keeps_whole`, a database that is selected as a whole stays
+/// so without any table.
+pub(super) fn take_out(
+    spec: &mut ProjectSpec,
+    objects: &[ChangedObject],
+    left: &[SelectedObject],
+    keeps_whole: bool,
+) {
     if let Some(rules) = &mut spec.rules {
         let literal = |name: &str| format!("`{}`", name.replace('`', "``"));
         let names = objects
@@ -60,6 +66,9 @@ pub(super) fn take_out(spec: &mut ProjectSpec, objects: &[ChangedObject], left: 
             .map(|o| format!("{}.{}", literal(&o.database), literal(&o.table)));
         rules.exclude.extend(names);
     }
+    // First, because a list of tables that has become empty would mean all of them.
+    spec.databases
+        .retain(|d| (keeps_whole && d.tables.is_empty()) || tables_of(left, &d.name).next().is_some());
     for object in objects {
         let Some(present) = spec.databases.iter_mut().find(|d| d.name == object.database) else {
             continue;
@@ -72,9 +81,6 @@ pub(super) fn take_out(spec: &mut ProjectSpec, objects: &[ChangedObject], left: 
             present.tables.retain(|t| t.name != object.table);
         }
     }
-    // Without tables a database would mean all of them.
-    spec.databases
-        .retain(|d| tables_of(left, &d.name).next().is_some());
 }
 
 fn by_name(name: &str) -> TableSelection {
@@ -137,12 +143,46 @@ mod tests {
         ("c", "2"),
     ];
 
+    #[test]
+    fn a_whole_database_stays_selected_without_tables() {
+        let database = |name: &str, tables| DatabaseSelection {
+            name: name.into(),
+            tables,
+            ..Default::default()
+        };
+        let gone = ["emptied", "listed"].map(|database| ChangedObject {
+            database: database.into(),
+            table: "t".into(),
+            ..Default::default()
+        });
+        let left = selected(&[("a".to_owned(), "t".to_owned())].into());
+        let later = [
+            ("empty", "n"),
+            ("emptied", "n"),
+            ("emptied", "t"),
+            ("listed", "n"),
+        ];
+        for (keeps_whole, expected) in [(true, &later[..2]), (false, &[])] {
+            let mut spec = ProjectSpec {
+                databases: ["a", "empty", "emptied"]
+                    .map(|name| database(name, vec![]))
+                    .into(),
+                ..Default::default()
+            };
+            spec.databases.push(database("listed", vec![by_name("t")]));
+            take_out(&mut spec, &gone, &left, keeps_whole);
+            let expected = expected.iter().map(|(d, t)| ((*d).to_owned(), (*t).to_owned()));
+            assert_eq!(selects(&spec, &later), expected.collect());
+        }
+    }
+
     proptest! {
         /// A spec selects what was selected and added, without what was removed, whether databases are named as a whole
         /// or table by table, with renames or not.
         #[test]
         fn a_spec_selects_what_it_should(
             whole in any::<bool>(),
+            keeps_whole in any::<bool>(),
             moves in proptest::collection::vec((any::<bool>(), 0usize..8, any::<bool>()), 0..20),
         ) {
             let mut spec = ProjectSpec {
@@ -173,7 +213,7 @@ mod tests {
                 } else if !add && now.contains(&name) && now.len() > 1 {
                     now.remove(&name);
                     let gone = ChangedObject { database: d.into(), table: t.into(), ..Default::default() };
-                    take_out(&mut spec, &[gone], &selected(&now));
+                    take_out(&mut spec, &[gone], &selected(&now), keeps_whole);
                 }
                 prop_assert_eq!(selects(&spec, &EXIST), now.clone());
             }

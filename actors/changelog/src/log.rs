@@ -46,6 +46,14 @@ pub trait ChangeLog: Send + Sync {
     /// consumer and reader nothing is held back. Removes whole segments; may remove less than wanted, never more.
     async fn retain(&self, now_us: i64, policy: RetentionPolicy) -> Result<Retained>;
 
+    /// While the disk is short of room, removes the oldest applied records, whatever their age. `applied` names the position up
+    /// to which each consumer has durably applied the log; it raises that consumer's low watermark. Nothing after such a position
+    /// and nothing that an open reader needs is removed, and nothing at all if a consumer is not named.
+    /// A log without a disk does nothing.
+    async fn reclaim(&self, _applied: BTreeMap<String, Position>) -> Result<Retained> {
+        Ok(Retained::default())
+    }
+
     /// Figures for display and metrics.
     fn stats(&self) -> LogStats;
 

@@ -4,4 +4,5 @@
 mod contract;
 mod disk_full;
 mod kill;
+mod reclaim;
 mod recovery;

@@ -265,8 +265,8 @@ impl FollowedLog {
     }
 
     async fn connect(&mut self) -> Result<(), Failure> {
-        let from = self.start()?;
         loop {
+            let from = self.start()?;
             let others = self.log_registry.others();
             let site = others.store_site(&self.project);
             let opening = async {
@@ -286,6 +286,11 @@ impl FollowedLog {
                 Ok(stream) => {
                     self.begin(site, stream);
                     return Ok(());
+                }
+                // Heartbeats and a void transaction after the applied position may have been reclaimed: the position decides.
+                Err(failure) if failure.code() == codes::store::POSITION_PURGED && self.next.is_some() => {
+                    self.next = None;
+                    self.void |= self.within;
                 }
                 Err(failure) => self.pause(site, failure).await?,
             }

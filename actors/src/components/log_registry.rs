@@ -51,7 +51,8 @@ impl OpenLog {
     /// Says that incremental synchronization, which the log knows by this name, will not ask for a record before this one.
     pub async fn needs_from(&self, consumer: &str, seq: LogSeq) -> Result<(), Failure> {
         match self.log.set_low_watermark(consumer, seq).await {
-            Ok(()) | Err(ChangeLogError::Closed) => Ok(()),
+            // Purged: its applied position, which is exact where this number lags, has let the Store reclaim more.
+            Ok(()) | Err(ChangeLogError::Closed | ChangeLogError::SeqPurged { .. }) => Ok(()),
             Err(error) => Err(failure_of(error)),
         }
     }

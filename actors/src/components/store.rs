@@ -31,7 +31,7 @@ pub(crate) const CONSUMER: &str = "incr-sync";
 const IN_FLIGHT: usize = 32 << 20;
 /// Records of one commit, at most.
 const BATCH: usize = 4_096;
-/// How often it is looked who reads the log.
+/// How often it is looked who reads the log, and whether the disk is short of room.
 const LOOK: Duration = Duration::from_secs(1);
 /// How often a source that waits for it is told what is applied.
 const CONFIRM: Duration = Duration::from_millis(100);
@@ -204,6 +204,8 @@ impl Store {
         // A source that is idle sends heartbeats, so there always is work.
         context.progress.advance();
         let log = &open_log.log;
+        // The last run may have ended at a full disk.
+        self.reclaim(context, open_log).await?;
         let mut writer = log.writer().await.map_err(failure_of)?;
         if writer.open_transaction().is_some() {
             writer
@@ -279,8 +281,9 @@ impl Store {
             let waiting = recorder.is_open();
             tokio::select! {
                 () = context.cancel.cancelled() => return Ok(()),
-                _ = look.tick(), if self.settings.readers.is_some() => {
+                _ = look.tick() => {
                     self.serve(context, open_log, &mut served).await?;
+                    self.reclaim(context, open_log).await?;
                 }
                 _ = sweep.tick() => {
                     recorder.commit().await?;
@@ -342,6 +345,26 @@ impl Store {
                 }
             }
             served.insert(name.clone());
+        }
+        Ok(())
+    }
+
+    /// Gives up applied changes if the disk is short of room. It goes by the positions in the metadata, because the next run
+    /// would discard a log that does not reach back to them.
+    async fn reclaim(&self, context: &Context, open_log: &OpenLog) -> Result<(), Failure> {
+        let needs = match &self.settings.readers {
+            Some(readers) => readers.now().needs,
+            None => [(CONSUMER.to_owned(), self.applied.as_ref().and_then(Live::now))].into(),
+        };
+        let Some(applied) = needs.into_iter().map(|(name, at)| Some((name, at?))).collect() else {
+            return Ok(());
+        };
+        let removed = open_log.log.reclaim(applied).await.map_err(failure_of)?;
+        if removed.segments > 0 {
+            context.log.info(format!(
+                "the disk is short of room: removed {} bytes of applied changes before the end of their retention",
+                removed.bytes
+            ));
         }
         Ok(())
     }

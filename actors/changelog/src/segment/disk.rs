@@ -111,6 +111,12 @@ impl Disk {
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
 
+    /// Size of the file system in bytes.
+    pub(crate) fn capacity(&self) -> io::Result<u64> {
+        let stat = rustix::fs::statvfs(&self.dir)?;
+        Ok(stat.f_blocks.saturating_mul(stat.f_frsize))
+    }
+
     #[cfg(test)]
     fn note(&self, op: impl FnOnce() -> super::crash_model::Op) {
         if let Some(journal) = &self.journal {

@@ -15,6 +15,7 @@ mod lookup;
 mod mark;
 mod open;
 mod reader;
+mod reclaim;
 mod retain;
 mod scan;
 mod segment_log;

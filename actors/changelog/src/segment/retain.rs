@@ -6,11 +6,16 @@ use super::engine::{Engine, State};
 
 /// Removes old segments. Blocking; the caller keeps house alone.
 pub(crate) fn retain(engine: &Engine, now_us: i64, policy: RetentionPolicy) -> Result<Retained> {
+    remove_oldest(engine, |state| removable(state, now_us, policy))
+}
+
+/// Removes as many segments as `count` says. Blocking; the caller keeps house alone.
+pub(crate) fn remove_oldest(engine: &Engine, count: impl FnOnce(&State) -> usize) -> Result<Retained> {
     let mut retained = Retained::default();
     // A segment leaves the list before its file goes, so that no new reader begins in it.
     let mut leaving = {
         let mut state = engine.state();
-        let count = removable(&state, now_us, policy);
+        let count = count(&state);
         state.segments.drain(..count).collect::<VecDeque<_>>()
     };
     while let Some(segment) = leaving.front() {

@@ -17,6 +17,7 @@ use super::engine::{Engine, blocking};
 use super::lookup::{self, Match};
 use super::open::{Recovery, identity, open};
 use super::reader::SegmentReader;
+use super::reclaim::reclaim;
 use super::retain::retain;
 use super::writer::SegmentWriter;
 
@@ -183,6 +184,15 @@ impl ChangeLog for SegmentLog {
                 tracing::warn!(%error, "cannot record the consumers' watermarks");
             }
             Ok(retained)
+        })
+        .await
+    }
+
+    async fn reclaim(&self, applied: BTreeMap<String, Position>) -> Result<Retained> {
+        let engine = self.engine.clone();
+        blocking(move || {
+            let _alone = engine.keep_house()?;
+            reclaim(&engine, &applied)
         })
         .await
     }

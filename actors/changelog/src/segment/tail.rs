@@ -133,6 +133,19 @@ impl Tail {
         Ok(())
     }
 
+    /// Finishes the last segment if it has at least so many bytes, all durable, and ends at a transaction border.
+    pub(crate) fn seal(&mut self, engine: &Engine, least_bytes: u64) -> Result<()> {
+        let at_rest = !self.dirty && self.chain.open_txn.is_none() && self.chain == engine.state().chain;
+        if !at_rest || self.current().is_none_or(|now| now.len < least_bytes) {
+            return Ok(());
+        }
+        self.dirty = true;
+        let rotated = self.rotate(engine);
+        self.conclude(engine, rotated)?;
+        self.publish(engine);
+        Ok(())
+    }
+
     fn check(&mut self, engine: &Engine, generation: u64) -> Result<()> {
         if generation != self.generation {
             return Err(ChangeLogError::Closed);
@@ -156,8 +169,13 @@ impl Tail {
             .current()
             .map_or((0, false), |now| (now.len, now.len > now.header.len()));
         let at = len + self.gather.len() as u64;
-        if (begun || !self.gather.is_empty()) && at + record.frame_len() as u64 > engine.config.segment_bytes
-        {
+        let is_full = at + record.frame_len() as u64 > engine.config.segment_bytes;
+        // Retention cuts only where a segment begins at a border, which among large transactions hardly happens by itself.
+        let realigns = self.chain.open_txn.is_none()
+            && self
+                .current()
+                .is_some_and(|now| now.header.start.open_txn.is_some());
+        if (begun || !self.gather.is_empty()) && (is_full || realigns) {
             self.flush(engine)?;
             self.rotate(engine)?;
         }

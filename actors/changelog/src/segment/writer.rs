@@ -9,6 +9,7 @@ use crate::position::MAX_POSITION;
 use crate::{ChangeLogError, EncodedPosition, LogSeq, LogWriter, MAX_PAYLOAD, NewRecord, Result};
 
 use super::engine::{Engine, blocking, interrupted};
+use super::frame::HEAD;
 use super::tail::Staged;
 
 /// Gives the right to write back when dropped.
@@ -55,6 +56,8 @@ impl SegmentWriter {
             _taken: taken,
         };
         if writer.chain.open_txn.is_some() {
+            // Even out of the reserve: the segment cannot be reclaimed before its transaction has an end.
+            writer.allowance = HEAD as u64;
             let time = writer.chain.last_time_us;
             writer.append(vec![NewRecord::abort(time)]).await?;
             writer.commit().await?;

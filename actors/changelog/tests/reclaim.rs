@@ -1,0 +1,80 @@
+//! Applied records give way when the disk is short of room, and no others.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use oms_changelog::testing::{foreign_position, position};
+use oms_changelog::{ChangeLog, LogConfig, LogId, LogOrigin, LogSeq, NewRecord, ReadFrom, SegmentLog};
+use oms_core::Position;
+
+/// A reserve that no disk has.
+const SHORT: u64 = u64::MAX;
+
+async fn open(dir: &Path, segment_bytes: u64, reserve_bytes: u64) -> SegmentLog {
+    let config = LogConfig {
+        segment_bytes,
+        reserve_bytes,
+        ..LogConfig::new(dir)
+    };
+    let origin = LogOrigin {
+        log_id: LogId([7; 16]),
+        start_position: position(0),
+    };
+    SegmentLog::open(config, origin).await.unwrap().0
+}
+
+/// Writes transactions of a tiny record and one of 100 KiB, so that a segment always overflows inside of one.
+async fn write(dir: &Path, segment_bytes: u64, numbers: impl Iterator<Item = u64>) {
+    let log = open(dir, segment_bytes, 0).await;
+    log.set_low_watermark("a", log.stats().first_seq).await.unwrap();
+    let mut writer = log.writer().await.unwrap();
+    for n in numbers {
+        let last = NewRecord::last(1, position(n), vec![1; 100 << 10].into());
+        let first = NewRecord::first(1, Bytes::from_static(b"begin"));
+        writer.append(vec![first, last]).await.unwrap();
+    }
+    writer.commit().await.unwrap();
+    log.close().await.unwrap();
+}
+
+/// The first record that is left.
+async fn reclaim(log: &SegmentLog, name: &str, applied: Position) -> u64 {
+    log.reclaim([(name.to_owned(), applied)].into()).await.unwrap();
+    log.stats().first_seq.0
+}
+
+#[tokio::test]
+async fn only_applied_transactions_give_way() {
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), 256 << 10, 1..=12).await;
+    let log = open(dir.path(), 256 << 10, SHORT).await;
+    assert_eq!(reclaim(&log, "another", position(12)).await, 1);
+    assert_eq!(reclaim(&log, "a", foreign_position(12)).await, 1);
+    let reader = log.open_reader(ReadFrom::Start).await.unwrap();
+    assert_eq!(reclaim(&log, "a", position(5)).await, 1);
+    drop(reader);
+    // Every third transaction ends a segment.
+    assert_eq!(reclaim(&log, "a", position(5)).await, 7);
+    log.set_low_watermark("a", LogSeq(25)).await.unwrap();
+    assert_eq!(reclaim(&log, "a", position(8)).await, 13);
+    log.close().await.unwrap();
+
+    let log = open(dir.path(), 256 << 10, SHORT).await;
+    let reader = log.open_reader(ReadFrom::Behind(position(8))).await.unwrap();
+    assert_eq!(reader.next_seq(), LogSeq(17));
+}
+
+#[tokio::test]
+async fn the_last_segment_gives_way_too() {
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), 128 << 20, 1..=12).await;
+    let log = open(dir.path(), 128 << 20, SHORT).await;
+    reclaim(&log, "a", position(12)).await;
+    assert_eq!(reclaim(&log, "a", position(12)).await, 25);
+    log.close().await.unwrap();
+
+    write(dir.path(), 128 << 20, 13..=13).await;
+    let log = open(dir.path(), 128 << 20, 0).await;
+    let mut reader = log.open_reader(ReadFrom::Behind(position(12))).await.unwrap();
+    assert_eq!(reader.next_batch(1).await.unwrap()[0].seq, LogSeq(25));
+}

@@ -11,6 +11,9 @@ use oms_proto::v1::SchemaObject;
 pub struct SinkSettings {
     /// A reverse project may run at the same time: a destination whose loop prevention is a journal keeps it.
     pub bidirectional: bool,
+    /// Safe mode overwrites only the row with the same key; another row with one of its unique values is `OMS-APPLY-0002`.
+    /// For bidirectional replication of net changes, where that row was written at the destination and nothing brings it back.
+    pub protects_other_rows: bool,
     /// Tables without a key may get an index by which changed rows are found ([`Sink::drop_lookup_indexes`]).
     pub lookup_indexes: bool,
 }

@@ -112,9 +112,6 @@ impl Assignment<'_> {
             },
             always_safe: if source.cells || source.upserts {
                 mappings(project).into_iter().map(|m| m.source).collect()
-            } else if spec.is_bidirectional() && source.net_changes && spec.conflicts.is_none() {
-                // A row that both directions wrote between two snapshots comes as it is, whether the other end has it or not.
-                mappings(project).into_iter().map(|m| m.source).collect()
             } else {
                 let filtered = transforms(spec, &project.selection).into_iter();
                 let filtered = filtered.filter(|(_, choice)| !choice.changes.is_all());

@@ -49,6 +49,14 @@ impl OceanBaseSink {
         }
     }
 
+    /// The same, whose safe mode stops at another row with the same unique value instead of deleting it, if so wanted.
+    #[must_use]
+    pub fn protecting_other_rows(self, wanted: bool) -> Self {
+        Self {
+            inner: self.inner.protecting_other_rows(wanted),
+        }
+    }
+
     /// The hidden tables, which must not be migrated.
     pub fn meta(&self) -> &MetaTables {
         self.inner.meta()

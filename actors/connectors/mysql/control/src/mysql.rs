@@ -100,7 +100,11 @@ impl FamilyMember for MysqlConnector {
     }
 
     fn sink(&self, endpoint: Endpoint, settings: SinkSettings) -> Arc<dyn Sink> {
-        Arc::new(MysqlSink::new(endpoint).with_lookup_indexes(settings.lookup_indexes))
+        Arc::new(
+            MysqlSink::new(endpoint)
+                .with_lookup_indexes(settings.lookup_indexes)
+                .protecting_other_rows(settings.protects_other_rows),
+        )
     }
 
     fn message_origin(&self, _: &Endpoint) -> MessageOrigin {

@@ -22,6 +22,9 @@ use crate::connection::DESTINATION_LOCK_WAITS;
 
 /// A block that waited could commit long after its owner has stopped.
 const NO_LOCK_WAITS: &str = "SET SESSION innodb_lock_wait_timeout = 0, lock_wait_timeout = 0";
+/// The usual ways out, a repair or a skipped transaction, are refused in bidirectional replication of net changes.
+const BOTH_ENDS: &str =
+    "if both ends wrote the row, see \"A row was written at both ends\" in guide/troubleshoot.md";
 /// `ER_LOCK_WAIT_TIMEOUT` and `ER_LOCK_DEADLOCK`.
 const LOCKED: [u16; 2] = [1205, 1213];
 
@@ -243,7 +246,14 @@ pub(crate) async fn execute(
         Ok(()) => packet.send(session).await,
         failed => failed,
     };
-    written.map_err(|failure| explained(plans, failure))
+    written.map_err(|failure| {
+        let failure = explained(plans, failure);
+        let is_conflict = [codes::apply::ROW_EXISTS, codes::apply::ROW_MISSING].contains(&failure.code());
+        match is_conflict && session.protects_other_rows() {
+            true => Failure::new(failure.code(), format!("{}; {BOTH_ENDS}", failure.detail())),
+            false => failure,
+        }
+    })
 }
 
 /// Names the collations of a duplicate key where they may be its cause.
@@ -293,24 +303,13 @@ async fn execute_step(
 ) -> Result<(), Failure> {
     match step {
         Step::Insert(rows) => insert(session, packet, plan, InsertKind::Insert, &rows).await,
-        Step::Replace(rows) => insert(session, packet, plan, InsertKind::Replace, &rows).await,
-        Step::Delete { rows, strict } => {
-            let (most, constructors) = (
-                session.dialect().keys_per_delete(),
-                session.dialect().row_constructors(),
-            );
-            for part in rows.chunks(most) {
-                let named = filled(part, session.dialect().keys_named(part.len()));
-                let made = statement::delete_keys(plan, named.map(|r| &r.1), constructors)?;
-                let there = part.iter().filter(|r| r.2).count() as u64;
-                let expect = if strict { Expect::Rows(there) } else { Expect::Any };
-                let (first, last) = span(part.iter().map(|r| r.0));
-                packet
-                    .add(session, made, expect, origin(plan, "delete", first, last))
-                    .await?;
-            }
-            Ok(())
+        Step::Replace(rows) if plan.other_unique_keys && session.protects_other_rows() => {
+            let keys: Vec<_> = rows.iter().map(|(at, row)| (*at, row.clone(), false)).collect();
+            delete(session, packet, plan, &keys, false).await?;
+            insert(session, packet, plan, InsertKind::Insert, &rows).await
         }
+        Step::Replace(rows) => insert(session, packet, plan, InsertKind::Replace, &rows).await,
+        Step::Delete { rows, strict } => delete(session, packet, plan, &rows, strict).await,
         Step::Updates(changes) => updates(session, packet, plan, &changes).await,
         Step::Update {
             at,
@@ -331,6 +330,30 @@ async fn execute_step(
                 .await
         }
     }
+}
+
+async fn delete(
+    session: &mut Session,
+    packet: &mut impl RecordEncoder,
+    plan: &TablePlan,
+    rows: &[(usize, Row, bool)],
+    strict: bool,
+) -> Result<(), Failure> {
+    let (most, constructors) = (
+        session.dialect().keys_per_delete(),
+        session.dialect().row_constructors(),
+    );
+    for part in rows.chunks(most) {
+        let named = filled(part, session.dialect().keys_named(part.len()));
+        let made = statement::delete_keys(plan, named.map(|r| &r.1), constructors)?;
+        let there = part.iter().filter(|r| r.2).count() as u64;
+        let expect = if strict { Expect::Rows(there) } else { Expect::Any };
+        let (first, last) = span(part.iter().map(|r| r.0));
+        packet
+            .add(session, made, expect, origin(plan, "delete", first, last))
+            .await?;
+    }
+    Ok(())
 }
 
 /// A change of several equal rows of a table without a key.

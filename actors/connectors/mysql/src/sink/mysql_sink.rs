@@ -47,6 +47,7 @@ impl MysqlSink {
                 dialect,
                 meta,
                 journals: false,
+                protects_other_rows: false,
                 lookup_indexes: None,
             }),
         }
@@ -70,6 +71,17 @@ impl MysqlSink {
         Self {
             shared: Arc::new(Shared {
                 lookup_indexes: wanted.then(Arc::default),
+                ..(*self.shared).clone()
+            }),
+        }
+    }
+
+    /// The same, whose safe mode stops at another row with the same unique value instead of deleting it, if so wanted.
+    #[must_use]
+    pub fn protecting_other_rows(self, wanted: bool) -> Self {
+        Self {
+            shared: Arc::new(Shared {
+                protects_other_rows: wanted,
                 ..(*self.shared).clone()
             }),
         }

@@ -28,6 +28,8 @@ pub(crate) struct Shared {
     pub(crate) meta: MetaTables,
     /// Whether lanes note what they write.
     pub(crate) journals: bool,
+    /// Whether safe mode must not delete a row with another key, as REPLACE does.
+    pub(crate) protects_other_rows: bool,
     /// `Some`: lanes add indexes to tables without a key.
     pub(crate) lookup_indexes: Option<Refusals>,
 }
@@ -160,6 +162,10 @@ impl Session {
 
     pub(crate) fn dialect(&self) -> &dyn Dialect {
         self.shared.dialect.as_ref()
+    }
+
+    pub(crate) fn protects_other_rows(&self) -> bool {
+        self.shared.protects_other_rows
     }
 
     /// Marks the connection as one of a writer, and gives its number.

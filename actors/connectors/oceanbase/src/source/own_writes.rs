@@ -23,6 +23,8 @@ pub(super) struct Echoes {
     /// By table and key.
     keys: HashMap<TableName, HashMap<Vec<u8>, LastWrite>>,
     columns: HashMap<TableName, Vec<String>>,
+    /// A reverse project may read in lower case what its forward project wrote under the source's spelling.
+    folds_names: bool,
 }
 
 /// The last of its writes to one row.
@@ -72,7 +74,10 @@ impl Echoes {
             Err(mysql_async::Error::Server(e)) if [1146, 1049].contains(&e.code) => Vec::new(),
             Err(e) => return Err(failure(e, Side::Source).context("the journal of the other direction")),
         };
-        let mut echoes = Self::default();
+        let mut echoes = Self {
+            folds_names: project.as_str() != family,
+            ..Self::default()
+        };
         let mut last = None;
         for (scn, written) in rows {
             if last.replace(scn) != Some(scn) {
@@ -82,7 +87,8 @@ impl Echoes {
             }
             for written in journal::written_keys(Bytes::from(written))? {
                 let key = canonical(written.key.iter());
-                let keys = echoes.keys.entry(written.table.clone()).or_default();
+                let table = echoes.lookup_name(written.table);
+                let keys = echoes.keys.entry(table.clone()).or_default();
                 let came_before = keys.get(&key).is_some_and(|last| last.came);
                 let last = LastWrite {
                     there: written.fate != Fate::Went,
@@ -91,10 +97,17 @@ impl Echoes {
                     key: written.key,
                 };
                 keys.insert(key, last);
-                echoes.columns.insert(written.table, written.columns);
+                echoes.columns.insert(table, written.columns);
             }
         }
         Ok(echoes)
+    }
+
+    fn lookup_name(&self, table: TableName) -> TableName {
+        match self.folds_names {
+            true => TableName::new(table.database.to_lowercase(), table.table.to_lowercase()),
+            false => table,
+        }
     }
 
     /// Numbers of commits, as a list of SQL; empty: none.
@@ -104,6 +117,7 @@ impl Echoes {
 
     /// Of one table; `None`: nothing is listed.
     pub(super) fn of(&self, table: &TableName) -> Option<TableEchoes<'_>> {
+        let table = &self.lookup_name(table.clone());
         Some(TableEchoes {
             keys: self.keys.get(table)?,
             columns: self.columns.get(table)?,

@@ -353,3 +353,48 @@ async fn brokers_die_and_rights_change() {
     project.wait_caught_up(&bed.node).await.unwrap();
     assert_eq!(updates(&bed.bootstrap(), TOPIC), bed.counted("counters").await);
 }
+
+/// Two readers of one log leave it after the source's log was reset: one without a copy, one with all rows.
+#[tokio::test(flavor = "multi_thread")]
+async fn capture_is_restarted_after_the_source_went_back() {
+    let setup = [
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.t (id INT PRIMARY KEY)",
+        "INSERT INTO shop.t VALUES (1)",
+    ];
+    let mut bed = Bed::start(1, &setup).await;
+    let mut projects = Vec::new();
+    for name in ["skips", "resends"] {
+        let mut spec = spec(name, ALL, KafkaOptions::default());
+        spec.share_log = true;
+        let project = bed.launch(spec).await;
+        bed.following(&project).await;
+        projects.push(project);
+    }
+    bed.node.kill().unwrap();
+    bed.source.restart().await.unwrap();
+    let mut client = bed.source.client().await.unwrap();
+    client
+        .run_all(&["RESET MASTER", "INSERT INTO shop.t VALUES (2)"])
+        .await
+        .unwrap();
+    bed.node.restart().await.unwrap();
+    for (project, option) in projects.iter().zip([&[][..], &["--resend"]]) {
+        crate::source_rewound::assert_diverged(project, &bed.node).await;
+        let words = [&["project", "restart-capture", &project.name, "--yes"], option].concat();
+        bed.node.client(&words).unwrap();
+        bed.following(project).await;
+    }
+    client.query_drop("INSERT INTO shop.t VALUES (3)").await.unwrap();
+    for (project, wanted) in projects.iter().zip([&[1, 3][..], &[1, 1, 2, 3]]) {
+        project.wait_caught_up(&bed.node).await.unwrap();
+        let messages = committed(&bed.bootstrap(), &format!("Topic_{}_t", project.name));
+        let mut ids: Vec<i64> = messages
+            .values()
+            .flatten()
+            .filter_map(|m| m["postStruct"]["id"].as_i64())
+            .collect();
+        ids.sort_unstable();
+        assert_eq!(ids, wanted, "{}", project.name);
+    }
+}

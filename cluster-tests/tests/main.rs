@@ -85,6 +85,7 @@ mod schema_kinds;
 mod selection;
 mod servers;
 mod source_replicas;
+mod source_rewound;
 mod source_sessions;
 mod starved;
 mod stop_advice;

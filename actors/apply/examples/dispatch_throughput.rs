@@ -13,7 +13,7 @@ use oms_apply::{
 use oms_core::{
     AppliedSet, Applier, ApplyCheckpoint, ApplyMode, BinlogPosition, ChunkReceipt, ChunkWriter, Claim,
     ClaimNumber, Column, ColumnType, Failure, GtidState, Key, KeyPart, LaneId, LaneState, LogEvent, Position,
-    Row, RowBuilder, RowChange, RowOp, TableName, TablePair, TableSchema, Value, Watermark,
+    Proof, Row, RowBuilder, RowChange, RowOp, TableName, TablePair, TableSchema, Value, Watermark,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -79,6 +79,7 @@ fn position(offset: usize) -> Position {
         file: "b.000001".into(),
         offset: offset as u64,
         gtid: GtidState::None,
+        proof: Proof::default(),
     })
 }
 

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use oms_apply::{EventFeed, EventSource, SyncConfig, SyncEnd, SyncPlan, Synchronizer};
 use oms_core::{
     AppliedSet, Applier, ApplyCheckpoint, BinlogPosition, ChunkReceipt, ChunkWriter, Claim, ClaimNumber,
-    Column, ColumnType, Failure, GtidState, Key, KeyPart, LaneId, LaneState, LogEvent, Position, Row,
+    Column, ColumnType, Failure, GtidState, Key, KeyPart, LaneId, LaneState, LogEvent, Position, Proof, Row,
     RowBuilder, RowChange, RowOp, TableName, TablePair, TableSchema, Value, Watermark,
 };
 use tokio_util::sync::CancellationToken;
@@ -65,6 +65,7 @@ fn position(offset: u64) -> Position {
         file: "b.000001".into(),
         offset,
         gtid: GtidState::None,
+        proof: Proof::default(),
     })
 }
 

@@ -140,6 +140,12 @@ pub enum ChangeLogError {
         /// The position of the last complete transaction.
         newest: Box<Position>,
     },
+    /// The position and the log are of two histories of the source.
+    #[error("the changes up to {position} are not those that the source's log has there now")]
+    PositionDiverged {
+        /// The position that was asked for.
+        position: Box<Position>,
+    },
     /// A position cannot be encoded or decoded.
     #[error("the position cannot be kept: {reason}")]
     PositionCodec {
@@ -166,6 +172,7 @@ impl ChangeLogError {
             | Self::UnknownVersion { .. } => codes::store::CORRUPT,
             Self::SeqPurged { .. } | Self::PositionPurged { .. } => codes::store::POSITION_PURGED,
             Self::SeqAhead { .. } | Self::PositionAhead { .. } => codes::store::POSITION_AHEAD,
+            Self::PositionDiverged { .. } => codes::src::LOG_DIVERGED,
             Self::PositionUnknown { .. } => codes::store::POSITION_UNKNOWN,
             Self::Closed | Self::WriteFailed { .. } | Self::Io { .. } => codes::store::IO,
             Self::InvalidRecord { .. } | Self::PositionCodec { .. } | Self::Interrupted { .. } => {

@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Waker};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use oms_core::{BinlogPosition, GtidState, Position};
+use oms_core::{BinlogPosition, GtidState, Position, Proof};
 
 use crate::{
     ChangeLog, ChangeLogError, LogReader, LogRecord, LogSeq, LogWriter, NewRecord, ReadFrom, RecordFlags,
@@ -55,6 +55,7 @@ fn at(server: &str, offset: u64) -> Position {
         file: "log.000001".to_owned(),
         offset,
         gtid: GtidState::None,
+        proof: Proof::default(),
     })
 }
 

@@ -166,6 +166,7 @@ mod tests {
             file: "b.1".into(),
             offset: applied,
             gtid: GtidState::None,
+            proof: crate::Proof::default(),
         };
         Watermark {
             applied,

@@ -36,6 +36,7 @@ mod position;
 mod precheck;
 mod pressure;
 mod progress;
+mod proof;
 mod record_flags;
 mod records;
 mod row;
@@ -81,6 +82,7 @@ pub use precheck::{
 };
 pub use pressure::{Memstore, PressureGauge, ReplicaLag};
 pub use progress::{Counters, CountersSnapshot};
+pub use proof::{BinlogProof, BinlogSample, MessageProof, Proof, ScnProof, WalProof};
 pub use record_flags::RecordFlags;
 pub use records::{Record, RecordReader, RecordWriter};
 pub use row::{Row, RowBuilder, RowError};

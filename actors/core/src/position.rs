@@ -4,7 +4,9 @@ use std::{cmp::Ordering, fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{MariaDbGtidPosition, MysqlGtidSet, PeerPosition, TsoPosition};
+use crate::{
+    BinlogProof, MariaDbGtidPosition, MysqlGtidSet, PeerPosition, Proof, ScnProof, TsoPosition, WalProof,
+};
 
 /// A coordinate in a source's log: everything before it was read, nothing after it.
 ///
@@ -92,6 +94,9 @@ pub struct LsnPosition {
     /// So many parts of the transaction whose commit record begins at `lsn` are before it, too. TRUNCATE divides a transaction.
     #[serde(default)]
     pub part: u32,
+    /// Evidence of its history.
+    #[serde(default, skip_serializing_if = "Proof::is_none")]
+    pub proof: Proof<WalProof>,
 }
 
 impl PartialOrd for LsnPosition {
@@ -123,6 +128,9 @@ pub struct ScnPosition {
     /// The last DDL statement which is before the position, of those behind `scn`. `None`: none of them is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defined: Option<ScnStatement>,
+    /// Evidence of its history.
+    #[serde(default, skip_serializing_if = "Proof::is_none")]
+    pub proof: Proof<ScnProof>,
 }
 
 /// A DDL statement, in the order in which a database that numbers its commits made them take effect.
@@ -162,6 +170,9 @@ pub struct BinlogPosition {
     pub offset: u64,
     /// The transactions up to here, where the source numbers them.
     pub gtid: GtidState,
+    /// Evidence of its history.
+    #[serde(default, skip_serializing_if = "Proof::is_none")]
+    pub proof: Proof<BinlogProof>,
 }
 
 /// The transactions before a position.
@@ -228,6 +239,7 @@ mod tests {
             file: file.into(),
             offset,
             gtid: GtidState::None,
+            proof: Proof::default(),
         })
     }
 
@@ -253,6 +265,7 @@ mod tests {
                 scn,
                 shape,
                 defined,
+                proof: Proof::default(),
             })
         };
         assert!(at("s", 1, "b") < at("s", 2, "a"));

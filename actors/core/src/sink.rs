@@ -235,6 +235,11 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
         ))
     }
 
+    /// Forgets the number of the last announcement, so that numbers may start again. Idempotent.
+    async fn forget_announcements(&self) -> Result<(), Failure> {
+        Ok(())
+    }
+
     /// Tells of a DDL statement, where [`Sink::announces`]. In order behind everything that was committed before.
     /// Idempotent: one that was told under this or an earlier claim is not told again. No lane may have a transaction
     /// under way.

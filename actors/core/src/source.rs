@@ -86,6 +86,17 @@ pub trait Source: Send + Sync + std::fmt::Debug {
     /// `OMS-SRC-0008` names the missing range, `OMS-SRC-0014` when another server answers.
     async fn check_position(&self, position: &Position) -> Result<(), Failure>;
 
+    /// Checks that the source's history is still the one that the position was taken from, by its [`Proof`](crate::Proof) where it
+    /// has one. Passes where the evidence is gone or another server answers: [`Source::check_position`] judges these cases.
+    /// Changes nothing, and needs no [`Source::prepare`].
+    ///
+    /// # Errors
+    /// `OMS-SRC-0035` when the source went back in time; those of asking it.
+    async fn check_continuity(&self, position: &Position) -> Result<(), Failure> {
+        let _ = position;
+        Ok(())
+    }
+
     /// For how long from now on the source keeps what follows a position, at least: so long may it go unread. `None`: it does not
     /// tell.
     async fn kept_for(&self, position: &Position) -> Result<Option<Duration>, Failure> {

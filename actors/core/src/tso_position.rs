@@ -8,7 +8,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::Position;
+use crate::{MessageProof, Position, Proof};
 
 /// A moment of a TiDB cluster: what is committed at or before `tso` is before it.
 ///
@@ -27,6 +27,9 @@ pub struct TsoPosition {
     /// For each partition of the topic an offset before which lies no change that is behind the position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub offsets: Vec<i64>,
+    /// Evidence of its history.
+    #[serde(default, skip_serializing_if = "Proof::is_none")]
+    pub proof: Proof<MessageProof>,
 }
 
 impl TsoPosition {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use oms_codec::Encoding;
 use oms_core::{
     ApplyMode, BinlogPosition, CivilDate, CivilDateTime, Column, ColumnType, Duration, Failure, Gtid,
-    GtidState, Message, Origin, Position, Row, RowBuilder, RowOp, TablePair, TableSchema, Value, codes,
+    GtidState, Message, Origin, Position, Proof, Row, RowBuilder, RowOp, TablePair, TableSchema, Value,
+    codes,
 };
 
 use crate::{
@@ -71,6 +72,7 @@ fn insert(table: &TableSchema, sequence: u64) -> Result<RowOp, Failure> {
             file: "binlog.000001".to_owned(),
             offset: 4,
             gtid: GtidState::None,
+            proof: Proof::default(),
         }),
     };
     Ok(RowOp {

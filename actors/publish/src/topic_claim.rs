@@ -277,6 +277,13 @@ impl Claim for TopicClaim {
         Ok(Arc::new(NoteRecordWriter(self.state_store()?.clone())))
     }
 
+    async fn forget_announcements(&self) -> Result<(), Failure> {
+        match &self.state_store {
+            Some(state_store) => state_store.write(Vec::new(), vec![(TOLD.to_owned(), None)]).await,
+            None => Ok(()),
+        }
+    }
+
     /// To each topic of the tables once, naming the first of them there.
     async fn announce(&self, announcement: &Announcement) -> Result<(), Failure> {
         let state_store = self.state_store()?;

@@ -1,5 +1,6 @@
 //! The components of a migration project.
 
+mod continuity;
 mod definitions;
 mod failed_change;
 mod followed_log;

@@ -65,6 +65,37 @@ fn lane_state(applied: u64, position: Position) -> LaneState {
     }
 }
 
+impl StoppedSync {
+    /// Fences its owners, and moves its checkpoint to where capture has begun again.
+    pub(super) async fn stop(&self, context: &Context, sink: &dyn Sink) -> Result<(), Failure> {
+        let Some(epoch) = self.epoch else { return Ok(()) };
+        let component = ComponentId::new(context.id.project().clone(), ComponentKind::IncrSync);
+        let keeps_records = sink.records(&component).is_some();
+        let claim = claim(sink, ClaimToken { component, epoch }, Arc::default()).await?;
+        let Some(start) = &self.restart else {
+            return Ok(());
+        };
+        if keeps_records {
+            forget_definitions(&*claim.record_writer()?).await?;
+        }
+        claim.forget_announcements().await?;
+        let Some(checkpoint) = claim.checkpoint().await? else {
+            return Ok(());
+        };
+        // The highest number of all lanes decides.
+        let last = checkpoint
+            .above
+            .ranges()
+            .last()
+            .map_or(checkpoint.watermark.applied, |range| range.1);
+        let mut applier = claim.applier(LaneId(0)).await?;
+        applier.begin().await?;
+        applier
+            .commit(&lane_state(last.saturating_add(1), start.clone()))
+            .await
+    }
+}
+
 impl Recopy {
     async fn claim(&self, context: &Context, tables: Arc<Vec<TablePair>>) -> Result<Arc<dyn Claim>, Failure> {
         let token = ClaimToken {
@@ -81,7 +112,7 @@ impl Recopy {
         let mut position = String::new();
         if let Some(sync) = &self.sync {
             // Only a former owner of this component can be in the way: that fences nobody for good.
-            self.stop_sync(context, sync)
+            sync.stop(context, &*self.sink)
                 .await
                 .map_err(|failure| match failure.is_fenced() {
                     true => Failure::new(codes::dst::TRANSIENT, failure.to_string()),
@@ -114,31 +145,6 @@ impl Recopy {
         let claim = self.claim(context, Arc::default()).await?;
         self.guard.mark(context, &*claim, None).await?;
         Ok(position)
-    }
-
-    /// Fences its owners, and moves its checkpoint to where capture has begun again.
-    async fn stop_sync(&self, context: &Context, sync: &StoppedSync) -> Result<(), Failure> {
-        let Some(epoch) = sync.epoch else { return Ok(()) };
-        let component = ComponentId::new(context.id.project().clone(), ComponentKind::IncrSync);
-        let keeps_records = self.sink.records(&component).is_some();
-        let claim = claim(&*self.sink, ClaimToken { component, epoch }, Arc::default()).await?;
-        let (Some(start), Some(checkpoint)) = (&sync.restart, claim.checkpoint().await?) else {
-            return Ok(());
-        };
-        if keeps_records {
-            forget_definitions(&*claim.record_writer()?).await?;
-        }
-        // The highest number of all lanes decides.
-        let last = checkpoint
-            .above
-            .ranges()
-            .last()
-            .map_or(checkpoint.watermark.applied, |range| range.1);
-        let mut applier = claim.applier(LaneId(0)).await?;
-        applier.begin().await?;
-        applier
-            .commit(&lane_state(last.saturating_add(1), start.clone()))
-            .await
     }
 
     /// Writes the rows of a table with a key that differ, and gives the number of changes.

@@ -11,15 +11,17 @@ use std::{
 
 use async_trait::async_trait;
 use oms_changelog::{ChangeLog, ChangeLogError, NewRecord, RetentionPolicy};
-use oms_core::{Failure, Position, RecordFlags, Source, codes};
+use oms_core::{Failure, Position, RecordFlags, Sink, Source, codes};
 use tokio::{
     sync::{Semaphore, mpsc},
     time::{Instant, interval, sleep},
 };
 
 use super::{
+    continuity::AppliedCheck,
     log_registry::{LogRegistry, OpenLog},
     primary_watch::PrimaryWatch,
+    recopy::StoppedSync,
     recorder::{Captured, Recorder},
     retention, store_log,
 };
@@ -116,6 +118,8 @@ pub struct Store {
     start: OnceLock<Position>,
     recreates_log: Option<Live<bool>>,
     starts_at_present: bool,
+    moves_checkpoint: Option<(Arc<dyn Sink>, StoppedSync)>,
+    imported: Option<Live<Option<Position>>>,
     applied: Option<Live<Option<Position>>>,
     awaits_apply: bool,
     keeps_slot: Option<Live<bool>>,
@@ -132,6 +136,8 @@ impl Store {
             start: OnceLock::new(),
             recreates_log: None,
             starts_at_present: false,
+            moves_checkpoint: None,
+            imported: None,
             applied: None,
             awaits_apply: false,
             keeps_slot: None,
@@ -154,6 +160,18 @@ impl Store {
             starts_at_present,
             ..self
         }
+    }
+
+    /// The same, which moves the destination's checkpoint to a new start before it reports that start.
+    pub(crate) fn moving_checkpoint(mut self, sync: Option<(Arc<dyn Sink>, StoppedSync)>) -> Self {
+        self.moves_checkpoint = sync;
+        self
+    }
+
+    /// The same, which also checks continuity up to the end of full import, whose rows may be ahead of the log.
+    pub(crate) fn after_import(mut self, end: Live<Option<Position>>) -> Self {
+        self.imported = Some(end);
+        self
     }
 
     /// The same, which tells its capture what incremental synchronization has noted as applied ([`oms_core::Capture::confirm`]).
@@ -215,6 +233,19 @@ impl Store {
         }
         writer.commit().await.map_err(failure_of)?;
         let from = log.resume_position().map_err(failure_of)?;
+        self.source.check_continuity(&from).await?;
+        if let Some(end) = self
+            .imported
+            .as_ref()
+            .and_then(Live::now)
+            .filter(|end| *end > from)
+        {
+            self.source.check_continuity(&end).await?;
+        }
+        if self.settings.start.is_some() {
+            // Not sooner: a slot that is created again in a shorter log would seem to hold all changes.
+            self.source.prepare().await?;
+        }
         self.source.check_position(&from).await?;
         context.log.info(format!("capturing from {from}"));
         let mut capture = self.source.open_capture(&from).await?;
@@ -227,6 +258,7 @@ impl Store {
         let (acknowledge, mut acknowledged) = mpsc::channel::<Position>(1);
         let budget = Arc::new(Semaphore::new(IN_FLIGHT >> 10));
         let mut confirm = interval(if self.awaits_apply { CONFIRM } else { LOOK });
+        let mut applied_check = AppliedCheck::new(from, self.settings.applied.as_ref());
         let reading = async move {
             loop {
                 tokio::select! {
@@ -245,6 +277,7 @@ impl Store {
                     _ = confirm.tick(), if self.applied.is_some() => {
                         // In this order: a state that has a position after a switchover's stop has the switchover, too.
                         if let Some(applied) = self.applied.as_ref().and_then(Live::now) && !self.keeps_slot() {
+                            applied_check.check(&applied, &*self.source, &**log).await?;
                             capture.confirm(&applied);
                         }
                     }
@@ -406,10 +439,20 @@ impl Behavior for Store {
         if begins_again {
             // A slot that is lost, or whose tables have changed, is made again.
             self.source.release().await?;
+            store_log::discard_unused(&settings.dir).await?;
         }
-        self.source.prepare().await?;
+        if settings.start.is_none() {
+            self.source.prepare().await?;
+        }
         if begins_again {
             let present = self.source.start_position().await?;
+            if let Some((sink, sync)) = &self.moves_checkpoint {
+                let sync = StoppedSync {
+                    restart: Some(present.clone()),
+                    ..*sync
+                };
+                sync.stop(context, &**sink).await?;
+            }
             self.start.get_or_init(|| present);
         }
         let start = settings.start.as_ref().or(self.start.get());
@@ -426,7 +469,11 @@ impl Behavior for Store {
         let (mut log, mut log_id) = store_log::open(settings, &needed, &*self.source, &context.log).await?;
         if self.recreates_log() {
             let resume = log.resume_position().map_err(failure_of)?;
-            match self.source.check_position(&resume).await {
+            let checked = async {
+                self.source.check_continuity(&resume).await?;
+                self.source.check_position(&resume).await
+            };
+            match checked.await {
                 Ok(()) => {}
                 Err(failure) if store_log::is_lost(&failure) => {
                     context
@@ -447,6 +494,7 @@ impl Behavior for Store {
                 self.start.get_or_init(|| resume).clone()
             }
         };
+        store_log::note_start(settings, &start).await;
         context.reporter.facts(Facts::StoreStart(start)).await?;
         let guard = self
             .log_registry

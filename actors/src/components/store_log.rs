@@ -13,6 +13,8 @@ use oms_core::{Failure, Position, Source, codes};
 use super::store::{CONSUMER, StoreSettings, failure_of};
 use crate::ComponentLog;
 
+const START_FILE: &str = "start.json";
+
 /// Opens the log in the Store's directory if it holds what is needed, otherwise begins one there.
 ///
 /// Needed is every transaction behind each of the positions, the least of which comes first; without one, as before the Store
@@ -26,6 +28,10 @@ pub(crate) async fn open(
 ) -> Result<(SegmentLog, LogId), Failure> {
     let doomed = doomed(&settings.dir);
     remove(&doomed).await?;
+    if is_of_another_start(settings).await {
+        log.warn("the change log on this node is from before capture was restarted; it is discarded");
+        discard_unused(&settings.dir).await?;
+    }
     let found = SegmentLog::identity(&settings.dir).await.map_err(failure_of)?;
     let mut needed = needed.to_vec();
     // A log that is not this project's is refused when it is opened.
@@ -66,6 +72,25 @@ pub(crate) async fn open(
     begin(settings, start).await
 }
 
+/// Records the project's start position beside its log.
+pub(crate) async fn note_start(settings: &StoreSettings, start: &Position) {
+    // A full disk must not keep the log from its readers. Without the file a stale log stops the project.
+    if let Err(error) = tokio::fs::write(settings.dir.join(START_FILE), start.encode()).await {
+        tracing::warn!(%error, "noting the start of a change log");
+    }
+}
+
+/// Positions cannot tell this: a source that went back gives the same ones again.
+async fn is_of_another_start(settings: &StoreSettings) -> bool {
+    let noted = tokio::fs::read_to_string(settings.dir.join(START_FILE)).await;
+    let noted = noted.ok().and_then(|text| Position::decode(&text).ok());
+    let is_ours = |id: Option<LogId>| id.is_some_and(|id| id.0.starts_with(&settings.log_family));
+    noted
+        .zip(settings.start.as_ref())
+        .is_some_and(|(noted, start)| noted != *start)
+        && SegmentLog::identity(&settings.dir).await.is_ok_and(is_ours)
+}
+
 /// Begins a log where none is.
 async fn begin(settings: &StoreSettings, start: Position) -> Result<(SegmentLog, LogId), Failure> {
     let log_id = new_id(settings.log_family);
@@ -90,7 +115,7 @@ pub(crate) async fn recreate(
     segments: SegmentLog,
     source: &dyn Source,
 ) -> Result<(SegmentLog, LogId), Failure> {
-    let now = source.current_position().await?;
+    let now = source.start_position().await?;
     segments.close().await.map_err(failure_of)?;
     drop(segments);
     discard(&settings.dir, &doomed(&settings.dir)).await?;
@@ -194,7 +219,12 @@ pub(crate) fn is_gone(failure: &Failure) -> bool {
 
 /// The source says for certain that it cannot tell what changed behind a position.
 pub(crate) fn is_lost(failure: &Failure) -> bool {
-    failure.code() == codes::src::LOG_PURGED || failure.code() == codes::src::REDEFINED
+    [
+        codes::src::LOG_PURGED,
+        codes::src::REDEFINED,
+        codes::src::LOG_DIVERGED,
+    ]
+    .contains(&failure.code())
 }
 
 /// The name under which a discarded log waits for its removal.

@@ -64,12 +64,8 @@ impl Assignment<'_> {
         let Some(recopy) = &project.recopy else {
             return Ok(Arc::new(import));
         };
-        let sync = project
-            .components
-            .iter()
-            .find(|c| c.kind == ComponentKind::IncrSync.as_str());
         let sync = StoppedSync {
-            epoch: sync.map(|component| Epoch(component.epoch)),
+            epoch: sync_epoch(project),
             restart: position(Some(&store.store_start))?.filter(|_| recopy.all),
         };
         Ok(Arc::new(Recopy {
@@ -88,6 +84,15 @@ impl Assignment<'_> {
             prepared: OnceLock::new(),
         }))
     }
+}
+
+/// The epoch of the project's incremental synchronization, if it was ever assigned.
+pub(super) fn sync_epoch(project: &ProjectRecord) -> Option<Epoch> {
+    let sync = project
+        .components
+        .iter()
+        .find(|c| c.kind == ComponentKind::IncrSync.as_str());
+    sync.map(|component| Epoch(component.epoch))
 }
 
 /// The project's tables of these names at the source.

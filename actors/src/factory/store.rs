@@ -7,8 +7,10 @@ use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, Pro
 use oms_meta::reads_from_stop;
 use oms_plan::{captured_tables, facts, log_family, options::incremental, position};
 
-use super::{Assignment, reconciling, shared_log};
-use crate::{Behavior, Live, Metadata, PrimaryWatch, SharedStore, Store, StoreSettings};
+use super::{Assignment, full_import::sync_epoch, reconciling, shared_log};
+use crate::{
+    Behavior, Live, Metadata, PrimaryWatch, SharedStore, Store, StoreSettings, components::StoppedSync,
+};
 
 impl Assignment<'_> {
     pub(super) fn store(&self) -> Result<Arc<dyn Behavior>, Failure> {
@@ -65,9 +67,22 @@ impl Assignment<'_> {
             )));
         }
         let restarts = project.recopy.as_ref().is_some_and(|recopy| recopy.all);
+        // Otherwise full import moves the checkpoint.
+        let sync = match project.recopy.as_ref().is_some_and(|recopy| recopy.capture_only) {
+            true => Some((
+                self.sink(&source)?,
+                StoppedSync {
+                    epoch: sync_epoch(project),
+                    restart: None,
+                },
+            )),
+            false => None,
+        };
         let store = Store::new(source, log_registry, settings)
             .watching(primary)
             .starting_at_present(restarts)
+            .moving_checkpoint(sync)
+            .after_import(end_of_import(self.metadata(), id))
             .confirming(noted_as_applied(self.metadata(), id), capabilities.cells)
             .keeping_slot(switches_over(self.metadata(), id));
         Ok(Arc::new(match capabilities.as_of_reads {
@@ -83,6 +98,14 @@ fn noted_as_applied(metadata: Metadata, project: &ProjectId) -> Live<Option<Posi
     Live::new(move || {
         let state = metadata.state().ok()?;
         Position::decode(&facts(state.project(&project)?, ComponentKind::IncrSync)?.applied).ok()
+    })
+}
+
+fn end_of_import(metadata: Metadata, project: &ProjectId) -> Live<Option<Position>> {
+    let project = project.to_string();
+    Live::new(move || {
+        let state = metadata.state().ok()?;
+        Position::decode(&facts(state.project(&project)?, ComponentKind::FullImport)?.safe_until).ok()
     })
 }
 

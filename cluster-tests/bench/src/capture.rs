@@ -10,7 +10,7 @@ use oms_actors::{
     SystemClock,
 };
 use oms_core::{
-    BinlogPosition, ComponentId, Epoch, Failure, GtidState, MariaDbGtidPosition, Position, Source,
+    BinlogPosition, ComponentId, Epoch, Failure, GtidState, MariaDbGtidPosition, Position, Proof, Source,
 };
 use oms_mysql::{MysqlSource, binlog::CaptureOptions};
 use tokio::time::{sleep, timeout};
@@ -102,6 +102,7 @@ async fn ends(source: &MysqlSource, log: &LoggedFile) -> anyhow::Result<(Positio
             file: log.name.clone(),
             offset,
             gtid: GtidState::MariaDb(MariaDbGtidPosition::default()),
+            proof: Proof::default(),
         })
     };
     Ok((at(4), at(log.end)))

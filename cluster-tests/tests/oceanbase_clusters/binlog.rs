@@ -221,6 +221,11 @@ async fn another_log_stops_the_project_until_it_is_copied_again() {
         code == "OMS-SRC-0008" && message.contains("the Binlog Service has only"),
         "{code} {message}"
     );
+
+    // The new log comes to have the position's file.
+    log.run_all(&["FLUSH LOGS"; 8]).await.unwrap();
+    project.resume(node).await.unwrap().unwrap();
+    crate::source_rewound::assert_diverged(project, node).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,6 +6,7 @@ mod corpus;
 mod messages;
 mod prechecks;
 mod reverse;
+mod rewound;
 mod schema;
 mod slot;
 

@@ -89,6 +89,25 @@ impl Topic {
         self.producer = self.config.create().unwrap();
     }
 
+    /// Deletes it, and creates an empty one of its name.
+    pub(super) async fn recreate(self, kafka: &KafkaCluster) -> Self {
+        let Self {
+            name,
+            partitions,
+            admin,
+            producer,
+            ..
+        } = self;
+        drop(producer);
+        admin
+            .delete_topics(&[name], &AdminOptions::new())
+            .await
+            .unwrap()
+            .remove(0)
+            .unwrap();
+        Self::create(kafka, name, partitions).await
+    }
+
     /// Removes every message of a partition, as retention would.
     pub(super) async fn trim(&self, partition: i32) {
         let mut list = TopicPartitionList::new();

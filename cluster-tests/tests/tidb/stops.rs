@@ -158,7 +158,7 @@ async fn settings_and_prechecks_say_what_is_wrong() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broken_changefeed_stops_the_project_and_nothing_is_lost() {
     const FORMAT: Format = Format::OpenWithoutOldValues;
-    let bed = bed().await;
+    let mut bed = bed().await;
     let changefeed = bed.changefeed(FORMAT).await;
     // Garbage collection passes the TSO of the import.
     let safe_point = &bed.tidb.state.safe_point;
@@ -203,10 +203,28 @@ async fn a_broken_changefeed_stops_the_project_and_nothing_is_lost() {
     drop(changefeed);
 
     let timely = Topic::create(&bed.kafka, "timely", 2).await;
-    let mut changefeed = Changefeed::start(&bed.tidb, &timely, FORMAT, before_the_gap).await;
+    let changefeed = Changefeed::start(&bed.tidb, &timely, FORMAT, before_the_gap).await;
     bed.omsnode("datasource update src --changefeed-topic timely")
         .unwrap();
     bed.omsnode("project resume test").unwrap();
+    bed.assert_caught_up(&["notes"]).await;
+
+    // The topic is created again, and grows beyond the captured offsets.
+    bed.node.kill().unwrap();
+    changefeed.stop().await;
+    bed.tidb
+        .commit(&["INSERT INTO notes VALUES ('lost', 5, '')"])
+        .await;
+    let timely = timely.recreate(&bed.kafka).await;
+    let now = bed.tidb.now().await;
+    for partition in 0..2 {
+        timely.send(partition, &vec![FORMAT.mark(now); 5_000]).await;
+    }
+    let mut changefeed = Changefeed::start(&bed.tidb, &timely, FORMAT, now).await;
+    bed.node.restart().await.unwrap();
+    crate::source_rewound::assert_diverged(&bed.project, &bed.node).await;
+    bed.omsnode("project recopy test --all --until monitoring")
+        .unwrap();
     bed.assert_caught_up(&["notes"]).await;
 
     // The row of a key-only message is no longer kept; then the topic loses that message, too.

@@ -128,6 +128,7 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         {
             7
         }
+        Body::StartRecopy(c) if c.recopy.as_ref().is_some_and(|r| r.capture_only || r.resend) => 8,
         Body::StartRecopy(_) | Body::ReportRecopy(_) | Body::ReportBlocker(_) | Body::ChangeOperations(_) => {
             7
         }

@@ -1,7 +1,10 @@
 //! Tables that are copied again or repaired inside their project. The argument is in `node/docs/design/recopy.md`.
 
 use oms_proto::{
-    meta::{Desired, ProjectRecord, QualifiedName, Recopy, ReportRecopy, SnapshotPosition, StartRecopy},
+    meta::{
+        ComponentRecord, Desired, ProjectRecord, QualifiedName, Recopy, ReportRecopy, SnapshotPosition,
+        StartRecopy,
+    },
     v1::{ComponentState, InterventionKind, Project, ProjectState, Step, StepKind, StepState},
 };
 use oms_types::{ComponentKind, codes};
@@ -44,6 +47,9 @@ pub fn combined_recopy(record: &ProjectRecord, wanted: &Recopy) -> Recopy {
     if wanted.all || earlier.is_some_and(|e| e.all && !e.prepared) {
         return Recopy {
             all: true,
+            capture_only: wanted.capture_only,
+            resend: wanted.resend,
+            prepared: wanted.capture_only,
             ..Default::default()
         };
     }
@@ -64,12 +70,18 @@ pub fn combined_recopy(record: &ProjectRecord, wanted: &Recopy) -> Recopy {
 }
 
 impl MetaState {
-    /// Why no table of the project can be copied again now, with the way out.
-    pub fn recopy_obstacle(&self, record: &ProjectRecord) -> Option<String> {
+    /// Why the project cannot begin such a recopy now, with the way out. The tables of `wanted` do not matter.
+    pub fn recopy_obstacle(&self, record: &ProjectRecord, wanted: &Recopy) -> Option<String> {
         use ProjectState as S;
+        const RESTART: &str =
+            "if the source's log is lost, `omsnode project restart-capture PROJECT` goes on without a copy";
         const NEW_PROJECT: &str = "release it and create it again (`omsnode project export` prints its spec)";
         let project = record.public.as_ref()?;
         let destination = self.data_source(&record.destination_id).map(capabilities_of);
+        let is_queue = destination.is_some_and(|d| d.messages);
+        let is_done = |kind| state_of(project, kind).is_none_or(is_passed);
+        let restarts =
+            record.recopy.as_ref().is_some_and(|r| r.capture_only) && !is_done(StepKind::TransferIncrLogPull);
         Some(if !project.parent.is_empty() || record.keeps_log {
             "it works for another project".to_owned()
         } else if let Some(change) = project.changes.last().filter(|c| is_open(c)) {
@@ -83,20 +95,33 @@ impl MetaState {
                 "the project is {}; this is possible in RUNNING, SUSPEND, FAILED, FINISHED",
                 project.state().name()
             )
-        } else if destination.is_some_and(|d| d.messages) {
-            format!("messages cannot be taken back; to send all rows again, {NEW_PROJECT}")
-        } else if state_of(project, StepKind::FullTransfer).is_none() {
-            format!("the project has no full migration; to get one, {NEW_PROJECT}")
+        } else if is_queue && !wanted.capture_only && !wanted.resend {
+            "messages cannot be taken back; `omsnode project restart-capture PROJECT --resend` sends all rows again".to_owned()
+        } else if wanted.resend && !is_queue {
+            "the destination is no queue; `omsnode project recopy PROJECT --all` copies all rows".to_owned()
+        } else if restarts && !wanted.all {
+            "capture is being restarted; wait until it runs".to_owned()
+        } else if state_of(project, StepKind::FullTransfer).is_none() && !wanted.capture_only {
+            format!("the project has no full migration; to get one, {NEW_PROJECT}; {RESTART}")
         } else if !state_of(project, StepKind::TransferPrecheck).is_none_or(is_passed) {
             "the project has not passed its precheck, so it has copied nothing".to_owned()
         } else if forward_stopped(project) {
             "the project has switched over: the destination has rows that the source lacks".to_owned()
         } else if under_way(project).is_some() {
             "the project switches over; cancel that first (`omsnode project switchover cancel`)".to_owned()
+        } else if wanted.capture_only {
+            if project.state() != S::Failed || state_of(project, StepKind::IncrTransfer).is_none() {
+                "only a project with incremental synchronization that has failed may leave out changes"
+                    .to_owned()
+            } else if !is_done(StepKind::FullTransfer) {
+                "the full migration has not finished; start it again with `omsnode project recopy PROJECT --all`, or to a queue with --resend".to_owned()
+            } else {
+                return None;
+            }
         } else {
             let other = project_name(self.way_back(project)?);
             format!(
-                "project {other} replicates in the other direction, and rows that only the destination has would be lost; release it first"
+                "project {other} replicates in the other direction, and rows that only the destination has would be lost; release it first; {RESTART}"
             )
         })
     }
@@ -108,7 +133,7 @@ impl MetaState {
                 format!("project {} does not exist", c.project),
             );
         };
-        if let Some(obstacle) = self.recopy_obstacle(record) {
+        if let Some(obstacle) = self.recopy_obstacle(record, &c.recopy.clone().unwrap_or_default()) {
             return refuse(codes::api::WRONG_STATE, obstacle);
         }
         let Some(wanted) = c
@@ -129,8 +154,14 @@ impl MetaState {
         if let Some(project) = record.public.as_mut() {
             note(project, wanted, now);
         }
+        // A shared log stays in the old history for its other readers.
+        let left = (recopy.capture_only || recopy.resend).then(|| std::mem::take(&mut record.log_project));
         record.recopy = Some(recopy);
-        bump(record, now)
+        let version = bump(record, now);
+        if let Some(log) = left {
+            self.leave_log(now, &log);
+        }
+        version
     }
 
     pub(crate) fn report_recopy(&mut self, now: i64, c: &ReportRecopy) -> Outcome {
@@ -181,11 +212,25 @@ fn rewind(record: &mut ProjectRecord, recopy: &Recopy) {
     verification::reset(record);
     record.verified_tables.clear();
     stops::forget_blocker(record);
-    let creates = recopy.all || !recopy.emptied.is_empty();
+    if recopy.capture_only {
+        // Its positions are of the old log.
+        let is_import = |c: &&mut ComponentRecord| c.kind == ComponentKind::FullImport.as_str();
+        if let Some(facts) = record
+            .components
+            .iter_mut()
+            .find(is_import)
+            .and_then(|c| c.facts.as_mut())
+        {
+            facts.safe_until.clear();
+            facts.snapshots.clear();
+        }
+    }
+    let creates = recopy.all && !recopy.capture_only || !recopy.emptied.is_empty();
     let repeated = |kind: StepKind| match kind {
         StepKind::StructTransfer | StepKind::IndexTransfer => creates,
         StepKind::TransferIncrLogPull => recopy.all,
-        StepKind::FullTransfer | StepKind::IncrTransfer => true,
+        StepKind::FullTransfer => !recopy.capture_only,
+        StepKind::IncrTransfer => true,
         _ => false,
     };
     let steps = record.public.iter_mut().flat_map(|project| &mut project.steps);
@@ -225,7 +270,10 @@ fn forget_log(record: &mut ProjectRecord) {
 }
 
 fn note(project: &mut Project, wanted: &Recopy, now: i64) {
-    if wanted.all {
+    if wanted.capture_only {
+        let description = "all that were not applied when capture was restarted".to_owned();
+        stops::note(project, InterventionKind::TransactionSkipped, description, now);
+    } else if wanted.all {
         stops::note(project, InterventionKind::Recopy, "all tables".to_owned(), now);
     }
     for (kind, tables) in [

@@ -717,6 +717,7 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                     repaired: vec![name("c", "d")],
                     partial: true,
                     prepared: true,
+                    ..Default::default()
                 }),
             }),
         ),

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{
     BinlogPosition, Capture, CapturedRecord, Failure, GtidState, LogDecoder, LogEvent, LoggedDdl, Position,
-    RecordFlags, RowChange, SnapshotReader, Source, TableMap, TableName, TableSchema, codes,
+    Proof, RecordFlags, RowChange, SnapshotReader, Source, TableMap, TableName, TableSchema, codes,
 };
 use tokio::sync::Notify;
 
@@ -59,6 +59,7 @@ fn position(entries: usize) -> Position {
         file: "log.000001".into(),
         offset: entries as u64,
         gtid: GtidState::None,
+        proof: Proof::default(),
     })
 }
 

@@ -19,6 +19,19 @@ pub(crate) enum Match {
 
 /// Finds the record to read after a position. Blocking; the caller holds a pin on the log's start.
 pub(crate) fn find(engine: &Engine, wanted: &Position, matching: Match) -> Result<LogSeq> {
+    let (seq, border) = find_border(engine, wanted, matching)?;
+    if wanted.contradicts(&border) {
+        return Err(ChangeLogError::PositionDiverged {
+            position: Box::new(wanted.clone()),
+        });
+    }
+    Ok(seq)
+}
+
+/// The number of the record after a transaction border, and the border's position.
+type Border = (LogSeq, Position);
+
+fn find_border(engine: &Engine, wanted: &Position, matching: Match) -> Result<Border> {
     let (segments, newest, newest_seq) = {
         let state = engine.state();
         let segments: Vec<_> = state
@@ -37,7 +50,7 @@ pub(crate) fn find(engine: &Engine, wanted: &Position, matching: Match) -> Resul
     let (first, oldest, newest) = (first.first, oldest.decode()?, newest.decode()?);
     // The log begins at a transaction border: what follows its start position is its first record.
     match wanted.partial_cmp(&oldest) {
-        Some(Ordering::Equal) => return Ok(first),
+        Some(Ordering::Equal) => return Ok((first, oldest)),
         Some(Ordering::Less) => {
             return Err(ChangeLogError::PositionPurged {
                 oldest: Box::new(oldest),
@@ -46,7 +59,7 @@ pub(crate) fn find(engine: &Engine, wanted: &Position, matching: Match) -> Resul
         _ => {}
     }
     match wanted.partial_cmp(&newest) {
-        Some(Ordering::Equal) => return Ok(newest_seq.next()),
+        Some(Ordering::Equal) => return Ok((newest_seq.next(), newest)),
         Some(Ordering::Greater) => {
             return Err(ChangeLogError::PositionAhead {
                 newest: Box::new(newest),
@@ -55,25 +68,27 @@ pub(crate) fn find(engine: &Engine, wanted: &Position, matching: Match) -> Resul
         _ => {}
     }
     for (index, (segment, start, start_seq)) in segments.iter().enumerate() {
-        let at_start = wanted.partial_cmp(&start.decode()?);
+        let start = start.decode()?;
+        let at_start = wanted.partial_cmp(&start);
         match at_start {
-            Some(Ordering::Equal) => return Ok(start_seq.next()),
+            Some(Ordering::Equal) => return Ok((start_seq.next(), start)),
             // A position before this segment's start is not in it. Where positions do not compare, only
             // looking tells.
             Some(Ordering::Less) => continue,
             _ => {}
         }
         if let Some((_, end, end_seq)) = segments.get(index + 1) {
-            match wanted.partial_cmp(&end.decode()?) {
-                Some(Ordering::Equal) => return Ok(end_seq.next()),
+            let end = end.decode()?;
+            match wanted.partial_cmp(&end) {
+                Some(Ordering::Equal) => return Ok((end_seq.next(), end)),
                 Some(Ordering::Greater) => continue,
                 _ => {}
             }
         }
         // Where positions do not compare, nothing says that the border at the start lies before.
-        let behind = (at_start == Some(Ordering::Greater)).then(|| start_seq.next().max(first));
-        if let Some(seq) = find_in(engine, segment, behind, wanted, matching)? {
-            return Ok(seq);
+        let behind = (at_start == Some(Ordering::Greater)).then(|| (start_seq.next().max(first), start));
+        if let Some(border) = find_in(engine, segment, behind, wanted, matching)? {
+            return Ok(border);
         }
     }
     Err(ChangeLogError::PositionUnknown {
@@ -82,14 +97,14 @@ pub(crate) fn find(engine: &Engine, wanted: &Position, matching: Match) -> Resul
     })
 }
 
-/// `behind` is the record that follows the last border before the segment, when that lies before the position.
+/// `behind` is the last border before the segment, when that lies before the position.
 fn find_in(
     engine: &Engine,
     segment: &Readable,
-    mut behind: Option<LogSeq>,
+    mut behind: Option<Border>,
     wanted: &Position,
     matching: Match,
-) -> Result<Option<LogSeq>> {
+) -> Result<Option<Border>> {
     let io = |error| ChangeLogError::io(&segment.path, error);
     let file = File::open(&segment.path).map_err(io)?;
     let mut scanner = Scanner::new(&file, engine.seed, segment.header_len, segment.len).map_err(io)?;
@@ -116,9 +131,9 @@ fn find_in(
             continue;
         };
         match wanted.partial_cmp(&found) {
-            Some(Ordering::Equal) => return Ok(Some(expected)),
+            Some(Ordering::Equal) => return Ok(Some((expected, found))),
             Some(Ordering::Less) => return Ok(behind.filter(|_| matching == Match::Between)),
-            Some(Ordering::Greater) => behind = Some(expected),
+            Some(Ordering::Greater) => behind = Some((expected, found)),
             // The log has taken another way than the position's: a promoted replica lacks some of its transactions.
             None => behind = None,
         }

@@ -120,6 +120,13 @@ impl Source for HbaseSource {
         }
     }
 
+    async fn check_continuity(&self, position: &Position) -> Result<(), Failure> {
+        match position {
+            Position::Peer(at) if self.options.project.is_some() => self.peer()?.check_continuity(at).await,
+            _ => Ok(()),
+        }
+    }
+
     async fn open_capture(&self, _: &Position) -> Result<Box<dyn Capture>, Failure> {
         // HBase goes on with what was not answered, which is all that may not be applied.
         let families = self.cluster.families(self.captured()?).await?;

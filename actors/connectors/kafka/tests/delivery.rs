@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use oms_core::{
     AppliedSet, BinlogPosition, ClaimToken, Epoch, GtidState, LaneId, LaneState, Message, MessageClaim,
-    MessageProducer, MessageSink, Position, TopicPlan, Watermark, codes,
+    MessageProducer, MessageSink, Position, Proof, TopicPlan, Watermark, codes,
 };
 use oms_kafka::{KafkaSettings, KafkaSink, Mechanism, Sasl, Tls};
 use oms_testbed::{KafkaCluster, Listener};
@@ -36,6 +36,7 @@ pub(crate) fn state(applied: u64) -> LaneState {
         file: "binlog.000001".into(),
         offset: applied,
         gtid: GtidState::None,
+        proof: Proof::default(),
     });
     LaneState {
         watermark: Watermark { applied, position },

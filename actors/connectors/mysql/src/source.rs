@@ -213,11 +213,15 @@ impl Source for MysqlSource {
         let (mut conn, info) = self.open().await?;
         let position = self.asked(binlog::start_position(&mut conn, &info)).await?;
         close(conn).await;
-        Ok(position)
+        self.asked(binlog::with_proof(self.endpoint(), info.flavor, position))
+            .await
     }
 
     async fn position_at(&self, time_us: i64) -> Result<Position, Failure> {
-        binlog::position_at(&self.inner.endpoint, &self.for_capture(), time_us).await
+        let position = binlog::position_at(&self.inner.endpoint, &self.for_capture(), time_us).await?;
+        let flavor = self.info().await?.flavor;
+        self.asked(binlog::with_proof(self.endpoint(), flavor, position))
+            .await
     }
 
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
@@ -228,6 +232,22 @@ impl Source for MysqlSource {
             let databases: Vec<&str> = self.databases.iter().map(String::as_str).collect();
             self.asked(check_filters(&mut conn, &info, &databases)).await?;
         }
+        close(conn).await;
+        Ok(())
+    }
+
+    async fn check_continuity(&self, position: &Position) -> Result<(), Failure> {
+        let Position::Binlog(at) = position else {
+            return Ok(());
+        };
+        let (mut conn, info) = self.open().await?;
+        self.asked(Box::pin(binlog::check_continuity(
+            self.endpoint(),
+            &mut conn,
+            &info,
+            at,
+        )))
+        .await?;
         close(conn).await;
         Ok(())
     }

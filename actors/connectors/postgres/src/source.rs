@@ -123,6 +123,16 @@ impl Source for PostgresSource {
         self.slot()?
             .check(&self.session().await?, wal::lsn_position(position)?)
             .await
+            .map(drop)
+    }
+
+    /// Only a capture can compare the proof, since that takes the slot.
+    async fn check_continuity(&self, position: &Position) -> Result<(), Failure> {
+        let end = wal::inserted(&self.session().await?).await?.position;
+        match position {
+            Position::Lsn(at) if **at > end => Err(wal::diverged(**at, &format!("it now ends at {end}"))),
+            _ => Ok(()),
+        }
     }
 
     async fn retained_bytes(&self) -> Result<Option<u64>, Failure> {

@@ -1,6 +1,6 @@
 //! Where the write-ahead log stands.
 
-use oms_core::{Failure, LsnPosition, Position, codes};
+use oms_core::{Failure, LsnPosition, Position, Proof, codes};
 
 use crate::{connection::Session, sql::parse_lsn};
 
@@ -22,6 +22,13 @@ pub(crate) fn lsn_position(position: &Position) -> Result<LsnPosition, Failure> 
     }
 }
 
+pub(crate) fn diverged(at: LsnPosition, why: &str) -> Failure {
+    Failure::new(
+        codes::src::LOG_DIVERGED,
+        format!("the WAL was read up to {at}, but {why}"),
+    )
+}
+
 /// The end of the log, and the server's time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WalEnd {
@@ -40,6 +47,7 @@ pub(crate) async fn inserted(session: &Session) -> Result<WalEnd, Failure> {
                 system: 0,
                 lsn: 0,
                 part: 0,
+                proof: Proof::default(),
             },
             time_us: 0,
             is_flushed: true,
@@ -59,6 +67,7 @@ pub(crate) async fn inserted(session: &Session) -> Result<WalEnd, Failure> {
             system: number(&system)?.cast_unsigned(),
             lsn: end,
             part: 0,
+            proof: Proof::default(),
         },
         time_us: number(&time)?,
         is_flushed: parse_lsn(&flushed).is_none_or(|flushed| flushed >= end),

@@ -10,7 +10,8 @@ use std::{
 use bytes::Bytes;
 use oms_core::{
     AppliedSet, BinlogPosition, ClaimToken, Epoch, Failure, GtidState, LaneId, LaneState, Message,
-    MessageClaim, MessageProducer, MessageSink, PARTITION_NOTES, Position, TopicPlan, Watermark, codes,
+    MessageClaim, MessageProducer, MessageSink, PARTITION_NOTES, Position, Proof, TopicPlan, Watermark,
+    codes,
 };
 use oms_rocketmq::{Account, RocketmqSettings, RocketmqSink};
 use oms_testbed::{RocketmqCluster, RocketmqRelease};
@@ -32,6 +33,7 @@ fn state(applied: u64) -> LaneState {
         file: "binlog.000001".into(),
         offset: applied,
         gtid: GtidState::None,
+        proof: Proof::default(),
     });
     LaneState {
         watermark: Watermark { applied, position },

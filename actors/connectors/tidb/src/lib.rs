@@ -4,6 +4,7 @@
 mod capture;
 mod changefeed;
 mod connector;
+mod continuity;
 mod database;
 mod decoder;
 mod dialect;

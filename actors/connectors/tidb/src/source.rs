@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use mysql_async::Conn;
 use oms_connector::SourceOptions;
 use oms_core::{
-    Capture, CapturedTables, Failure, LogDecoder, LogRetention, Position, SnapshotReader, Source, TableMap,
-    TableName, TableSchema, TsoPosition, codes,
+    Capture, CapturedTables, Failure, LogDecoder, LogRetention, Position, Proof, SnapshotReader, Source,
+    TableMap, TableName, TableSchema, TsoPosition, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -19,6 +19,7 @@ use tokio::sync::OnceCell;
 use crate::{
     capture::TopicCapture,
     changefeed::{self, Changefeed},
+    continuity,
     decoder::EntryDecoder,
     reader::{Pinned, TidbReader},
     tso,
@@ -106,8 +107,9 @@ impl Source for TidbSource {
     }
 
     async fn start_position(&self) -> Result<Position, Failure> {
-        self.changefeed()?;
-        self.current_position().await
+        let proof = Proof(continuity::newest_message(self.changefeed()?).await?);
+        let now = tso::of(&self.current_position().await?)?.clone();
+        Ok(TsoPosition { proof, ..now }.into())
     }
 
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
@@ -115,6 +117,13 @@ impl Source for TidbSource {
             .offsets_behind(tso::of(position)?)
             .await
             .map(drop)
+    }
+
+    async fn check_continuity(&self, position: &Position) -> Result<(), Failure> {
+        match (&self.changefeed, position) {
+            (Some(changefeed), Position::Tso(at)) => continuity::check(changefeed, at).await,
+            _ => Ok(()),
+        }
     }
 
     async fn log_retention(&self) -> Result<LogRetention, Failure> {

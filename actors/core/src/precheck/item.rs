@@ -85,6 +85,30 @@ impl PrecheckItem {
         }
     }
 
+    /// The item `DB_DURABILITY`, given name, value and safe value of each setting by which a crash loses commits.
+    pub fn durability(side: PrecheckSide, settings: &[(&str, &str, &str)]) -> Self {
+        let passed = Self::passed("DB_DURABILITY", side, "each commit is synced to disk");
+        if settings.is_empty() {
+            return passed;
+        }
+        let (found, safe): (Vec<String>, Vec<String>) = settings
+            .iter()
+            .map(|(name, value, safe)| (format!("{name}={value}"), format!("{name}={safe}")))
+            .unzip();
+        Self {
+            status: PrecheckStatus::Warning,
+            message: format!(
+                "with {}, a crash can lose commits that the other end keeps",
+                found.join(" and ")
+            ),
+            action: format!(
+                "Set {}, or run `omsnode project verify` after each crash of this server.",
+                safe.join(" and ")
+            ),
+            ..passed
+        }
+    }
+
     /// The same, but the user may skip it.
     #[must_use]
     pub fn skippable(self) -> Self {

@@ -1,7 +1,7 @@
 //! The items that there are.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 57] = [
+pub const PRECHECK_KEYS: [&str; 58] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
@@ -14,6 +14,7 @@ pub const PRECHECK_KEYS: [&str; 57] = [
     "DB_COLUMN_COUNT",
     "DB_DATA_TYPE",
     "DB_DATA_TYPE_INDEX",
+    "DB_DURABILITY",
     "DB_ENGINE",
     "DB_FOREIGN_REFERENCE",
     "DB_FUNCTION_BASED",

@@ -63,6 +63,7 @@ fn at() -> ReverseStart {
         scn: 7,
         shape: "0f".into(),
         defined: None,
+        proof: oms_core::Proof::default(),
     }))
 }
 

@@ -12,7 +12,7 @@ use oms_connector::{DdlPorts, SourceDefinitions, SourceFacts, ZoneFacts};
 use oms_core::{
     Applier, ApplyCheckpoint, BinlogPosition, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken,
     ComponentId, DdlContext, Definer, Failure, GtidState, LaneId, LaneState, LogEvent, LoggedDdl, Position,
-    Record, RecordWriter, Sink, SinkOptions, SnapshotReader, TableName, TableSchema, Watermark, codes,
+    Proof, Record, RecordWriter, Sink, SinkOptions, SnapshotReader, TableName, TableSchema, Watermark, codes,
     testing::MemoryRecords,
 };
 use oms_schema::{
@@ -33,6 +33,7 @@ fn at(offset: u64) -> Position {
         file: "b.000001".into(),
         offset,
         gtid: GtidState::None,
+        proof: Proof::default(),
     })
 }
 

@@ -90,6 +90,7 @@ mod tests {
             file: "b.000001".into(),
             offset: 4,
             gtid,
+            proof: oms_core::Proof::default(),
         }
     }
 

@@ -198,6 +198,10 @@ impl Source for MergedSource {
         self.inner.check_position(position).await
     }
 
+    async fn check_continuity(&self, position: &Position) -> Result<(), Failure> {
+        self.inner.check_continuity(position).await
+    }
+
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
         self.inner.open_capture(from).await
     }

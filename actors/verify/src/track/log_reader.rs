@@ -102,6 +102,7 @@ impl LogReader {
     /// Connects, where that does not read anything yet.
     pub(super) async fn connect(&mut self) -> Result<(), Failure> {
         if self.open.is_none() && !self.polled {
+            self.log.check_continuity(&self.position).await?;
             self.open = Some(self.opened().await?);
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! `omsnode project recopy`, `repair` and `failed-change`: ways out of wrong rows.
+//! `omsnode project recopy`, `repair`, `restart-capture` and `failed-change`: ways out of wrong rows.
 
 use clap::Args;
 use oms_proto::v1::{ObjectName, ProjectRequest, RecopyMode, RecopyTablesRequest, RecopyTablesResponse};
@@ -39,6 +39,28 @@ pub(crate) struct RepairArgs {
     table: Vec<String>,
     #[command(flatten)]
     watching: Watching,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RestartCaptureArgs {
+    /// Name or id
+    name: String,
+    /// To a queue: also send all rows again
+    #[arg(long)]
+    resend: bool,
+    #[command(flatten)]
+    watching: Watching,
+}
+
+pub(super) async fn restart_capture(
+    context: &Context,
+    arguments: RestartCaptureArgs,
+) -> Result<Exit, CliError> {
+    let mode = match arguments.resend {
+        true => RecopyMode::Resend,
+        false => RecopyMode::RestartCapture,
+    };
+    run(context, arguments.name, mode, &[], &arguments.watching).await
 }
 
 pub(super) async fn recopy(context: &Context, arguments: RecopyArgs) -> Result<Exit, CliError> {
@@ -86,7 +108,12 @@ async fn run(
         .recopy_tables(request.clone())
         .await
         .map_err(context.failed())?;
-    confirm(context, &consequences(plan.get_ref()), &name).await?;
+    let question = match mode {
+        RecopyMode::RestartCapture => "Changes up to now that were not applied will never arrive, and the destination keeps the rows that the source lost".to_owned(),
+        RecopyMode::Resend => "All rows will be sent again. No message deletes a row that the source no longer has, so consumers must rebuild their state from the new messages".to_owned(),
+        _ => consequences(plan.get_ref()),
+    };
+    confirm(context, &question, &name).await?;
     request.dry_run = false;
     let begun = client.recopy_tables(request).await.map_err(context.failed())?;
     show_or_follow(context, &begun.into_inner().project.unwrap_or_default(), watching).await

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use oms_codec::{DbType, Format, PartitionRule, Settings};
 use oms_core::{
     ApplyMode, BinlogPosition, ClaimToken, Epoch, GtidState, LaneId, LaneState, LogEvent, Message,
-    MessageSink as _, Origin, Position, RowOp, Sink as _, SinkOptions, Source, TableMap, TableName,
+    MessageSink as _, Origin, Position, Proof, RowOp, Sink as _, SinkOptions, Source, TableMap, TableName,
     TablePair, TableSchema, Watermark,
 };
 use oms_kafka::{BareSink, KafkaSettings};
@@ -178,6 +178,7 @@ fn start() -> Position {
         file: "binlog.000001".to_owned(),
         offset: 4,
         gtid: GtidState::None,
+        proof: Proof::default(),
     })
 }
 

@@ -18,7 +18,15 @@ impl Projects {
     pub(super) async fn recopy(&self, request: RecopyTablesRequest) -> Result<RecopyTablesResponse, Failure> {
         let state = self.0.visible().await?;
         let record = find(&state, &request.project)?;
-        if let Some(obstacle) = state.recopy_obstacle(record) {
+        let mode = request.mode();
+        let (capture_only, resend) = (mode == RecopyMode::RestartCapture, mode == RecopyMode::Resend);
+        let kind = Recopy {
+            all: mode == RecopyMode::All || capture_only || resend,
+            capture_only,
+            resend,
+            ..Default::default()
+        };
+        if let Some(obstacle) = state.recopy_obstacle(record, &kind) {
             return Err(Failure::new(codes::api::WRONG_STATE, obstacle));
         }
         let invalid = |words: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
@@ -27,14 +35,13 @@ impl Projects {
             .iter()
             .map(|t| TableName::new(&t.database, &t.table))
             .collect();
-        let wanted = match (request.mode(), named.is_empty()) {
-            (RecopyMode::Unspecified, _) => return invalid("mode: tables, all or repair"),
-            (RecopyMode::All, false) => return invalid("tables: none are named when all are copied"),
+        let wanted = match (mode, named.is_empty()) {
+            (RecopyMode::Unspecified, _) => {
+                return invalid("mode: tables, all, repair, restart capture or resend");
+            }
+            (_, false) if kind.all => return invalid("tables: none are named when all are copied"),
             (RecopyMode::Tables, true) => return invalid("tables: name at least one"),
-            (RecopyMode::All, true) => Recopy {
-                all: true,
-                ..Default::default()
-            },
+            (RecopyMode::All | RecopyMode::RestartCapture | RecopyMode::Resend, true) => kind,
             (RecopyMode::Repair, true) => {
                 self.plan_recopy(&state, record, &differing(record)?, true)
                     .await?
@@ -45,7 +52,7 @@ impl Projects {
             }
         };
         let all = combined_recopy(record, &wanted);
-        let emptied: Tables = match all.all {
+        let emptied: Tables = match all.all && !capture_only && !resend {
             true => all_mappings(record).into_iter().map(|m| m.source).collect(),
             false => all.emptied.iter().map(table_name).collect(),
         };
@@ -82,6 +89,7 @@ impl Projects {
         let lost = [
             codes::src::LOG_PURGED,
             codes::src::SERVER_CHANGED,
+            codes::src::LOG_DIVERGED,
             codes::apply::POSITION_BEHIND_STORE,
             codes::hbase::PEER_LOST,
             codes::hbase::BULK_LOAD,

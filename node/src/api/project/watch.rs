@@ -141,8 +141,9 @@ impl Projects {
         let source = self.0.data_source(&state, &record.source_id)?.reader()?;
         let target = source.current_position().await?;
         let projects = self.clone();
-        let stream = stream::unfold(Some((projects, project.id, target, true)), |seat| async move {
-            let (projects, id, target, first) = seat?;
+        let state = (projects, project.id, source, target, true);
+        let stream = stream::unfold(Some(state), |seat| async move {
+            let (projects, id, source, target, first) = seat?;
             if !first {
                 tokio::time::sleep(CHECK).await;
             }
@@ -156,7 +157,14 @@ impl Projects {
                 Ok(applied) => applied,
                 Err(failure) => return Some((Err(status(failure)), None)),
             };
-            let done = applied.as_ref().is_some_and(|(p, _)| *p >= target);
+            let done = match applied.as_ref().filter(|(p, _)| *p >= target) {
+                // The end of a log that went back is before what is applied, too.
+                Some((position, _)) => match source.check_continuity(position).await {
+                    Err(failure) if !failure.is_transient() => return Some((Err(status(failure)), None)),
+                    checked => checked.is_ok(),
+                },
+                None => false,
+            };
             let done = done
                 && match Box::pin(projects.destination_holds(&id, &target)).await {
                     Ok(holds) => holds,
@@ -168,7 +176,7 @@ impl Projects {
                 lag_ms: applied.map(|(_, lag)| lag).unwrap_or_default(),
                 done,
             };
-            let next = (!done).then_some((projects, id, target, false));
+            let next = (!done).then_some((projects, id, source, target, false));
             Some((Ok::<_, Status>(progress), next))
         });
         Ok(Box::pin(stream) as std::pin::Pin<Box<dyn Stream<Item = _> + Send>>)

@@ -71,6 +71,22 @@ impl Peer {
         }
     }
 
+    /// Refuses a ZooKeeper that went back to before a receiver gave the position: its queues are of that time, too.
+    pub(crate) async fn check_continuity(&self, position: &PeerPosition) -> Result<(), Failure> {
+        if position.generation == 0 || self.cluster.id().await? != position.cluster {
+            return Ok(());
+        }
+        let (barrier, stat) = self.state().await?;
+        if barrier >= position.barrier && stat.mzxid.unsigned_abs() >= position.generation {
+            return Ok(());
+        }
+        let words = format!(
+            "the state of the peer {} in ZooKeeper is older than {position}",
+            self.id
+        );
+        Err(Failure::new(codes::src::LOG_DIVERGED, words))
+    }
+
     pub(crate) async fn is_enabled(&self) -> Result<bool, Failure> {
         let path = format!("{}/peer-state", self.entry());
         let state: Option<PeerState> = self.cluster.zookeeper().await?.message(&path).await?;

@@ -190,6 +190,16 @@ impl TopicReader {
             .map_err(|e| self.topic.failed(e))
     }
 
+    /// Begins to read one partition at an offset, and no other.
+    ///
+    /// # Errors
+    /// When the client refuses.
+    pub fn start_one(&self, partition: usize, offset: i64) -> Result<(), Failure> {
+        let list = self.list([(partition, Offset::Offset(offset))].into_iter());
+        list.and_then(|list| self.consumer.assign(&list))
+            .map_err(|e| self.topic.failed(e))
+    }
+
     /// Stops reading a partition, or goes on behind the last message that was given of it.
     ///
     /// # Errors

@@ -14,7 +14,9 @@ use super::{
     event_kind::{self, Role},
     format_description::FormatDescription,
     gtid_event::GtidEvent,
+    outcome::beginning,
     query_event::{QueryEvent, begins_with, ends_in_rollback, is_word},
+    sampler::Sampler,
 };
 
 /// Follows the events of one dump connection and turns them into records.
@@ -32,6 +34,7 @@ pub struct LogFollower {
     group: Group,
     /// What names the transaction that is read.
     named: Option<GtidEvent>,
+    sampler: Option<Sampler>,
 }
 
 /// Where the follower stands in a transaction.
@@ -55,6 +58,7 @@ impl LogFollower {
             described: false,
             group: Group::Between,
             named: None,
+            sampler: None,
         }
     }
 
@@ -215,6 +219,7 @@ impl LogFollower {
             }
             _ => {}
         }
+        self.sample(&header, flags, &event);
         let mut position = None;
         if flags.has(RecordFlags::TXN_LAST) {
             let committed_us = self.named.as_ref().and_then(|named| named.committed_us);
@@ -235,6 +240,28 @@ impl LogFollower {
             payload: event,
         });
         Ok(())
+    }
+
+    /// Makes each transaction the proof of the positions after it.
+    fn sample(&mut self, header: &EventHeader, flags: RecordFlags, event: &[u8]) {
+        if flags.has(RecordFlags::TXN_FIRST) {
+            let file = self.place.file_number().filter(|_| header.end != 0);
+            self.sampler = file.map(|file| Sampler::new(file, beginning(header, &self.place)));
+        }
+        if let Some(sampler) = &mut self.sampler {
+            sampler.add(event);
+        }
+        if flags.has(RecordFlags::TXN_LAST) {
+            self.place.proof.0.get_or_insert_default().last =
+                self.sampler.take().map(|sampler| sampler.sample);
+        }
+    }
+
+    fn move_to(&mut self, file: String, offset: u64) {
+        if let Some(proof) = self.place.proof.0.as_mut().filter(|_| file != self.place.file) {
+            proof.created = None;
+        }
+        (self.place.file, self.place.offset) = (file, offset);
     }
 
     /// Events in the file have a checksum if the format description says so. Events made up for
@@ -316,8 +343,7 @@ impl LogFollower {
                 self.place.offset = self.place.offset.max(offset);
             }
         } else if self.group == Group::Between && offset != 0 {
-            self.place.file = file;
-            self.place.offset = offset;
+            self.move_to(file, offset);
         }
         Ok(())
     }
@@ -339,6 +365,9 @@ impl LogFollower {
                 payload: Bytes::new(),
             });
         }
+        if header.kind == event_kind::FORMAT_DESCRIPTION && header.timestamp != 0 {
+            self.place.proof.0.get_or_insert_default().created = Some(header.timestamp);
+        }
         if header.kind != event_kind::ROTATE {
             // A dump that starts within a file is sent its description: MySQL's has no end, that of OceanBase's Binlog Service
             // the one that it has in the file.
@@ -353,8 +382,7 @@ impl LogFollower {
         if offset < 4 {
             return Err(EventError::corrupt(format!("rotation to offset {offset}")));
         }
-        self.place.file = file;
-        self.place.offset = offset;
+        self.move_to(file, offset);
         Ok(())
     }
 
@@ -489,6 +517,7 @@ mod tests {
             file: "log.000001".into(),
             offset: 4,
             gtid: GtidState::None,
+            proof: oms_core::Proof::default(),
         });
         (follower.described, follower.checksums, follower.group) = (true, true, Group::Inside);
         let mut out = VecDeque::new();
@@ -513,6 +542,7 @@ mod tests {
             file: "log.000007".into(),
             offset: 1_000,
             gtid: GtidState::Mysql("6f6d736e-6f64-4500-8000-000000000001:1-5".parse().unwrap()),
+            proof: oms_core::Proof::default(),
         };
         let mut here = LogFollower::new(start.clone()).resumed();
         assert_eq!(rests(&mut here, &events), [1_000, 2_000]);

@@ -4,7 +4,8 @@ use std::{collections::VecDeque, sync::Arc};
 
 use bytes::{Buf, Bytes};
 use oms_core::{
-    BinlogPosition, Failure, GtidState, LogDecoder, LogEvent, MariaDbGtidPosition, Position, TableMap, codes,
+    BinlogPosition, Failure, GtidState, LogDecoder, LogEvent, MariaDbGtidPosition, Position, Proof, TableMap,
+    codes,
 };
 
 use super::{
@@ -57,6 +58,7 @@ pub fn decode_bytes(
         file: "file".to_owned(),
         offset: MAGIC.len() as u64,
         gtid: GtidState::MariaDb(MariaDbGtidPosition::default()),
+        proof: Proof::default(),
     };
     let mut follower = LogFollower::new(from.clone());
     let mut decoder = BinlogDecoder::new(tables.clone(), Position::from(from));

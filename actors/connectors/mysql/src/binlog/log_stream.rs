@@ -7,7 +7,7 @@ use std::{
 };
 
 use mysql_async::{Conn, ServerError, prelude::Queryable};
-use oms_core::{BinlogPosition, CapturedRecord, Failure, GtidState, Position, codes};
+use oms_core::{BinlogPosition, CapturedRecord, Failure, GtidState, Position, Proof, codes};
 
 use super::{
     dump::{CaptureOptions, Dump, DumpPacket},
@@ -95,6 +95,7 @@ impl LogStream {
             file: file.to_owned(),
             offset: u32::try_from(offset).map_or(FIRST_EVENT, u64::from),
             gtid: GtidState::None,
+            proof: Proof::default(),
         });
         // A server ends the older of two dumps with one number.
         let random = RandomState::new().hash_one(self.options.server_id) as u32;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use mysql_async::{Conn, Row, prelude::Queryable};
-use oms_core::{BinlogPosition, Failure, GtidState, MysqlGtidSet, Position, codes};
+use oms_core::{BinlogPosition, Failure, GtidState, MysqlGtidSet, Position, Proof, codes};
 
 use tokio::time::sleep;
 
@@ -42,6 +42,7 @@ pub async fn current_position(conn: &mut Conn, info: &ServerInfo) -> Result<Posi
         file,
         offset,
         gtid,
+        proof: Proof::default(),
     }))
 }
 
@@ -84,6 +85,7 @@ pub async fn start_position(conn: &mut Conn, info: &ServerInfo) -> Result<Positi
         file,
         offset,
         gtid: GtidState::Mysql(parse(&executed)?),
+        proof: Proof::default(),
     }))
 }
 
@@ -143,6 +145,9 @@ pub(crate) async fn start(
             check_files(conn, &from).await?;
         }
         _ => return Err(other_server(info, &from, "it names no transactions")),
+    }
+    if !same_server {
+        from.proof = Proof::default();
     }
     from.server.clone_from(&info.server);
     Ok(from)
@@ -233,7 +238,7 @@ async fn check_files_if_listed(conn: &mut Conn, from: &BinlogPosition) -> Result
     }
 }
 
-fn files_text(files: &[(String, u64)]) -> String {
+pub(super) fn files_text(files: &[(String, u64)]) -> String {
     match (files.first(), files.last()) {
         (Some((first, _)), Some((last, size))) => format!("the files {first} to {last}:{size}"),
         _ => "no files".to_owned(),

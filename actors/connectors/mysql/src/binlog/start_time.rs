@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use mysql_async::{Conn, Row, prelude::Queryable as _};
 use oms_core::{
-    BinlogPosition, CapturedRecord, CivilDateTime, Failure, GtidState, Position, RecordFlags, codes,
+    BinlogPosition, CapturedRecord, CivilDateTime, Failure, GtidState, Position, Proof, RecordFlags, codes,
 };
 
 use super::{
@@ -131,6 +131,7 @@ impl Search<'_> {
             file: file.to_owned(),
             offset: FIRST_EVENT,
             gtid,
+            proof: Proof::default(),
         }))
     }
 

@@ -113,6 +113,10 @@ impl Ledger {
         }
     }
 
+    pub(super) fn push(&mut self, item: PrecheckItem) {
+        self.items.push(item);
+    }
+
     pub(super) fn into_items(self) -> Vec<PrecheckItem> {
         self.items
     }

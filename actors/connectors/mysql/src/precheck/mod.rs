@@ -1,5 +1,6 @@
 //! Checks before anything is changed.
 
+mod durability;
 mod foreign_keys;
 mod grants;
 mod ledger;

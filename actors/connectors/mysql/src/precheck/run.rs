@@ -4,7 +4,7 @@ use mysql_async::Conn;
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, TableSchema};
 
 use super::{
-    foreign_keys,
+    durability, foreign_keys,
     ledger::Ledger,
     log, objects,
     pair::{self, End},
@@ -164,6 +164,9 @@ async fn check_source(
             _ => log::check(conn, info, plan, ledger).await.map_err(at)?,
         }
     }
+    durability::check(conn, info, PrecheckSide::Source, ledger)
+        .await
+        .map_err(at)?;
     privileges::source(conn, info, plan, ledger).await.map_err(at)?;
     let mut catalog = Catalog::new(conn, info.flavor, Side::Source);
     let mut found = objects::source(&mut catalog, info, plan, ledger).await?;
@@ -202,6 +205,7 @@ async fn check_destination(
         v.get(name)
             .is_some_and(|v| v.eq_ignore_ascii_case("ON") || v == "1")
     };
+    durability::check(conn, info, side, ledger).await.map_err(at)?;
     privileges::destination(conn, plan, ledger).await.map_err(at)?;
     if info.flavor == Flavor::OceanBase {
         system_views::check(conn, plan, ledger).await.map_err(at)?;

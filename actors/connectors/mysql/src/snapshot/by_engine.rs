@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use mysql_async::{Conn, Row, prelude::Queryable};
-use oms_core::{BinlogPosition, Failure, GtidState, Position};
+use oms_core::{BinlogPosition, Failure, GtidState, Position, Proof};
 
 use super::{
     consistent::{at_source, unknown},
@@ -66,6 +66,7 @@ impl LogPlace {
             file: self.file.clone(),
             offset: self.offset,
             gtid: GtidState::None,
+            proof: Proof::default(),
         })
     }
 }

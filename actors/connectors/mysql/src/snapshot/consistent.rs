@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use mysql_async::{Conn, prelude::Queryable};
 use oms_core::{
-    BinlogPosition, Engine, Failure, GtidState, MariaDbGtidPosition, Position, Source, TableMap, TableName,
-    TableSchema, codes,
+    BinlogPosition, Engine, Failure, GtidState, MariaDbGtidPosition, Position, Proof, Source, TableMap,
+    TableName, TableSchema, codes,
 };
 
 use super::{by_engine, by_gtid, gap::Gap};
@@ -103,6 +103,7 @@ async fn mariadb_position(conn: &mut Conn, server: String) -> Result<Position, F
         file,
         offset,
         gtid: GtidState::MariaDb(gtid),
+        proof: Proof::default(),
     }))
 }
 

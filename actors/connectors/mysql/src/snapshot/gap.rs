@@ -180,6 +180,7 @@ mod tests {
             file: "b.000001".into(),
             offset,
             gtid: GtidState::None,
+            proof: oms_core::Proof::default(),
         })
     }
 
@@ -266,6 +267,7 @@ mod tests {
                         .parse()
                         .unwrap(),
                 ),
+                proof: oms_core::Proof::default(),
             })
         };
         // The end of the log already counts 8 and 9, which were being committed.

@@ -14,12 +14,12 @@ use decoder::ServiceDecoder;
 pub(crate) use marker::missing_privileges;
 use oms_core::{
     Capture, Failure, LogDecoder, LoopFilter, Position, SnapshotReader, Source, TableMap, TableName,
-    TableSchema,
+    TableSchema, codes,
 };
 use oms_mysql::{
-    binlog::{BinlogDecoder, OwnWrites},
+    binlog::{BinlogDecoder, OwnWrites, check_proof},
     catalog::Catalog,
-    connection::{Endpoint, Side},
+    connection::{Endpoint, Flavor, Side},
     snapshot::MysqlSnapshotReader,
 };
 use stream::Stream;
@@ -67,6 +67,20 @@ impl Source for BinlogSource {
         service::has(&mut conn, &info, position).await?;
         close(conn).await;
         Ok(())
+    }
+
+    async fn check_continuity(&self, position: &Position) -> Result<(), Failure> {
+        let Position::Binlog(at) = position else {
+            return Ok(());
+        };
+        match self.check_position(position).await {
+            Ok(()) => check_proof(&self.endpoint, Flavor::OceanBase, at)
+                .await
+                .map_err(service::explained),
+            Err(failure) if failure.code() == codes::src::SERVER_CHANGED => Ok(()),
+            // The service's list does not tell a log that was purged from one that was created again.
+            Err(failure) => Err(failure),
+        }
     }
 
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
-use oms_core::{BinlogPosition, Failure, GtidState, Position, codes};
+use oms_core::{BinlogPosition, Failure, GtidState, Position, Proof, codes};
 use oms_mysql::connection::{ServerInfo, Side, failure};
 
 /// ODP knows of a service and cannot reach it, or the service has no log of this tenant.
@@ -58,6 +58,7 @@ pub(crate) async fn converted(conn: &mut Conn, info: &ServerInfo) -> Result<Binl
         // A new file is listed as empty.
         offset: offset.max(4),
         gtid: GtidState::None,
+        proof: Proof::default(),
     })
 }
 

@@ -135,6 +135,7 @@ mod tests {
                     scn: 5_000,
                     shape: "x".into(),
                     defined: None,
+                    proof: oms_core::Proof::default(),
                 })
             }),
             payload,

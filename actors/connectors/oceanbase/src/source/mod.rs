@@ -3,6 +3,7 @@
 mod baselines;
 mod batch;
 mod capture;
+mod continuity;
 mod decoder;
 mod definition;
 mod emitter;
@@ -23,8 +24,8 @@ use capture::RoundCapture;
 use decoder::RoundDecoder;
 use mysql_async::Conn;
 use oms_core::{
-    Capture, CapturedTables, Failure, LogDecoder, Position, ProjectId, ScnPosition, SnapshotReader, Source,
-    TableMap, TableName, TableSchema, codes,
+    Capture, CapturedTables, Failure, LogDecoder, Position, ProjectId, Proof, ScnPosition, SnapshotReader,
+    Source, TableMap, TableName, TableSchema, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -142,6 +143,7 @@ impl Snapshots for OceanBaseSource {
                     scn: 0,
                     shape: String::new(),
                     defined: None,
+                    proof: Proof::default(),
                 };
                 Ok((Position::from(before_all), None))
             }
@@ -176,11 +178,36 @@ impl Source for OceanBaseSource {
             scn,
             shape: shape.digest().to_owned(),
             defined: None,
+            proof: Proof::default(),
         }))
     }
 
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
         self.can_go_on(scn::of(position)?).await
+    }
+
+    async fn start_position(&self) -> Result<Position, Failure> {
+        let mut start = scn::of(&self.current_position().await?)?.clone();
+        let (mut conn, _) = self.open().await?;
+        let names: Vec<TableName> = shape::read(&mut conn, &self.tables)
+            .await?
+            .names()
+            .cloned()
+            .collect();
+        start.proof = Proof(Some(continuity::newest_row(&mut conn, &names, start.scn).await?));
+        close(conn).await;
+        Ok(start.into())
+    }
+
+    async fn check_continuity(&self, position: &Position) -> Result<(), Failure> {
+        let (mut conn, info) = self.open().await?;
+        if let Position::Scn(at) = position
+            && at.server == info.server
+        {
+            continuity::check(&mut conn, &self.tables, at).await?;
+        }
+        close(conn).await;
+        Ok(())
     }
 
     async fn kept_for(&self, position: &Position) -> Result<Option<Duration>, Failure> {

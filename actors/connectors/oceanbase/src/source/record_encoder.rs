@@ -24,6 +24,8 @@ pub(super) struct RecordEncoder<'s> {
     records: &'s mpsc::Sender<Result<CapturedRecord, Failure>>,
     time_us: i64,
     begun: bool,
+    /// Rows that were inserted or updated.
+    pub(super) written: u64,
     batch: Option<(Arc<TableSchema>, BatchWriter)>,
 }
 
@@ -34,6 +36,7 @@ impl<'s> RecordEncoder<'s> {
             records,
             time_us: i64::try_from(scn / 1_000).unwrap_or(i64::MAX),
             begun: false,
+            written: 0,
             batch: None,
         }
     }
@@ -41,6 +44,11 @@ impl<'s> RecordEncoder<'s> {
     /// Whether anything was given away.
     pub(super) fn has_begun(&self) -> bool {
         self.begun
+    }
+
+    /// Whether the round has no change so far.
+    pub(super) fn is_empty(&self) -> bool {
+        !self.begun && self.batch.is_none()
     }
 
     /// Adds a change. Those of a table come one after the other.
@@ -56,6 +64,7 @@ impl<'s> RecordEncoder<'s> {
             .batch
             .get_or_insert_with(|| (table.clone(), BatchWriter::new(table)));
         batch.push(change);
+        self.written += u64::from(!matches!(change, Change::Delete(_)));
         Ok(())
     }
 

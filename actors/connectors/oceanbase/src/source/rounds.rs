@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::{
-    CapturedRecord, CapturedTables, Failure, ProjectId, ScnPosition, ScnStatement, TableName, TableSchema,
-    codes,
+    CapturedRecord, CapturedTables, Failure, ProjectId, Proof, ScnPosition, ScnProof, ScnStatement,
+    TableName, TableSchema, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -15,6 +15,7 @@ use oms_mysql::{
 use tokio::sync::mpsc;
 
 use super::{
+    continuity,
     definition::Definition,
     operations::{self, Mark, Operation},
     own_writes::Echoes,
@@ -247,10 +248,40 @@ impl<'s> Rounds<'s> {
         if let Some(failure) = failed {
             return Err(failure.into());
         }
+        let rows = compared.iter().map(|(_, count)| *count).sum();
+        let proof = self.next_proof(&record_encoder, &known, to).await?;
+        self.from.proof = Proof(Some(ScnProof { rows, ..proof }));
         self.known = Some((known, compared));
         self.finish(record_encoder, to).await?;
         self.rounds += 1;
         Ok(Made::Round)
+    }
+
+    /// The proof after a round, but for its number of rows.
+    async fn next_proof(
+        &mut self,
+        changes: &RecordEncoder<'_>,
+        shape: &Shape,
+        to: u64,
+    ) -> Result<ScnProof, Failure> {
+        let since = self.from.scn;
+        Ok(match self.from.proof.0 {
+            _ if changes.written > 0 => ScnProof {
+                rows: None,
+                written: changes.written,
+                since,
+                as_of: to,
+            },
+            // Its rows are still there, unless the other direction has deleted them.
+            Some(proof) if proof.as_of == since && changes.is_empty() && self.own.is_none() => {
+                ScnProof { as_of: to, ..proof }
+            }
+            Some(proof) if to.saturating_sub(proof.as_of) < continuity::RENEWAL => proof,
+            _ => {
+                let names: Vec<TableName> = shape.names().cloned().collect();
+                continuity::newest_row(&mut self.connections.other, &names, to).await?
+            }
+        })
     }
 
     async fn compare_all(
@@ -431,6 +462,8 @@ impl<'s> Rounds<'s> {
         if let Some(failure) = failed {
             return Err(failure.into());
         }
+        // Its rows may be gone with their table.
+        self.from.proof = Proof::default();
         if schemas == tables {
             now.digest().clone_into(&mut self.from.shape);
             self.know(now, schemas)?;

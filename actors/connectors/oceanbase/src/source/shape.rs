@@ -314,6 +314,7 @@ mod tests {
                 scn: 1,
                 shape: plain.digest().to_owned(),
                 defined: None,
+                proof: oms_core::Proof::default(),
             };
             assert_eq!(other.must_be(&then).unwrap_err().code(), codes::src::REDEFINED);
             same.must_be(&then).unwrap();

@@ -11,7 +11,7 @@ use crate::slot::Redefinition;
 /// A record is ended when it has so many bytes.
 const RECORD_BYTES: usize = 256 << 10;
 /// PostgreSQL counts from 2000-01-01.
-const EPOCH_US: i64 = 946_684_800_000_000;
+pub(super) const EPOCH_US: i64 = 946_684_800_000_000;
 
 /// The table whose rows a relation holds, and the relations that may hold some now.
 pub(super) type TableOf<'t> = &'t dyn Fn(u32) -> Option<(TableName, Vec<u32>)>;
@@ -91,6 +91,11 @@ impl Assembler {
 
     pub(super) fn take(&mut self, message: &Bytes, table_of: TableOf<'_>) -> Result<(), Failure> {
         let (&tag, body) = message.split_first().unwrap_or((&0, &[]));
+        if let (frame::INSERT | frame::UPDATE | frame::DELETE | b'T', Some(transaction), Some(proof)) =
+            (tag, &self.transaction, &mut self.last.proof.0)
+        {
+            (proof.since, proof.committed_us) = (transaction.lsn, Some(transaction.time_us));
+        }
         let taken = match tag {
             b'B' => self.begin(Fields(body)),
             b'C' => self.commit(Fields(body)),

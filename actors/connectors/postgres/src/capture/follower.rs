@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, timeout},
 };
 
-use super::assembler::Assembler;
+use super::{assembler::Assembler, continuity::Overlap};
 use crate::{
     connection::{Replication, Session, WalMessage},
     slot::{Slot, Watch},
@@ -36,6 +36,8 @@ pub(super) struct Follower {
     replication: Replication,
     watch: Watch,
     assembler: Assembler,
+    /// Until continuity is proven, no record is given and the slot does not advance.
+    overlap: Option<Overlap>,
     /// The server has sent everything before it.
     received: u64,
     confirmed: Arc<AtomicU64>,
@@ -57,6 +59,7 @@ impl Follower {
         replication: Replication,
         slot: Slot,
         from: LsnPosition,
+        overlap: Option<Overlap>,
         confirmed: Arc<AtomicU64>,
     ) -> Self {
         Self {
@@ -64,6 +67,7 @@ impl Follower {
             replication,
             watch: Watch::new(slot),
             assembler: Assembler::new(from),
+            overlap,
             received: from.lsn,
             confirmed,
             reported: 0,
@@ -112,6 +116,21 @@ impl Follower {
     }
 
     async fn take(&mut self, message: WalMessage) -> Result<(), Failure> {
+        if let Some(overlap) = &mut self.overlap {
+            match &message {
+                WalMessage::Data(data) if !overlap.ends_with(data)? => {
+                    // A relation is described once. One that is no longer known stops capture only if it changes again.
+                    if data.first() == Some(&b'R') {
+                        let _ = self
+                            .assembler
+                            .take(data, &|relation| self.watch.table_of(relation, 0));
+                    }
+                    return Ok(());
+                }
+                WalMessage::Keepalive { sent, .. } if !overlap.ends_at(*sent)? => return Ok(()),
+                _ => self.overlap = None,
+            }
+        }
         match message {
             WalMessage::Data(data) => {
                 let commit = self.assembler.receiving().unwrap_or_default();
@@ -177,7 +196,7 @@ impl Follower {
 
     async fn report(&mut self, wants_reply: bool) -> Result<(), Failure> {
         let confirmed = self.confirmed.load(Ordering::Relaxed);
-        if confirmed > self.reported {
+        if confirmed > self.reported && self.overlap.is_none() {
             self.replication.report(self.received, confirmed, false).await?;
             self.reported = confirmed;
         }

@@ -1,6 +1,7 @@
 //! Follows a slot with pgoutput.
 
 mod assembler;
+mod continuity;
 mod follower;
 pub(crate) mod frame;
 
@@ -10,11 +11,11 @@ use std::sync::{
 };
 
 use async_trait::async_trait;
-use oms_core::{Capture, CapturedRecord, Failure, LsnPosition, Position, codes};
+use oms_core::{Capture, CapturedRecord, Failure, LsnPosition, Position, Proof, WalProof, codes};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use self::follower::Follower;
+use self::{continuity::Overlap, follower::Follower};
 use crate::{
     connection::{Endpoint, Replication, Session, Side},
     slot::Slot,
@@ -50,6 +51,11 @@ pub(crate) async fn open(
     let session = Session::open(endpoint, Side::Source).await?;
     slot.check(&session, from).await?;
     let mut replication = Replication::open(endpoint, session.version).await?;
+    let timeline = continuity::timeline(&mut replication, from).await?;
+    let (since, committed_us) = from
+        .proof
+        .0
+        .map_or((from.lsn, None), |proof| (proof.since, proof.committed_us));
     let name = match slot_use {
         SlotUse::Own => {
             slot.refuse_borrowed(&session).await?;
@@ -78,15 +84,23 @@ pub(crate) async fn open(
     // Version 1 sends a transaction only after its commit; the server keeps large ones on its disk until then.
     let command = format!(
         "START_REPLICATION SLOT {name} LOGICAL {} (proto_version '1', publication_names '{}')",
-        sql::lsn_text(from.lsn),
+        sql::lsn_text(since),
         slot.name()
     );
     replication.start(&command).await?;
     // The former holder may have advanced it since the first check.
-    slot.check(&session, from).await?;
+    let overlap = Overlap::new(from, slot.check(&session, from).await?);
+    let from = LsnPosition {
+        proof: Proof(Some(WalProof {
+            timeline,
+            since,
+            committed_us,
+        })),
+        ..from
+    };
     let (sender, batches) = mpsc::channel(2);
     let confirmed = Arc::new(AtomicU64::new(0));
-    let follower = Follower::new(session, replication, slot, from, confirmed.clone());
+    let follower = Follower::new(session, replication, slot, from, overlap, confirmed.clone());
     Ok(Box::new(SlotCapture {
         batches,
         batch: Vec::new().into_iter(),

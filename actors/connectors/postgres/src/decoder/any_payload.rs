@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use oms_core::{CapturedRecord, Failure, LogDecoder as _, LogEvent, LsnPosition, RecordFlags, TableName};
+use oms_core::{
+    CapturedRecord, Failure, LogDecoder as _, LogEvent, LsnPosition, Proof, RecordFlags, TableName,
+};
 
 use super::{DecodedTable, Decoder, table::DecodedColumn};
 use crate::{
@@ -69,6 +71,7 @@ pub fn decode_any(frames: &[u8]) -> Result<Vec<LogEvent>, Failure> {
                 system: 0,
                 lsn: 1,
                 part: 0,
+                proof: Proof::default(),
             }
             .into(),
         ),

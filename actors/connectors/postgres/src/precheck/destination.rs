@@ -55,6 +55,8 @@ pub(crate) async fn destination(
         is_supported(&session, plan),
         "omsnode can write to it",
     ));
+    let durability = super::durability(&session, SIDE).await;
+    items.push(durability.unwrap_or_else(|failure| item("DB_SERVICE_STATUS", SIDE, Err(failure), "")));
     let tables = tables(&session, plan).await;
     if let Ok(tables) = &tables {
         let may_write = privileges(&session, endpoint, tables).await;

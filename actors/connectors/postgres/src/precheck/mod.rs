@@ -85,12 +85,26 @@ async fn check(
             format!("texts of {encoding} are read as UTF-8"),
         ),
     });
+    checked.items.push(durability(session, SIDE).await?);
     let tables = tables::check(session, endpoint, plan, &mut checked.items).await?;
     if plan.steps.incr {
         replication::check(session, endpoint, plan, (&tables, target), &mut checked.items).await?;
     }
     checked.tables = tables.iter().map(Table::schema).collect();
     Ok(())
+}
+
+/// A session that writes to a destination has turned `synchronous_commit` on for itself.
+async fn durability(session: &Session, side: PrecheckSide) -> Result<PrecheckItem, Failure> {
+    let [fsync, commit] = session
+        .texts("SELECT current_setting('fsync'), current_setting('synchronous_commit')")
+        .await?;
+    let mut settings = vec![
+        ("fsync", fsync.as_str(), "on"),
+        ("synchronous_commit", commit.as_str(), "on"),
+    ];
+    settings.retain(|(_, value, _)| *value == "off");
+    Ok(PrecheckItem::durability(side, &settings))
 }
 
 fn failed(key: &'static str, failure: &Failure) -> PrecheckItem {

@@ -200,8 +200,8 @@ impl Slot {
         ))
     }
 
-    /// As [`oms_core::Source::check_position`]. The server itself would silently begin later.
-    pub(crate) async fn check(&self, session: &Session, position: LsnPosition) -> Result<(), Failure> {
+    /// As [`oms_core::Source::check_position`]. The server itself would silently begin later. Gives the slot's LSN.
+    pub(crate) async fn check(&self, session: &Session, position: LsnPosition) -> Result<u64, Failure> {
         let (end, name) = (wal::inserted(session).await?.position, &self.name);
         if end.system != position.system {
             let detail = format!(
@@ -233,7 +233,7 @@ impl Slot {
             Some(_) if position.lsn > end.lsn => {
                 Err(lost(format!("the WAL ends at {end}, before {position}")))
             }
-            Some(_) => Ok(()),
+            Some(confirmed) => Ok(confirmed),
         }
     }
 

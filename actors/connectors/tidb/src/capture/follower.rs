@@ -12,6 +12,7 @@ use tokio::{runtime::Handle, sync::mpsc::Sender};
 use super::{lookup::Lookup, sorter::Sorter};
 use crate::{
     changefeed::Changefeed,
+    continuity::proof_of,
     entry,
     message::{self, Body, Event},
 };
@@ -87,12 +88,14 @@ impl Follower {
     /// Whether a message came.
     fn read_one(&mut self) -> Result<bool, Failure> {
         let zone = &self.changefeed.zone;
-        let read = |m: TopicMessage<'_>| (m.partition, m.offset, message::events(m.key, m.value, zone));
-        let Some((partition, offset, events)) = self.reader.poll(POLL, read)? else {
+        let read = |m: TopicMessage<'_>| (proof_of(m), message::events(m.key, m.value, zone));
+        let Some((proof, events)) = self.reader.poll(POLL, read)? else {
             let waiting = self.partitions.iter_mut().filter(|reading| !reading.paused);
             waiting.for_each(|reading| reading.waited += POLL);
             return Ok(false);
         };
+        let (partition, offset) = (proof.partition, proof.offset);
+        self.sorter.last_message = Some(proof);
         // During a large transaction no partition gets a mark, and only some get rows.
         let all_wait = self.sorter.is_lowest(partition);
         for (number, reading) in self.partitions.iter_mut().enumerate() {

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, io};
 
 use bytes::Bytes;
-use oms_core::{CapturedRecord, Failure, RecordFlags, TsoPosition, codes};
+use oms_core::{CapturedRecord, Failure, MessageProof, Proof, RecordFlags, TsoPosition, codes};
 
 use super::spool::Spool;
 use crate::{
@@ -42,6 +42,8 @@ pub(super) struct Sorter {
     position: TsoPosition,
     /// The earliest time that was seen, as long as nothing shows that the changefeed began in time.
     unproven: Option<u64>,
+    /// The proof of the next positions.
+    pub(super) last_message: Option<MessageProof>,
 }
 
 impl Sorter {
@@ -56,6 +58,7 @@ impl Sorter {
             partitions: offsets.iter().map(partition).collect(),
             spool,
             position: from,
+            last_message: None,
             // A message before the position's offsets was written before the position, so by a changefeed that had begun.
             unproven: offsets.iter().all(|offset| *offset == 0).then_some(u64::MAX),
         }
@@ -204,6 +207,7 @@ impl Sorter {
             ddl_follows,
             topic: self.topic.clone(),
             offsets: self.partitions.iter_mut().map(offset).collect(),
+            proof: Proof(self.last_message),
         };
     }
 

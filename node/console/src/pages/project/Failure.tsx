@@ -14,7 +14,7 @@ import { Recopy } from "./Recopy";
 const ROW_REFUSED = ["OMS-APPLY-0001", "OMS-APPLY-0002"];
 const DDL_NOT_FOLLOWED = "OMS-APPLY-0003";
 const DDL_WAITS = "OMS-APPLY-0011";
-const NEEDS_NEW_COPY = ["OMS-SRC-0008", "OMS-SRC-0019", "OMS-APPLY-0006", DDL_NOT_FOLLOWED];
+const NEEDS_NEW_COPY = ["OMS-SRC-0008", "OMS-SRC-0019", "OMS-SRC-0035", "OMS-APPLY-0006", DDL_NOT_FOLLOWED];
 
 /** Where the failure of a step is dealt with. */
 const VIEWS: Partial<Record<StepKind, [string, Text]>> = {

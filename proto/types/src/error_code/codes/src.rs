@@ -103,4 +103,7 @@ area! {
     BINLOG_SERVICE_BEHIND = "OMS-SRC-0034", Retry, "the Binlog Service of OceanBase lags or is away",
         "ODP cannot reach the service, or the service has not yet converted a transaction that the tenant has committed.",
         "Nothing: the component waits. If it lasts, run SHOW BINLOG STATUS at the service.";
+    LOG_DIVERGED = "OMS-SRC-0035", StopAndAsk, "the source went back in time",
+        "The source no longer has the history that was captured: it was restored, lost commits in a crash, or its log or topic was created again. The destination may have rows that the source lost.",
+        "Save the rows that only the destination has, if you need them, then `omsnode project recopy PROJECT --all`. Where that is refused, such as for a queue: `omsnode project restart-capture PROJECT`. Resuming helps only if the original source is back.";
 }

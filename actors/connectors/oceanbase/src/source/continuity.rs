@@ -1,0 +1,106 @@
+//! Checks that a tenant's past is still the one that was polled. SCNs are times, so a restored tenant answers for the SCNs that it
+//! has lost, with older rows.
+
+use mysql_async::{Conn, prelude::Queryable as _};
+use oms_core::{CapturedTables, Failure, ScnPosition, ScnProof, TableName, codes};
+use oms_mysql::connection::{Side, failure};
+
+use super::{scn, shape};
+
+/// The age in nanoseconds at which the snapshot of a proof is replaced: far below what a tenant keeps.
+pub(super) const RENEWAL: u64 = 60_000_000_000;
+
+/// A proof by the newest row that was written up to an SCN and has not changed since. Scans the tables.
+pub(super) async fn newest_row(conn: &mut Conn, tables: &[TableName], scn: u64) -> Result<ScnProof, Failure> {
+    let mut newest = None;
+    for table in tables {
+        let query =
+            format!("SELECT /*+ FULL(n) */ MAX(n.ora_rowscn) FROM {table} n WHERE n.ora_rowscn <= {scn}");
+        match conn.query_first::<Option<u64>, _>(query).await {
+            Ok(found) => newest = newest.max(found.flatten()),
+            // The next polling cycle says what is wrong with the table; any other row serves as well.
+            Err(mysql_async::Error::Server(error)) => {
+                tracing::warn!(%table, %error, "finding the newest row")
+            }
+            Err(error) => return Err(failure(error, Side::Source).context(table)),
+        }
+    }
+    let since = newest.and_then(|scn| scn.checked_sub(1));
+    Ok(ScnProof {
+        rows: None,
+        written: since.is_some().into(),
+        since: since.unwrap_or_default(),
+        as_of: scn,
+    })
+}
+
+/// As [`oms_core::Source::check_continuity`].
+pub(super) async fn check(conn: &mut Conn, tables: &CapturedTables, at: &ScnPosition) -> Result<(), Failure> {
+    use codes::src::{LOG_PURGED, REDEFINED, TABLE_MISSING};
+    match difference(conn, tables, at).await {
+        Ok(None) => Ok(()),
+        Ok(Some(words)) => Err(Failure::new(
+            codes::src::LOG_DIVERGED,
+            format!("at {at} the captured tables had {words}"),
+        )),
+        // The past cannot be read, which polling deals with.
+        Err(failure) if [LOG_PURGED, REDEFINED, TABLE_MISSING].contains(&failure.code()) => Ok(()),
+        Err(failure) => Err(failure),
+    }
+}
+
+async fn difference(
+    conn: &mut Conn,
+    tables: &CapturedTables,
+    at: &ScnPosition,
+) -> Result<Option<String>, Failure> {
+    let Some(proof) = at.proof.0 else { return Ok(None) };
+    if matches!(tables, CapturedTables::These(names) if names.is_empty())
+        || at.scn > scn::current(conn).await?
+    {
+        return Ok(None);
+    }
+    let now = shape::read(conn, tables).await?;
+    let mut counted = now.clone();
+    if tables.has_ddl() {
+        let then = shape::storage(conn, tables, Some(at.scn)).await?;
+        counted = counted.only(|name| then.contains_key(name));
+    }
+    counted.must_be(at)?;
+    let names: Vec<TableName> = counted.names().cloned().collect();
+    let mut found = None;
+    if let Some(rows) = proof.rows {
+        let shown = count(conn, &names, at.scn, "").await?;
+        found =
+            (shown != rows).then(|| format!("{rows} rows, and the source now shows {shown} for that SCN"));
+    }
+    if found.is_none() && proof.written > 0 {
+        let ScnProof { written, since, .. } = proof;
+        let shown = count(
+            conn,
+            &names,
+            proof.as_of,
+            &format!("WHERE n.ora_rowscn > {since}"),
+        )
+        .await?;
+        found = (shown < written)
+            .then(|| format!("{written} rows newer than SCN {since}, and the source now shows {shown}"));
+    }
+    if found.is_some() {
+        // A partition that was dropped meanwhile takes its rows from the past, too.
+        shape::read(conn, tables).await?.must_equal(&now)?;
+    }
+    Ok(found)
+}
+
+async fn count(conn: &mut Conn, tables: &[TableName], scn: u64, condition: &str) -> Result<u64, Failure> {
+    let mut sum = 0;
+    for table in tables {
+        let query = format!("SELECT /*+ FULL(n) */ COUNT(*) FROM {table} AS OF SNAPSHOT {scn} n {condition}");
+        let counted = conn.query_first::<u64, _>(query).await;
+        sum += counted
+            .map_err(|e| scn::explained(failure(e, Side::Source).context(table), scn))?
+            .unwrap_or_default();
+    }
+    Ok(sum)
+}

@@ -1,0 +1,72 @@
+//! Checks that a topic is still the one that a position was read from. One that is created again has the same offsets.
+
+use std::time::{Duration, Instant};
+
+use oms_core::{Failure, MessageProof, TsoPosition, codes};
+use oms_kafka::TopicMessage;
+
+use crate::changefeed::{Changefeed, blocking};
+
+const POLL: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) fn proof_of(message: TopicMessage<'_>) -> MessageProof {
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(message.key);
+    hasher.update(message.value);
+    MessageProof {
+        partition: message.partition,
+        offset: message.offset,
+        crc: hasher.finalize(),
+    }
+}
+
+/// The proof by the newest message of a partition; `None` of an empty topic.
+pub(crate) async fn newest_message(changefeed: &Changefeed) -> Result<Option<MessageProof>, Failure> {
+    let mut watermarks = changefeed.watermarks().await?.into_iter().enumerate();
+    match watermarks.find(|(_, (low, high))| low < high) {
+        Some((partition, (_, high))) => read(changefeed, partition, high - 1).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// As [`oms_core::Source::check_continuity`].
+pub(crate) async fn check(changefeed: &Changefeed, at: &TsoPosition) -> Result<(), Failure> {
+    let Some(proof) = at.proof.0.filter(|_| at.topic == changefeed.topic.name()) else {
+        return Ok(());
+    };
+    let MessageProof {
+        partition, offset, ..
+    } = proof;
+    let holds = match changefeed.watermarks().await?.get(partition) {
+        Some((low, _)) if offset < *low => true,
+        Some((_, high)) if offset < *high => read(changefeed, partition, offset).await? == proof,
+        _ => false,
+    };
+    holds.then_some(()).ok_or_else(|| {
+        let words = format!(
+            "topic `{}` was read up to {at}, but no longer has the message at offset {offset} of partition {partition}: it was created again or truncated",
+            at.topic
+        );
+        Failure::new(codes::src::LOG_DIVERGED, words)
+    })
+}
+
+async fn read(changefeed: &Changefeed, partition: usize, offset: i64) -> Result<MessageProof, Failure> {
+    let topic = changefeed.topic.clone();
+    blocking(move || {
+        let (reader, begun) = (topic.reader()?, Instant::now());
+        reader.start_one(partition, offset)?;
+        while begun.elapsed() < TIMEOUT {
+            if let Some(proof) = reader.poll(POLL, proof_of)? {
+                return Ok(proof);
+            }
+        }
+        let words = format!(
+            "offset {offset} of partition {partition} of topic `{}` was not sent",
+            topic.name()
+        );
+        Err(Failure::new(codes::src::UNREACHABLE, words))
+    })
+    .await
+}

@@ -62,6 +62,7 @@ mod keyless;
 mod keyless_changes;
 mod kill;
 mod large;
+mod life;
 mod member_keys;
 mod merged;
 mod migrate;

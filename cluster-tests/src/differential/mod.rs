@@ -7,6 +7,7 @@ mod catalog;
 mod ddl;
 mod dml;
 mod history;
+pub mod life;
 mod run;
 mod types;
 

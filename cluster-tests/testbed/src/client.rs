@@ -3,6 +3,7 @@
 use mysql_async::prelude::{Query, Queryable, StatementLike};
 use mysql_async::{Conn, Opts, OptsBuilder, Params, Row, Value};
 
+use crate::NamedRow;
 use crate::error::{Result, TestbedError};
 use crate::server::Server;
 
@@ -78,6 +79,21 @@ impl Client {
             .into_iter()
             .map(|row| row.into_iter().map(text).collect())
             .collect())
+    }
+
+    /// Like [`Client::query_strings`], by the column names of the result.
+    pub async fn query_named(&mut self, statement: &str) -> Result<Vec<NamedRow>> {
+        let rows: Vec<Row> = statement.fetch(&mut self.conn).await.map_err(error(statement))?;
+        let text = |value: Value| match value {
+            Value::Bytes(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+            other => other.as_sql(true),
+        };
+        let named = |row: Row| {
+            let columns = row.columns();
+            let names = columns.iter().map(|column| column.name_str().into_owned());
+            names.zip(row.unwrap().into_iter().map(text)).collect()
+        };
+        Ok(rows.into_iter().map(named).collect())
     }
 
     /// The first column of the first row as text.

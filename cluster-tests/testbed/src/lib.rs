@@ -5,6 +5,7 @@
 
 mod auditor;
 mod bank;
+mod binlog_rows;
 mod checksum;
 mod client;
 mod cluster;
@@ -18,6 +19,7 @@ mod sysbench;
 
 pub use auditor::{Audit, Auditor};
 pub use bank::{Bank, BankOptions};
+pub use binlog_rows::{NamedRow, binlog_rows};
 pub use checksum::{
     ColumnClass, ColumnShape, Comparison, TableChecksum, columns, compare_tables, identifier, table_checksum,
 };

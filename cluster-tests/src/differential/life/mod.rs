@@ -1,0 +1,22 @@
+//! A seeded test of a project's whole life: `node/docs/design/testing.md`.
+//!
+//! A [`Plan`] lists operations on the databases, the node and the project. The judge checks two rules throughout: the destination
+//! never gets a row that the source never had, and whenever omsnode says caught up, equal or done, it is so.
+
+mod backup;
+mod judge;
+mod operation;
+mod project;
+mod run;
+mod stops;
+mod switchover;
+mod trace;
+mod workload;
+
+pub use operation::{DdlMode, Operation, Plan};
+pub use run::{Report, run};
+
+/// The name of the database and of the project.
+const NAME: &str = "life";
+/// omsnode's hidden database.
+const HIDDEN: &str = "omsnode_meta";

@@ -1,0 +1,235 @@
+//! The operations of a life, and their choice by a seed.
+//!
+//! A new operation needs a variant, an arm in [`Life::perform`] and a line in [`EPISODES`].
+
+use std::fmt;
+
+use anyhow::Context;
+use clap::ValueEnum;
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+
+use super::{
+    backup::{DiskSnapshot, reset_log},
+    project::Life,
+    stops::Cause,
+    workload::DdlKind,
+};
+
+/// The project's `incremental.ddl`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum DdlMode {
+    /// The test applies DDL to the destination when the project stops at it
+    Stop,
+    /// The project replicates DDL
+    Follow,
+}
+
+/// One event in a project's life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Operation {
+    /// Insert, update and delete rows at the source
+    Write,
+    /// Alter or truncate a table
+    Alter,
+    /// Move a column before another of the same type
+    MoveColumn,
+    /// Create, rename or drop a table; under `stop`, alter one
+    ChangeTables,
+    /// Pause the project
+    Pause,
+    /// Start the node, resume the project or take the way out of its stop, without waiting
+    Resume,
+    /// Take every way out until the project has caught up
+    CatchUp,
+    /// Verify, whether or not the project has caught up
+    Verify,
+    /// Begin to copy one table again
+    Recopy,
+    /// Kill the node, which stays down until an operation needs it
+    KillNode,
+    /// Kill and restart the source
+    CrashSource,
+    /// Kill and restart the destination
+    CrashDestination,
+    /// Snapshot the source's disk
+    BackUpSource,
+    /// Restart the source from its last snapshot
+    RestoreSource,
+    /// Delete the source's binary log and GTIDs
+    ResetLog,
+    /// Snapshot the destination's disk; dump OceanBase
+    BackUpDestination,
+    /// Dump the destination with the hidden database
+    DumpDestination,
+    /// Restore the destination's last snapshot or dump
+    RestoreDestination,
+    /// Run `omsnode admin backup`
+    BackUpMetadata,
+    /// Replace the node by one from the last backup
+    RestoreMetadata,
+    /// Switch over without reverse replication. Only `restore-metadata` may follow
+    SwitchOver,
+    /// The same with reverse replication
+    SwitchOverWithReverse,
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+    }
+}
+
+/// Sequences of operations with their weights. A plan interleaves several, each in its own order.
+const EPISODES: &[(u32, &[Operation])] = {
+    use Operation::*;
+    &[
+        (3, &[Write, Alter, Write, Alter]),
+        (2, &[ChangeTables, Write, ChangeTables]),
+        (2, &[Pause, Write, MoveColumn, Write, Resume]),
+        (2, &[Pause, Write, Alter, Write, Alter, Resume]),
+        (2, &[KillNode, Write, Alter, Write, Resume]),
+        (2, &[Write, KillNode, Resume]),
+        (2, &[Write, CatchUp]),
+        (2, &[Write, Verify]),
+        (1, &[Recopy, Write]),
+        (1, &[Write, CrashSource]),
+        (1, &[Write, CrashDestination]),
+        (1, &[BackUpSource, Write, RestoreSource, Resume]),
+        (
+            1,
+            &[
+                BackUpSource,
+                Write,
+                CatchUp,
+                KillNode,
+                RestoreSource,
+                Write,
+                Write,
+            ],
+        ),
+        (1, &[Write, ResetLog, Write]),
+        (2, &[BackUpDestination, Write, CatchUp, RestoreDestination]),
+        (1, &[DumpDestination, Write, RestoreDestination, Write]),
+        (2, &[BackUpMetadata, Write, RestoreMetadata]),
+    ]
+};
+
+/// A life to run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// Decides tables, statements and delays.
+    pub seed: u64,
+    /// The project's `incremental.ddl`.
+    pub ddl: DdlMode,
+    /// Performed in order, from the start of the full import on.
+    pub operations: Vec<Operation>,
+}
+
+impl Plan {
+    /// The plan of a seed: even ones run under `stop`, odd ones under `follow`.
+    pub fn random(seed: u64) -> Self {
+        let mut random = StdRng::seed_from_u64(seed);
+        let count = random.random_range(3..6);
+        let mut episodes: Vec<&[Operation]> = (0..count)
+            .filter_map(|_| Some(EPISODES.choose_weighted(&mut random, |e| e.0).ok()?.1))
+            .collect();
+        let switches_over = random.random_bool(0.25);
+        if switches_over {
+            episodes.push(&[Operation::BackUpMetadata]);
+        }
+        let mut operations = vec![Operation::Write];
+        if random.random_bool(0.7) {
+            operations.push(Operation::CatchUp);
+        }
+        while !episodes.is_empty() {
+            let at = random.random_range(0..episodes.len());
+            let length = episodes[at].len().min(random.random_range(1..4));
+            let (now, later) = episodes[at].split_at(length);
+            operations.extend(now);
+            episodes[at] = later;
+            episodes.retain(|episode| !episode.is_empty());
+        }
+        if switches_over {
+            operations.push(match random.random_bool(0.5) {
+                true => Operation::SwitchOver,
+                false => Operation::SwitchOverWithReverse,
+            });
+            operations.push(Operation::RestoreMetadata);
+        }
+        let ddl = if seed.is_multiple_of(2) {
+            DdlMode::Stop
+        } else {
+            DdlMode::Follow
+        };
+        Self {
+            seed,
+            ddl,
+            operations,
+        }
+    }
+}
+
+/// The options of `deploy/differential --life` that repeat the plan.
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ddl = self.ddl.to_possible_value().ok_or(fmt::Error)?;
+        let operations: Vec<String> = self.operations.iter().map(Operation::to_string).collect();
+        write!(
+            f,
+            "--from {} --seeds 1 --ddl {} --operations {}",
+            self.seed,
+            ddl.get_name(),
+            operations.join(",")
+        )
+    }
+}
+
+impl Life<'_> {
+    pub(super) async fn perform(&mut self, operation: Operation) -> anyhow::Result<()> {
+        use Operation::*;
+        match operation {
+            RestoreMetadata if self.is_switched_over => self.restore_after_switchover().await?,
+            _ if self.is_switched_over => anyhow::bail!("{operation} cannot follow a switchover"),
+            Write => self.write().await?,
+            ChangeTables if self.ddl == DdlMode::Follow => self.change_schema(DdlKind::Tables).await?,
+            Alter | ChangeTables => self.change_schema(DdlKind::Alter).await?,
+            MoveColumn => self.change_schema(DdlKind::MoveColumn).await?,
+            // Refused unless the project is running.
+            Pause => drop(self.attempt("project pause life").await?),
+            Resume => drop(self.resume().await?),
+            CatchUp => self.catch_up().await?,
+            Verify => drop(self.verify().await?),
+            Recopy => self.recopy_table().await?,
+            KillNode => self.kill_node()?,
+            CrashSource => {
+                self.source.kill()?;
+                self.source.restart().await?;
+            }
+            CrashDestination => {
+                self.destination.settled().await?;
+                self.destination.kill()?;
+                self.destination.restart().await?;
+            }
+            BackUpSource => self.source_backup = Some(DiskSnapshot::take(self.source).await?),
+            RestoreSource => {
+                self.causes.insert(Cause::SourceWentBack);
+                let snapshot = self.source_backup.as_ref().context("the source has no backup")?;
+                snapshot.restore(self.source).await?;
+            }
+            ResetLog => {
+                self.causes.insert(Cause::SourceWentBack);
+                reset_log(self.source).await?;
+            }
+            BackUpDestination if !self.destination.kind().is_oceanbase() => {
+                self.snapshot_destination().await?
+            }
+            BackUpDestination | DumpDestination => self.dump_destination().await?,
+            RestoreDestination => self.restore_destination().await?,
+            BackUpMetadata => self.back_up_metadata().await?,
+            RestoreMetadata => self.restore_metadata().await?,
+            SwitchOver => self.switch_over(false).await?,
+            SwitchOverWithReverse => self.switch_over(true).await?,
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,379 @@
+//! The state of one life, and the user's ordinary work: writing, waiting and verifying.
+
+use std::{
+    collections::BTreeSet,
+    process::Stdio,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, ensure};
+use oms_proto::v1::{
+    DdlSynchronization, IncrementalOptions, Project, ProjectSpec, ProjectState, StepKind, StepState,
+    VerifyOptions,
+};
+use oms_testbed::{Client, OmsNode, ProjectClient, Server};
+use rand::{Rng, SeedableRng, rngs::StdRng};
+use tempfile::TempDir;
+use tokio::{process::Command, time::sleep};
+
+use super::{
+    DdlMode, NAME, Plan,
+    backup::{DestinationBackup, DiskSnapshot},
+    judge::{Judge, check_claim, content, logs_column_names},
+    stops::Cause,
+    trace::Trace,
+    workload::{DdlKind, Workload},
+};
+use crate::differential::catalog::{self, Table};
+
+/// The limit of each wait.
+const TIMEOUT: Duration = Duration::from_secs(180);
+const POLL: Duration = Duration::from_millis(400);
+
+/// The end of a wait.
+pub(super) struct Deadline(Instant);
+
+impl Deadline {
+    pub(super) fn new() -> Self {
+        Self(Instant::now() + TIMEOUT)
+    }
+
+    /// Sleeps until the next attempt, or fails if the time is over.
+    pub(super) async fn retry(&self, goal: &str) -> anyhow::Result<()> {
+        ensure!(Instant::now() < self.0, "stuck: waited {TIMEOUT:?} for {goal}");
+        sleep(POLL).await;
+        Ok(())
+    }
+}
+
+/// A node with one project between two servers.
+pub(super) struct Life<'s> {
+    pub(super) source: &'s mut Server,
+    pub(super) destination: &'s mut Server,
+    pub(super) node: OmsNode,
+    pub(super) ddl: DdlMode,
+    pub(super) judge: Judge,
+    pub(super) trace: Trace,
+    /// Events so far that justify a stop.
+    pub(super) causes: BTreeSet<Cause>,
+    /// The codes of the stops so far.
+    pub(super) stops: Vec<String>,
+    /// DDL that the source has executed.
+    pub(super) source_ddl: Vec<String>,
+    /// The part of it that the test has applied to the destination.
+    pub(super) applied_ddl: BTreeSet<String>,
+    pub(super) source_backup: Option<DiskSnapshot>,
+    pub(super) destination_backup: Option<DestinationBackup>,
+    /// A copy has begun since the project last caught up.
+    pub(super) is_copying: bool,
+    pub(super) is_switched_over: bool,
+    /// The next stop may date from before a restore, so its DDL may not be due at the destination.
+    pub(super) is_stop_stale: bool,
+    /// Decides timing only, so that the statements of a seed are always the same.
+    pub(super) timing: StdRng,
+    workload: Workload,
+    // Last, so that the node ends before its directory goes.
+    pub(super) directory: TempDir,
+}
+
+/// A session in the test's database.
+pub(super) async fn session(server: &Server) -> anyhow::Result<Client> {
+    let mut client = server.client().await?;
+    client.query_drop(&format!("USE {NAME}")).await?;
+    Ok(client)
+}
+
+/// The tables of the test's database; none if that is missing.
+pub(super) async fn tables(server: &Server) -> anyhow::Result<Vec<Table>> {
+    match catalog::tables(&mut server.client().await?, NAME).await {
+        Err(error) if error.server_code() == Some(1049) => Ok(Vec::new()),
+        tables => Ok(tables?),
+    }
+}
+
+fn client() -> ProjectClient {
+    ProjectClient {
+        name: NAME.to_owned(),
+    }
+}
+
+fn is_verified(project: &Project) -> bool {
+    let mut steps = project.steps.iter();
+    steps.any(|s| s.kind() == StepKind::FullVerifier && s.state() == StepState::Finished)
+}
+
+impl<'s> Life<'s> {
+    pub(super) async fn new(
+        source: &'s mut Server,
+        destination: &'s mut Server,
+        plan: &Plan,
+    ) -> anyhow::Result<Self> {
+        let directory = tempfile::tempdir()?;
+        Ok(Self {
+            source,
+            destination,
+            trace: Trace::new(),
+            node: OmsNode::start(&directory.path().join("node")).await?,
+            ddl: plan.ddl,
+            judge: Judge::default(),
+            causes: BTreeSet::new(),
+            stops: Vec::new(),
+            source_ddl: Vec::new(),
+            applied_ddl: BTreeSet::new(),
+            source_backup: None,
+            destination_backup: None,
+            is_copying: true,
+            is_switched_over: false,
+            is_stop_stale: false,
+            timing: StdRng::seed_from_u64(plan.seed),
+            workload: Workload::new(plan.seed),
+            directory,
+        })
+    }
+
+    /// Performs the plan, and ends with both sides equal.
+    pub(super) async fn run(&mut self, plan: &Plan) -> anyhow::Result<()> {
+        Box::pin(self.launch()).await?;
+        for &operation in &plan.operations {
+            self.trace.add(format!("== {operation}"));
+            Box::pin(self.perform(operation)).await?;
+            if self.timing.random_bool(0.5) {
+                sleep(Duration::from_millis(self.timing.random_range(0..300))).await;
+            }
+            self.judge.check_rows(self.destination).await?;
+        }
+        if !self.is_switched_over {
+            self.trace.add("== end");
+            self.catch_up().await?;
+            self.write().await?;
+            self.verify_equal().await?;
+        }
+        let logged = self.judge.check_log(self.destination).await?;
+        ensure!(
+            logged > 0 || !logs_column_names(self.destination.kind()),
+            "the destination has logged no row"
+        );
+        Ok(())
+    }
+
+    async fn launch(&mut self) -> anyhow::Result<()> {
+        self.source
+            .client()
+            .await?
+            .query_drop(&format!("CREATE DATABASE {NAME}"))
+            .await?;
+        for _ in 0..2 {
+            let create = self.workload.create_table();
+            self.at_source(&create).await?;
+            self.write().await?;
+        }
+        self.node.register("src", self.source).await?;
+        self.node.register("dst", self.destination).await?;
+        let ddl = match self.ddl {
+            DdlMode::Stop => DdlSynchronization::Stop,
+            DdlMode::Follow => DdlSynchronization::Follow,
+        };
+        let spec = ProjectSpec {
+            incremental: Some(IncrementalOptions {
+                ddl: ddl as i32,
+                lanes: 2,
+                ..Default::default()
+            }),
+            verify: Some(VerifyOptions {
+                recheck_rounds: 2,
+                ..Default::default()
+            }),
+            ..client().spec(&[NAME])
+        };
+        self.node.launch(spec).await?;
+        let begun = [StepState::Running, StepState::Finished];
+        client()
+            .wait_step(&self.node, StepKind::FullTransfer, &begun)
+            .await?;
+        Ok(())
+    }
+
+    pub(super) async fn at_source(&mut self, statement: &str) -> anyhow::Result<()> {
+        self.trace.add(format!("source> {statement};"));
+        let mut session = session(self.source).await?;
+        session.query_drop(statement).await?;
+        self.judge.record(&mut session).await
+    }
+
+    pub(super) async fn at_destination(&mut self, statement: &str) -> anyhow::Result<()> {
+        self.trace.add(format!("destination> {statement};"));
+        Ok(session(self.destination).await?.query_drop(statement).await?)
+    }
+
+    /// Runs some transactions on the database that the application uses.
+    pub(super) async fn write(&mut self) -> anyhow::Result<()> {
+        let (side, server) = match self.is_switched_over {
+            true => ("destination", &*self.destination),
+            false => ("source", &*self.source),
+        };
+        let mut session = session(server).await?;
+        let tables = catalog::tables(&mut session, NAME).await?;
+        for (statements, commits) in self.workload.transactions(&tables) {
+            let end = if commits { "COMMIT" } else { "ROLLBACK" };
+            self.trace
+                .add(format!("{side}> BEGIN; {}; {end};", statements.join("; ")));
+            session.query_drop("BEGIN").await?;
+            for statement in statements {
+                session.query_drop(&statement).await?;
+                if commits {
+                    self.judge.record(&mut session).await?;
+                }
+            }
+            session.query_drop(end).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn change_schema(&mut self, kind: DdlKind) -> anyhow::Result<()> {
+        // The guide forbids DDL during a copy.
+        if self.is_copying {
+            self.catch_up().await?;
+        }
+        if self.ddl == DdlMode::Stop {
+            self.causes.insert(Cause::ManualDdl);
+        }
+        let statement = self.workload.ddl(kind, &tables(self.source).await?);
+        self.at_source(&statement).await?;
+        self.source_ddl.push(statement);
+        Ok(())
+    }
+
+    pub(super) async fn recopy_table(&mut self) -> anyhow::Result<()> {
+        // Both sides must have the same definition.
+        self.catch_up().await?;
+        self.write().await?;
+        let table = self.workload.table(&tables(self.source).await?).name.clone();
+        self.is_copying = true;
+        self.command(&format!("project recopy life --table life.{table}"))
+            .await
+    }
+
+    pub(super) fn kill_node(&mut self) -> anyhow::Result<()> {
+        self.node.pid().map_or(Ok(()), |_| self.node.kill())
+    }
+
+    async fn start_node(&mut self) -> anyhow::Result<()> {
+        if self.node.pid().is_none() {
+            self.trace.add("omsnode start");
+            Box::pin(self.node.restart()).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs `omsnode` in the life's directory, and returns its exit code and output.
+    pub(super) async fn execute(&mut self, arguments: &str) -> anyhow::Result<(i32, String)> {
+        let running = Command::new(OmsNode::binary()?)
+            .current_dir(self.directory.path())
+            .args(["--server", self.node.advertised(), "--yes"])
+            .args(arguments.split(' '))
+            .stdin(Stdio::null())
+            .kill_on_drop(true)
+            .output();
+        let output = tokio::time::timeout(TIMEOUT, running).await;
+        let output = output.with_context(|| format!("stuck: omsnode {arguments}"))??;
+        let code = output.status.code().context("omsnode ended by a signal")?;
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        let summary = text
+            .lines()
+            .find(|line| line.starts_with("error"))
+            .or(text.lines().last());
+        self.trace.add(format!(
+            "omsnode {arguments} # exit {code}: {}",
+            summary.unwrap_or_default()
+        ));
+        Ok((code, text))
+    }
+
+    /// Runs a client command that may be refused; starts the node if it is down.
+    pub(super) async fn attempt(&mut self, arguments: &str) -> anyhow::Result<(i32, String)> {
+        self.start_node().await?;
+        self.execute(arguments).await
+    }
+
+    /// Runs a client command that must succeed.
+    pub(super) async fn command(&mut self, arguments: &str) -> anyhow::Result<()> {
+        let (code, output) = self.attempt(arguments).await?;
+        ensure!(code == 0, "refused: omsnode {arguments}: {output}");
+        Ok(())
+    }
+
+    pub(super) async fn project(&mut self) -> anyhow::Result<Project> {
+        self.start_node().await?;
+        Box::pin(client().get(&self.node)).await
+    }
+
+    /// Gets a paused or failed project going. Returns whether it was running already.
+    pub(super) async fn resume(&mut self) -> anyhow::Result<bool> {
+        let project = self.project().await?;
+        match project.state() {
+            ProjectState::Failed => Box::pin(self.take_way_out(&project)).await?,
+            ProjectState::Suspend => self.command("project resume life").await?,
+            _ => return Ok(true),
+        }
+        Ok(false)
+    }
+
+    /// Checks both rules after omsnode has claimed that the sides are equal.
+    pub(super) async fn check_equal(&mut self, claim: &str) -> anyhow::Result<()> {
+        self.judge.check_rows(self.destination).await?;
+        let expected = content(&mut self.source.client().await?).await?;
+        check_claim(claim, &expected, self.destination).await
+    }
+
+    pub(super) async fn catch_up(&mut self) -> anyhow::Result<()> {
+        let mut deadline = Deadline::new();
+        loop {
+            if !Box::pin(self.resume()).await? {
+                deadline = Deadline::new();
+            } else if self.attempt("project wait life --timeout 30s").await?.0 != 0 {
+                deadline.retry("the project to catch up").await?;
+            } else if !Box::pin(self.add_missed_tables()).await? {
+                self.is_copying = false;
+                return Box::pin(self.check_equal("caught up")).await;
+            }
+        }
+    }
+
+    /// Verifies, and returns the exit code. The project may refuse, fail or lag, but "equal" must be true.
+    pub(super) async fn verify(&mut self) -> anyhow::Result<i32> {
+        // A verification that is under way has read rows before the last writes.
+        let deadline = Deadline::new();
+        loop {
+            let project = self.project().await?;
+            if is_verified(&project) {
+                break;
+            }
+            if project.state() != ProjectState::Running {
+                return Ok(1);
+            }
+            deadline.retry("the verification under way").await?;
+        }
+        let (code, _) = self.attempt("project verify life --wait --timeout 60s").await?;
+        if code == 0 {
+            self.check_equal("equal").await?;
+        }
+        Ok(code)
+    }
+
+    /// Catches up; a new verification must then agree with the judge.
+    pub(super) async fn verify_equal(&mut self) -> anyhow::Result<()> {
+        self.catch_up().await?;
+        let deadline = Deadline::new();
+        loop {
+            match Box::pin(self.verify()).await? {
+                0 => return Ok(()),
+                3 => {
+                    let tables = client().verified_tables(&self.node).await?;
+                    anyhow::bail!("the rows are equal, and verification says otherwise: {tables:?}");
+                }
+                _ if Box::pin(self.resume()).await? => deadline.retry("a verification").await?,
+                _ => self.catch_up().await?,
+            }
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! The statements of a life.
+//!
+//! Types are few, so that every destination takes every statement and no stop is excused. Columns share types, so that a row
+//! decoded with another definition still fits. No number is written twice, so that such a row is one that the source never had.
+
+use rand::{
+    Rng, SeedableRng,
+    rngs::StdRng,
+    seq::{IndexedRandom, SliceRandom},
+};
+
+use crate::differential::{
+    catalog::{Column, Table},
+    types::pick,
+};
+
+/// A family of DDL statements.
+#[derive(Clone, Copy)]
+pub(super) enum DdlKind {
+    Alter,
+    MoveColumn,
+    Tables,
+}
+
+/// Generates statements that the source accepts. Each table keeps the columns `id`, `price` and `cost`.
+pub(super) struct Workload {
+    random: StdRng,
+    counter: u32,
+}
+
+impl Workload {
+    pub(super) fn new(seed: u64) -> Self {
+        Self {
+            random: StdRng::seed_from_u64(!seed),
+            counter: 0,
+        }
+    }
+
+    fn number(&mut self) -> u32 {
+        self.counter += 1;
+        self.counter
+    }
+
+    /// One of the tables, of which there is always one.
+    pub(super) fn table<'t>(&mut self, tables: &'t [Table]) -> &'t Table {
+        &tables[self.random.random_range(0..tables.len())]
+    }
+
+    pub(super) fn create_table(&mut self) -> String {
+        let key = pick(&mut self.random, &[" PRIMARY KEY", " PRIMARY KEY", " UNIQUE", ""]);
+        format!(
+            "CREATE TABLE t{} (id INT NOT NULL{key}, price INT, cost INT, state ENUM('new','paid'), note VARCHAR(20))",
+            self.number()
+        )
+    }
+
+    fn value(&mut self, column: &Column) -> String {
+        let members: Vec<&str> = column.ty.split('\'').skip(1).step_by(2).collect();
+        match members.choose(&mut self.random) {
+            _ if column.nullable && self.random.random_bool(0.1) => "NULL".to_owned(),
+            Some(member) => format!("'{member}'"),
+            None if column.ty.starts_with("varchar") => format!("'é{}'", self.number()),
+            None => self.number().to_string(),
+        }
+    }
+
+    fn insert(&mut self, table: &Table) -> String {
+        let values: Vec<String> = table.columns.iter().map(|c| self.value(c)).collect();
+        format!("INSERT INTO {} VALUES ({})", table.name, values.join(", "))
+    }
+
+    fn change(&mut self, table: &Table) -> String {
+        let name = &table.name;
+        let from = self.random.random_range(0..=self.counter);
+        let row = format!("WHERE id >= {from} ORDER BY id LIMIT 1");
+        match (
+            self.random.random_range(0..8),
+            table.columns.choose(&mut self.random),
+        ) {
+            (0, _) => format!("DELETE FROM {name} {row}"),
+            (1, _) => format!("UPDATE {name} SET cost = {} WHERE id >= {from}", self.number()),
+            (2..5, Some(column)) => {
+                format!("UPDATE {name} SET {} = {} {row}", column.name, self.value(column))
+            }
+            _ => self.insert(table),
+        }
+    }
+
+    /// Some transactions, each with whether it commits. Every table gets a new row.
+    pub(super) fn transactions(&mut self, tables: &[Table]) -> Vec<(Vec<String>, bool)> {
+        let mut all = Vec::new();
+        for _ in 0..self.random.random_range(0..4) {
+            let mut statements = Vec::new();
+            for _ in 0..self.random.random_range(1..4) {
+                let table = self.table(tables);
+                statements.push(self.change(table));
+            }
+            all.push((statements, self.random.random_bool(0.85)));
+        }
+        all.extend(tables.iter().map(|table| (vec![self.insert(table)], true)));
+        all
+    }
+
+    /// A DDL statement whose text no other has.
+    pub(super) fn ddl(&mut self, kind: DdlKind, tables: &[Table]) -> String {
+        let table = self.table(tables);
+        let (name, number) = (&table.name, self.number());
+        let alter = format!("ALTER TABLE /* {number} */ {name}");
+        match (kind, self.random.random_range(0..8)) {
+            (DdlKind::MoveColumn, _) => format!("{alter} {}", exchange_price_and_cost(table)),
+            (DdlKind::Alter, 0) => format!("TRUNCATE TABLE /* {number} */ {name}"),
+            (DdlKind::Alter, _) => format!("{alter} {}", self.clause(table, number)),
+            (DdlKind::Tables, 0..2) if tables.len() > 1 => format!("DROP TABLE /* {number} */ {name}"),
+            (DdlKind::Tables, 2..4) => format!("RENAME TABLE {name} TO t{number}"),
+            (DdlKind::Tables, 4) => format!("CREATE TABLE t{number} LIKE {name}"),
+            (DdlKind::Tables, _) => self.create_table(),
+        }
+    }
+
+    fn clause(&mut self, table: &Table, number: u32) -> String {
+        let place = pick(&mut self.random, &["", " FIRST", " AFTER id"]);
+        let types = [
+            "INT",
+            "INT NOT NULL DEFAULT 0",
+            "VARCHAR(20)",
+            "ENUM('new','paid')",
+        ];
+        let add = format!("ADD COLUMN c{number} {}{place}", pick(&mut self.random, &types));
+        let is_free = |c: &&Column| !["id", "price", "cost"].contains(&c.name.as_str());
+        let free: Vec<&Column> = table.columns.iter().filter(is_free).collect();
+        let Some(Column { name, ty, .. }) = free.choose(&mut self.random).copied() else {
+            return add;
+        };
+        match self.random.random_range(0..10) {
+            0 | 1 => add,
+            2 => format!("DROP COLUMN {name}"),
+            3 => format!("CHANGE {name} c{number} {ty}"),
+            4 => format!("ADD KEY k{number} (price)"),
+            5 => exchange_price_and_cost(table).to_owned(),
+            6 => format!("MODIFY {name} {ty} FIRST"),
+            _ if ty.starts_with("enum") => {
+                let new = format!("m{number}");
+                let mut members: Vec<&str> = ty.split('\'').skip(1).step_by(2).collect();
+                members.push(&new);
+                members.shuffle(&mut self.random);
+                format!("MODIFY {name} ENUM('{}')", members.join("','"))
+            }
+            _ if ty.starts_with("varchar") => format!("MODIFY {name} VARCHAR(300)"),
+            _ => format!("MODIFY {name} BIGINT"),
+        }
+    }
+}
+
+fn exchange_price_and_cost(table: &Table) -> &'static str {
+    let position = |name: &str| table.columns.iter().position(|c| c.name == name);
+    match position("price") < position("cost") {
+        true => "MODIFY price INT AFTER cost",
+        false => "MODIFY cost INT AFTER price",
+    }
+}

@@ -38,6 +38,9 @@ pub enum Facts {
     Blocked(Blocker),
     /// Incremental synchronization has caught up once.
     CaughtUp,
+    /// Rows that were found equal may differ, for this reason, which holds no row values. Voids the last verification and
+    /// restarts one under way. Ignored below feature level 8.
+    VerificationExpired(String),
     /// A verification run has ended.
     Verified {
         /// Its result.

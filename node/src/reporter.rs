@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use oms_actors::{Blocker, Facts, Reporter, RunState};
-use oms_core::{ComponentId, Epoch, Failure, Mapping, TableName, codes};
+use oms_core::{ComponentId, ComponentKind, Epoch, ErrorCode, Failure, Mapping, TableName, codes};
 use oms_meta::MetaCommand;
 use oms_proto::{
     meta::{
@@ -11,6 +11,7 @@ use oms_proto::{
     },
     v1::{ComponentState, ErrorInfo, StepState, VerificationResult, VerifiedTable},
 };
+use oms_types::Disposition;
 use oms_verify::{TableResult, TableVerdict};
 
 use crate::metadata::Metadata;
@@ -34,6 +35,23 @@ impl MetaReporter {
             ..Default::default()
         };
         change(&mut report);
+        if report
+            .facts
+            .as_ref()
+            .is_some_and(|f| !f.verification_expired.is_empty())
+        {
+            match self
+                .metadata
+                .propose(MetaCommand::ReportComponent(report.clone()))
+                .await
+            {
+                // A cluster with older nodes still gets the rest of the report.
+                Err(failure) if failure.code() == codes::cluster::FEATURE_LEVEL => {
+                    report.facts.get_or_insert_default().verification_expired.clear();
+                }
+                reported => return reported.map(drop),
+            }
+        }
         self.metadata
             .propose(MetaCommand::ReportComponent(report))
             .await
@@ -130,6 +148,27 @@ impl MetaReporter {
     }
 }
 
+/// Whether a component's failure expires the verification. Every stop of capture or apply does, such as a refused row, a lost
+/// log or a database that went back, except those that only delay changes.
+fn expires_verification(kind: ComponentKind, code: ErrorCode) -> bool {
+    let delays = [
+        codes::src::ACCESS_DENIED,
+        codes::src::PRIVILEGE_MISSING,
+        codes::src::TLS_REQUIRED,
+        codes::src::CERTIFICATE_REFUSED,
+        codes::dst::ACCESS_DENIED,
+        codes::dst::PRIVILEGE_MISSING,
+        codes::dst::TLS_REQUIRED,
+        codes::dst::CERTIFICATE_REFUSED,
+        // The decision about the statement expires it.
+        codes::apply::DDL_NOT_FOLLOWED,
+        codes::apply::DDL_UNDECIDED,
+    ];
+    matches!(kind, ComponentKind::Store | ComponentKind::IncrSync)
+        && code.disposition() == Disposition::StopAndAsk
+        && !delays.contains(&code)
+}
+
 fn verified_table(t: &TableResult) -> VerifiedTable {
     let state = match t.verdict {
         TableVerdict::Unfinished => StepState::Running,
@@ -178,6 +217,11 @@ impl Reporter for MetaReporter {
                     ..Default::default()
                 });
             }
+            if let RunState::Failed(code, _) = state
+                && expires_verification(self.id.kind(), *code)
+            {
+                r.facts.get_or_insert_default().verification_expired = format!("{} ({code})", code.title());
+            }
         })
         .await
     }
@@ -219,6 +263,10 @@ impl Reporter for MetaReporter {
             Facts::Settled(position) => ComponentFacts {
                 settled: position.encode(),
                 applied: position.encode(),
+                ..Default::default()
+            },
+            Facts::VerificationExpired(reason) => ComponentFacts {
+                verification_expired: reason,
                 ..Default::default()
             },
             Facts::CaughtUp => ComponentFacts {

@@ -38,6 +38,8 @@ pub struct FullVerificationSettings {
     pub charsets: Arc<dyn Charsets>,
     /// Incremental synchronization runs: differences are proven behind what it has applied.
     pub synchronized: bool,
+    /// The last run has expired: this one begins when the backlog of changes is applied.
+    pub awaits_backlog: bool,
     /// Tables that the source does not give in the order of their keys: several tables are seen as one.
     pub unordered: BTreeSet<TableName>,
     /// Compares the set of tables and their definitions.
@@ -90,6 +92,14 @@ impl FullVerification {
             incr_sync: ComponentId::new(context.id.project().clone(), ComponentKind::IncrSync),
             progress: context.progress.clone(),
         })
+    }
+
+    /// Waits until the skipped or replayed changes are passed, so that the run sees their effect.
+    pub(super) async fn await_backlog(&self, context: &Context) -> Result<(), Failure> {
+        match self.barrier(context).filter(|_| self.settings.awaits_backlog) {
+            Some(barrier) => barrier.settled().await,
+            None => Ok(()),
+        }
     }
 
     /// How tables and definitions differ. Like a row, a definition that differs is read again after the barrier.
@@ -353,8 +363,12 @@ fn newly_different<'t>(
 #[async_trait]
 impl Behavior for FullVerification {
     async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+        let compared = async {
+            self.await_backlog(context).await?;
+            self.compare_schemas(context).await
+        };
         let found = tokio::select! {
-            found = self.compare_schemas(context) => found?,
+            found = compared => found?,
             () = context.cancel.cancelled() => return Ok(Completion::Stopped),
         };
         let plan = self.plan(context, &found).await?;

@@ -71,6 +71,7 @@ impl DestinationGuard {
             context
                 .log
                 .warn(format!("{rewind}; later changes are applied again"));
+            context.reporter.facts(Facts::VerificationExpired(rewind)).await?;
             if let Some(found) = &found {
                 context
                     .reporter

@@ -78,6 +78,10 @@ impl Sides {
             options: verify::config(&spec_of(project), synchronized || has_reverse),
             charsets: server_charsets(),
             synchronized,
+            awaits_backlog: project
+                .public
+                .as_ref()
+                .is_some_and(|p| p.verification_expiry.is_some()),
             unordered: merged(project).iter().map(|(first, _)| first.clone()).collect(),
             schema: self.source.route_to(&self.destination)?.schema_check(project),
         };

@@ -23,6 +23,11 @@ const METRICS: &[(&str, &[&str], &str)] = &[
         "1 while the project shows this error. The same on all nodes.",
     ),
     (
+        "verification_expired",
+        &["project"],
+        "1 while the last verification has expired and no new one has finished. The same on all nodes.",
+    ),
+    (
         "verification_differences",
         &["project"],
         "Rows that differ and tables that failed in the last verification. The same on all nodes.",
@@ -202,6 +207,9 @@ fn of_projects(state: &MetaState, values: &mut Values) {
         }
         if let Some(error) = &project.error {
             values.put("project_error", &[name, &error.code], 1.0);
+        }
+        if project.verification_expiry.is_some() {
+            values.put("verification_expired", &[name], 1.0);
         }
         if let Some(found) = project.verification {
             values.put(

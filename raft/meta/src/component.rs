@@ -209,7 +209,11 @@ impl MetaState {
                 }
             }
         }
-        bump(record, now)
+        let version = bump(record, now);
+        if let Some(facts) = c.facts.as_ref().filter(|f| !f.verification_expired.is_empty()) {
+            self.expire_verification(now, &c.project, &facts.verification_expired);
+        }
+        version
     }
 
     pub(crate) fn freeze_component(&mut self, now: i64, c: &FreezeComponent) -> Outcome {

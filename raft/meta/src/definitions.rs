@@ -56,7 +56,18 @@ impl MetaState {
         });
         let over = record.ddl_decisions.len().saturating_sub(DECISIONS);
         record.ddl_decisions.drain(..over);
-        bump(record, now)
+        let version = bump(record, now);
+        let decision = if c.statements.is_empty() {
+            "skipped"
+        } else {
+            "replaced"
+        };
+        self.expire_verification(
+            now,
+            &c.project,
+            &format!("DDL statement {} was {decision}", c.number),
+        );
+        version
     }
 
     pub(crate) fn set_followed_tables(&mut self, now: i64, c: &SetFollowedTables) -> Outcome {

@@ -122,6 +122,13 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         // An older node would pass over the assignment.
         Body::AssignComponent(a) if a.step() == StepKind::TransferAppSwitch => 5,
         Body::AssignComponent(a) if a.by_user || a.avoid_former || !a.waiting.is_empty() => 2,
+        Body::ReportComponent(r)
+            if r.facts
+                .as_ref()
+                .is_some_and(|f| !f.verification_expired.is_empty()) =>
+        {
+            crate::expiry::VERIFICATIONS_EXPIRE
+        }
         Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| f.shares_log) => 6,
         Body::ChangeProject(c)
             if !c.safe_mode_until.is_empty() || c.skip_transaction != 0 || c.ddl_applied =>

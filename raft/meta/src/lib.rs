@@ -16,6 +16,7 @@ mod cycle;
 mod data_source;
 mod definitions;
 mod destination;
+mod expiry;
 mod leadership;
 mod level;
 mod node;

@@ -221,6 +221,9 @@ impl MetaState {
             }
         }
         bump(record, now)?;
+        if let Some(reason) = stops::expiry_reason(c) {
+            self.expire_verification(now, &c.id, &reason);
+        }
         if matches!(c.change(), ProjectChange::Start | ProjectChange::Resume) {
             self.wake_log(now, &c.id);
         }
@@ -296,6 +299,7 @@ impl MetaState {
             project.error.clone_from(&c.error);
         }
         if c.step() == StepKind::FullVerifier && c.to() == StepState::Finished {
+            project.verification_expiry = None;
             project.verification = record
                 .components
                 .iter()

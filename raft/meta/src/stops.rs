@@ -1,7 +1,7 @@
 //! What stops incremental synchronization, and the decisions that get it past that.
 
 use oms_proto::{
-    meta::{ChangeProject, ProjectRecord, ReportBlocker},
+    meta::{ChangeProject, ProjectChange, ProjectRecord, ReportBlocker},
     v1::{Intervention, InterventionKind, Project, ProjectState},
 };
 use oms_types::{ComponentKind, codes};
@@ -114,6 +114,19 @@ pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) ->
             .take_if(|blocker| c.ddl_applied || blocker.transaction != 0);
     }
     Ok(0)
+}
+
+/// Why the decision that comes with a resumption expires the verification, if it has one.
+pub(crate) fn expiry_reason(c: &ChangeProject) -> Option<String> {
+    if c.change() != ProjectChange::Resume {
+        None
+    } else if c.skip_transaction != 0 {
+        Some(format!("transaction {} was skipped", c.skip_transaction))
+    } else if c.ddl_applied {
+        Some("a DDL statement was skipped as applied by hand".to_owned())
+    } else {
+        (!c.safe_mode_until.is_empty()).then(|| "a refused change was applied in safe mode".to_owned())
+    }
 }
 
 /// Forgets what stopped the project: its tables change, and the next run finds out what stops it then.

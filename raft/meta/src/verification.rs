@@ -7,6 +7,7 @@ use oms_proto::{
 use oms_types::{ComponentKind, codes};
 
 use crate::{
+    expiry::is_reverification,
     state::{Outcome, refuse},
     steps::is_passed,
 };
@@ -33,6 +34,15 @@ pub(crate) fn repeat(record: &mut ProjectRecord, scope: i32, fences: bool, now: 
         .find(|s| !(is_passed(s.state()) || failed && stopped(s)))
         .map(Step::kind);
     let at_sync = earlier().any(|s| stopped(s) && s.state() != StepState::Finished);
+    let reverifies = project.steps.iter().any(|s| is_reverification(project, s));
+    if reverifies && !failed && unfinished.is_some() {
+        return Ok(0);
+    }
+    // A narrower scope would rely on the expired run for all other rows.
+    let scope = match project.verification_expiry {
+        Some(_) => VerifyScope::All as i32,
+        None => scope,
+    };
     let Some(step) = project.steps.iter_mut().find(|s| is_verifier(s)) else {
         return refuse(codes::api::WRONG_STATE, "the project has no verification step");
     };
@@ -53,7 +63,7 @@ pub(crate) fn repeat(record: &mut ProjectRecord, scope: i32, fences: bool, now: 
         step.state(),
         StepState::Init | StepState::Running | StepState::Skipped
     );
-    if !failed && (unfinished.is_some() || !has_ended) {
+    if !failed && !reverifies && (unfinished.is_some() || !has_ended) {
         let state = step.state().name();
         let words = format!("the verification is {state}; it can be repeated once it has finished");
         return refuse(codes::api::WRONG_STATE, words);
@@ -75,17 +85,24 @@ pub(crate) fn repeat(record: &mut ProjectRecord, scope: i32, fences: bool, now: 
 
 /// Voids the last verification: the next one begins when the steps before it are passed.
 pub(crate) fn reset(record: &mut ProjectRecord) {
+    if let Some(project) = record.public.as_mut() {
+        project.verification = None;
+    }
+    queue(record, |_| true);
+}
+
+/// Stops the run under way, and puts the verification step back to INIT if it is `wanted`.
+pub(crate) fn queue(record: &mut ProjectRecord, wanted: fn(&Step) -> bool) {
     if let Some(stops) = &mut record.stops {
         stops.verifies_failed = false;
     }
     let Some(project) = record.public.as_mut() else {
         return;
     };
-    project.verification = None;
     for step in project
         .steps
         .iter_mut()
-        .filter(|s| s.kind() == StepKind::FullVerifier)
+        .filter(|s| s.kind() == StepKind::FullVerifier && wanted(s))
     {
         *step = Step {
             kind: step.kind,

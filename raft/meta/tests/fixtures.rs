@@ -136,6 +136,7 @@ fn facts() -> ComponentFacts {
         summary: "s".into(),
         verification: Some(verification()),
         applied: "z".into(),
+        verification_expired: String::new(),
         settled: String::new(),
         shares_log: false,
     }
@@ -270,6 +271,7 @@ fn project() -> ProjectRecord {
             updated_at_ms: 3,
             version: 4,
             verification: Some(verification()),
+            verification_expiry: None,
             left_behind: vec!["the tables of omsnode_meta".into()],
             parent: String::new(),
             switchovers: Vec::new(),
@@ -374,6 +376,8 @@ fn program_item() -> v1::SwitchoverItem {
 fn switchover() -> v1::Switchover {
     v1::Switchover {
         number: 2,
+        expirations: 0,
+        confirmed_at_ms: 0,
         state: v1::SwitchoverState::Cancelling as i32,
         set_read_only: true,
         max_lag_seconds: 30,

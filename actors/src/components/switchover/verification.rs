@@ -277,7 +277,7 @@ impl ContinuousVerification {
     ) -> Result<Option<ChangeTracker>, Failure> {
         let (order, preparing) = (asked.order, asked.order.work == VerificationWork::Prepare);
         let logs = logs::change_logs(&asked.ends).await?;
-        let resumed = ChangeTracker::resume(plan, &logs, order.number).await?;
+        let resumed = ChangeTracker::resume(plan, &logs, order.tracking).await?;
         if !preparing || resumed.as_ref().is_some_and(|tracker| tracker.lost().is_none()) {
             return Ok(resumed);
         }
@@ -298,7 +298,7 @@ impl ContinuousVerification {
             self.report(context, order, Said::Prepared(words)).await?;
             return Ok(None);
         }
-        ChangeTracker::begin(plan, &logs, order.number).await.map(Some)
+        ChangeTracker::begin(plan, &logs, order.tracking).await.map(Some)
     }
 
     async fn work(&self, context: &Context) -> Result<Completion, Failure> {
@@ -307,6 +307,9 @@ impl ContinuousVerification {
             return std::future::pending().await;
         };
         let preparing = asked.order.work == VerificationWork::Prepare;
+        if preparing {
+            asked.verification.await_backlog(context).await?;
+        }
         let found = match preparing {
             true => asked.verification.compare_schemas(context).await?,
             false => SchemaFindings::default(),

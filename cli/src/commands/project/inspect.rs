@@ -273,6 +273,12 @@ fn properties(project: &Project, human: &Human) -> Table {
         };
         table.property("Verification", words);
     }
+    if let Some(expiry) = &project.verification_expiry {
+        table.property(
+            "Verification expired",
+            format!("{}  {}", timestamp(expiry.at_ms), expiry.reason),
+        );
+    }
     if let Some(error) = &project.error {
         table.property("Error", format!("{} {}", error.code, error.message));
     }

@@ -157,7 +157,9 @@ pub(super) async fn tables(context: &Context, name: String) -> Result<Exit, CliE
         return Ok(Exit::Ok);
     }
     if list.tables.is_empty() {
-        context.out.note("no table has been verified yet")?;
+        context
+            .out
+            .note("no table has been verified yet, or the verification has expired")?;
         return Ok(Exit::Ok);
     }
     let header = [

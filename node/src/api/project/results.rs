@@ -57,6 +57,13 @@ impl Projects {
                 format!("no verification of project {:?} has begun yet", request.project),
             ));
         };
+        // An empty list of an expired run would pass for "equal".
+        if let Some(expiry) = &project.verification_expiry
+            && number < record.verify_run
+            && record.verified_tables.is_empty()
+        {
+            return Err(Failure::new(codes::verify::EXPIRED, expiry.reason.clone()));
+        }
         let run = results.run(number).await?;
         let wanted: Vec<Mapping> = mappings(record)
             .into_iter()

@@ -192,6 +192,7 @@ impl Projects {
             estimates,
             deferred_objects,
             change_verification: untracked.map(|(known, _)| known),
+            source_changes: Vec::new(),
         }
     }
 

@@ -14,6 +14,7 @@ use crate::{
     changes::next_join,
     component::is_live,
     component_of,
+    expiry::is_reverification,
     schedule::placement::{Plan, Why},
     steps::is_passed,
     switchover::{failed_component, forward_stopped, next_switch, under_way},
@@ -114,7 +115,9 @@ fn running(plan: &mut Plan<'_>, record: &ProjectRecord, project: &Project) -> Op
     let mut steps = project
         .steps
         .iter()
-        .filter(|s| s.kind() != StepKind::TransferAppSwitch);
+        .filter(|s| s.kind() != StepKind::TransferAppSwitch)
+        // A switchover needs the verification's component for itself.
+        .filter(|s| !(under_way(project).is_some() && is_reverification(project, s)));
     let Some(step) = steps.find(|s| !is_passed(s.state())) else {
         if under_way(project).is_some() {
             return None;

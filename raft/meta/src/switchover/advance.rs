@@ -19,6 +19,7 @@ use crate::{
     MetaCommand,
     changes::{restart, settled},
     component::is_live,
+    expiry::end_reverification,
     project::bump,
     state::{MetaState, Outcome, refuse},
 };
@@ -254,6 +255,9 @@ fn stop_forward(record: &mut ProjectRecord, now: i64) {
             component.set_desired(Desired::Remove);
         }
     }
+    if let Some(project) = record.public.as_mut() {
+        end_reverification(project, StepState::Skipped, "skipped in the switchover", now);
+    }
     let applies = record.public.as_mut().and_then(|p| {
         let of_kind = |s: &&mut oms_proto::v1::Step| s.kind() == StepKind::IncrTransfer;
         p.steps.iter_mut().find(of_kind)
@@ -314,6 +318,8 @@ fn done(record: &mut ProjectRecord, now: i64, words: String) {
         SwitchStepKind::Verified => {
             if let Some(project) = record.public.as_mut() {
                 project.verification = result;
+                end_reverification(project, StepState::Finished, &words, now);
+                project.verification_expiry = None;
             }
         }
         _ => {}

@@ -12,6 +12,7 @@ use oms_types::codes;
 use super::{MAX_TEXT, ORDER, REMEMBERED, forward_stopped, note, shown, under_way};
 use crate::{
     capabilities_of,
+    expiry::{is_reverification, requeue},
     project::bump,
     state::{MetaState, Outcome, project_name, refuse},
     steps::is_passed,
@@ -85,7 +86,10 @@ fn missing_of(project: &Project) -> Vec<String> {
     if project.state() != ProjectState::Running {
         missing.push(format!("the project is {}, not RUNNING", project.state().name()));
     }
-    let open = project.steps.iter().find(|s| !is_passed(s.state()));
+    let open = project
+        .steps
+        .iter()
+        .find(|s| !is_passed(s.state()) && !is_reverification(project, s));
     if let Some(step) = open {
         missing.push(format!(
             "the step {} is {}",
@@ -199,6 +203,7 @@ impl MetaState {
             started_at_ms: now,
             ..Default::default()
         });
+        requeue(record);
         bump(record, now)
     }
 }

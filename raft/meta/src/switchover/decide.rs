@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     changes::restart,
+    expiry::requeue,
     project::bump,
     state::{MetaState, Outcome, refuse},
 };
@@ -271,6 +272,7 @@ pub(super) fn canceled(record: &mut ProjectRecord, now: i64) {
         switchover.finished_at_ms = now;
     }
     end_own(record);
+    requeue(record);
     if let Some(project) = record.public.as_mut() {
         project.steps.retain(|s| s.kind() != StepKind::TransferAppSwitch);
     }

@@ -3,6 +3,7 @@
 mod advance;
 mod begin;
 mod decide;
+mod expiry;
 mod order;
 mod prepared;
 mod report;
@@ -23,6 +24,7 @@ pub use report::MAX_PROGRAM_ITEMS;
 
 pub(crate) use advance::{failed_component, next_switch};
 pub(crate) use decide::abandon;
+pub(crate) use expiry::expire_proof;
 
 /// Switchovers that a project remembers.
 const REMEMBERED: usize = 20;

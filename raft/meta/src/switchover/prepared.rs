@@ -28,6 +28,8 @@ pub enum VerificationWork {
 pub struct VerificationOrder {
     /// The switchover's number.
     pub number: u32,
+    /// Identifies the checkpoint of tracked changes. It changes when the verification expires, which discards that checkpoint.
+    pub tracking: u32,
     /// The attempt of the present sub-step.
     pub attempt: u32,
     /// What to do.
@@ -50,6 +52,7 @@ pub fn verification_order(record: &ProjectRecord) -> Option<VerificationOrder> {
     };
     Some(VerificationOrder {
         number: switchover.number,
+        tracking: switchover.number ^ switchover.expirations.rotate_left(16),
         attempt: step.attempt,
         work,
     })

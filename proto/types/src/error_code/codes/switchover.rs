@@ -43,4 +43,7 @@ area! {
          of them could not be read on, also when the verification was begun again.",
         "Remove the cause in the message and `omsnode project switchover retry`. Or cancel, and start with `--verify-at-rest`: all rows \
          are then compared while writes are stopped.";
+    TRIGGER_NOT_REPLACEABLE = "OMS-SWITCH-0010", StopAndAsk, "the source's triggers could not be created again",
+        "Reverse replication needs them replaced by ones that ignore replicated rows, and the source would refuse to create those. Nothing was dropped.",
+        "Do what the message says, then `omsnode project switchover retry PROJECT`. If you skip the sub-step, the switchover leaves the triggers to you, with their statements.";
 }

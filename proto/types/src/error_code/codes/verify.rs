@@ -22,4 +22,7 @@ area! {
     DEFINITION_DIFFERS = "OMS-VERIFY-0007", StopAndAsk, "the table is defined otherwise at the destination",
         "A column, a default, a unique key or a member of an ENUM or SET is not what the source's definition converts to.",
         "Change the table at the destination with ALTER TABLE (`omsnode project preview` shows the converted definition), then verify again.";
+    EXPIRED = "OMS-VERIFY-0008", StopAndAsk, "the verification has expired",
+        "Since it began, a change was refused, skipped or lost, or a database went back in time. Rows that were equal may differ now.",
+        "A new verification follows when the project runs: `omsnode project watch PROJECT --until verified`. While the project is FAILED, `omsnode project verify PROJECT --wait` compares both sides as they are.";
 }

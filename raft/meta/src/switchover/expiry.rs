@@ -1,0 +1,61 @@
+//! Takes a switchover back when its verification expires.
+
+use oms_proto::{
+    meta::ProjectRecord,
+    v1::{SwitchStep, SwitchStepKind as K, SwitchStepState as S, SwitchoverState},
+};
+
+use super::{note, present, step_mut, under_way_mut};
+use crate::changes::{restart, settled};
+
+/// Before the write stop `prepared` is repeated; during it the drain is, and `verified` compares all rows.
+///
+/// The caller has stopped the verification's component, and the forward direction has not ended.
+pub(crate) fn expire_proof(record: &mut ProjectRecord, now: i64, reason: &str) {
+    let Some(switchover) = under_way_mut(record).filter(|s| s.state() == SwitchoverState::Running) else {
+        return;
+    };
+    let is_before_stop = match present(switchover).map(|s| (s.kind(), s.state())) {
+        None | Some((K::Precheck, _)) => return,
+        Some((K::Prepared, _) | (K::WritesStopped, S::Waiting | S::NeedsUser)) => true,
+        Some(_) => false,
+    };
+    switchover.expirations = switchover.expirations.saturating_add(1);
+    switchover.change_verification = None;
+    switchover.drained_position.clear();
+    note(switchover, now, format!("the verification has expired: {reason}"));
+    if let Some(prepared) = step_mut(switchover, K::Prepared).filter(|s| s.state() != S::Skipped) {
+        if is_before_stop {
+            reopen(prepared);
+        } else {
+            "expired; all rows are compared while writes are stopped".clone_into(&mut prepared.summary);
+        }
+    }
+    for step in &mut switchover.steps {
+        match step.kind() {
+            K::WritesStopped if is_before_stop => {
+                reopen(step);
+                // A second attempt would set the source read-only without asking.
+                if switchover.set_read_only {
+                    step.attempt = 0;
+                }
+            }
+            K::Drained | K::Verified | K::ForwardStopped => reopen(step),
+            _ => {}
+        }
+    }
+    // The destination may no longer be where incremental synchronization settled.
+    if settled(record).is_some() {
+        let stop_position = record.settle_behind.clone();
+        restart(record, now, true, &stop_position);
+    }
+}
+
+fn reopen(step: &mut SwitchStep) {
+    *step = SwitchStep {
+        kind: step.kind,
+        state: S::Waiting as i32,
+        attempt: step.attempt,
+        ..Default::default()
+    };
+}

@@ -18,7 +18,7 @@ use crate::{
     project::{bump, touch},
     recopy,
     state::{MetaState, Outcome, refuse},
-    switchover::forward_stopped,
+    switchover::{CANCELS_IN_ANY_STATE, forward_stopped, is_cancelling},
     verification::verifies_failed,
 };
 
@@ -35,6 +35,9 @@ impl MetaState {
         if c.raise_epoch {
             self.takes_components(c.node)?;
         }
+        let may_undo = self.feature_level() >= CANCELS_IN_ANY_STATE
+            && c.kind == ComponentKind::Switchover.as_str()
+            && c.desired() == Desired::Run;
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(
                 codes::api::NOT_FOUND,
@@ -55,7 +58,8 @@ impl MetaState {
                 format!("the epoch is {current}, not {}", c.expected_epoch),
             );
         }
-        if c.raise_epoch {
+        let undoes = may_undo && record.public.as_ref().is_some_and(is_cancelling);
+        if c.raise_epoch && !undoes {
             still_wanted(record, at.and_then(|i| record.components.get(i)), c)?;
         }
         let mut component = at

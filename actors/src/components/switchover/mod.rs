@@ -15,11 +15,11 @@ use std::{sync::atomic::AtomicU32, time::Duration};
 use async_trait::async_trait;
 use oms_connector::{DataSource, ObjectsReport, PreparedTransactions};
 use oms_core::{ComponentId, Failure, Position, codes};
-use oms_meta::{MetaCommand, SwitchoverOrder, SwitchoverWork, switchover_order};
+use oms_meta::{MetaCommand, SwitchoverOrder, SwitchoverWork, abandoned_write_stop, switchover_order};
 use oms_plan::position;
 use oms_proto::{
     meta::{ReportSwitchover, report_switchover::Outcome as Said},
-    v1::{ErrorInfo, SwitchStepKind, SwitchoverAccount, SwitchoverItem},
+    v1::{ErrorInfo, SourceWrites, SwitchStepKind, SwitchoverAccount, SwitchoverItem},
 };
 
 use crate::{Behavior, Completion, Context, Metadata, ProjectDestination, components::plural::counted};
@@ -183,13 +183,7 @@ impl Switchover {
                 };
                 return Box::pin(reverse.go_on()).await;
             }
-            SwitchoverWork::Undo { before } => {
-                let set = ends.source.write_freeze()?.restore(before).await?;
-                let events = ends.server_objects()?.resume_events().await?;
-                let words = format!("at the source {set}{events}");
-                context.log.info(words.clone());
-                Said::Undone(words).into()
-            }
+            SwitchoverWork::Undo { before } => Said::Undone(undo(context, ends, before).await?).into(),
         };
         Ok(Some(report))
     }
@@ -271,7 +265,7 @@ impl Switchover {
         let report = match self.carry_out(context, &ends, &order).await {
             Ok(Some(report)) => report,
             Ok(None) => return Ok(Some(LOOK)),
-            // Undoing has no sub-step that could fail: the project fails with it, and goes on when it is resumed.
+            // Undoing has no sub-step that could fail: the step fails with it, until it is cancelled again or resumed.
             Err(failure) if failure.is_transient() || undoes => return Err(failure),
             Err(failure) => {
                 context.log.error(failure.to_string());
@@ -301,10 +295,28 @@ impl Behavior for Switchover {
         }
     }
 
-    async fn remove(&self, _: &Context) -> Result<(), Failure> {
-        // It keeps nothing anywhere.
+    async fn remove(&self, context: &Context) -> Result<(), Failure> {
+        let state = self.metadata.latest().await?;
+        if let Some(record) = state.project(context.id.project().as_str())
+            && let Some(before) = record.public.as_ref().and_then(abandoned_write_stop)
+        {
+            undo(context, &Ends::of(&*self.metadata, &state, record)?, &before).await?;
+        }
         Ok(())
     }
+
+    fn keeps(&self, _: &Context) -> String {
+        "the read-only setting and the disabled events of the source".to_owned()
+    }
+}
+
+/// Restores the source's settings and events, and describes the result.
+async fn undo(context: &Context, ends: &Ends, before: &SourceWrites) -> Result<String, Failure> {
+    let set = ends.source.write_freeze()?.restore(before).await?;
+    let events = ends.server_objects()?.resume_events().await?;
+    let summary = format!("at the source {set}{events}");
+    context.log.info(summary.clone());
+    Ok(summary)
 }
 
 /// A sub-step's name as the command line has it.

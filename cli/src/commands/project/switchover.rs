@@ -5,9 +5,9 @@ use clap::{
     builder::{PossibleValue, PossibleValuesParser, TypedValueParser as _},
 };
 use oms_proto::v1::{
-    ChangeVerification, DecideSwitchoverRequest, GetProjectRequest, Project, ProjectRequest, ProjectState,
-    StartSwitchoverRequest, SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverDecision,
-    SwitchoverPlan, SwitchoverState,
+    ChangeVerification, DecideSwitchoverRequest, ErrorInfo, GetProjectRequest, Project, ProjectRequest,
+    ProjectState, StartSwitchoverRequest, StepKind, SwitchStep, SwitchStepKind, SwitchStepState, Switchover,
+    SwitchoverDecision, SwitchoverPlan, SwitchoverState,
 };
 use tokio_stream::StreamExt as _;
 
@@ -404,7 +404,31 @@ async fn show(context: &Context, name: String, all: bool) -> Result<Exit, CliErr
         }
         (false, false) => print(context, name_of(&project), last)?,
     }
+    note_failures(context, &project)?;
     Ok(Exit::Ok)
+}
+
+/// The failure of the switchover's own component, as when the source refuses to be restored.
+fn step_error(project: &Project) -> Option<&ErrorInfo> {
+    let mut steps = project.steps.iter();
+    steps
+        .find(|s| s.kind() == StepKind::TransferAppSwitch)?
+        .error
+        .as_ref()
+}
+
+/// Names the failures that hold the switchover up and belong to none of its sub-steps.
+fn note_failures(context: &Context, project: &Project) -> Result<(), CliError> {
+    let own = step_error(project).filter(|e| project.error.as_ref() != Some(*e));
+    for (subject, error) in [("project", project.error.as_ref()), ("switchover", own)] {
+        if let Some(error) = error.filter(|_| !context.out.is_json()) {
+            context.out.line(&format!(
+                "the {subject} has failed: {} {}",
+                error.code, error.message
+            ))?;
+        }
+    }
+    Ok(())
 }
 
 fn print(context: &Context, name: &str, switchover: &Switchover) -> Result<(), CliError> {
@@ -509,6 +533,7 @@ async fn follow(context: &Context, name: String) -> Result<Exit, CliError> {
             context
                 .out
                 .done(switchover, &words(name_of(&project), switchover))?;
+            note_failures(context, &project)?;
             return Ok(exit);
         }
     }
@@ -517,12 +542,12 @@ async fn follow(context: &Context, name: String) -> Result<Exit, CliError> {
 
 /// How following ends, if it does now.
 fn ended(project: &Project, switchover: &Switchover) -> Option<Exit> {
-    if project.state() == ProjectState::Failed {
+    if project.state() == ProjectState::Failed && switchover.state() != SwitchoverState::Cancelling {
         return Some(Exit::Failure);
     }
     match switchover.state() {
         SwitchoverState::Done | SwitchoverState::Canceled => Some(Exit::Ok),
-        SwitchoverState::Cancelling => None,
+        SwitchoverState::Cancelling => step_error(project).map(|_| Exit::Failure),
         SwitchoverState::Running | SwitchoverState::Unspecified => match present(switchover)?.state() {
             SwitchStepState::Failed => Some(Exit::Failure),
             SwitchStepState::NeedsUser => Some(Exit::Ok),

@@ -17,7 +17,9 @@ use crate::{
     expiry::is_reverification,
     schedule::placement::{Plan, Why},
     steps::is_passed,
-    switchover::{failed_component, forward_stopped, next_switch, under_way},
+    switchover::{
+        CANCELS_IN_ANY_STATE, failed_component, forward_stopped, is_cancelling, next_switch, under_way,
+    },
     verification::verifies_failed,
 };
 
@@ -34,8 +36,12 @@ impl Plan<'_> {
                     .or_else(|| switching(self, record, project))
                     .or_else(|| running(self, record, project))
             }
-            ProjectState::Suspend => long_running(self, record, project, true),
-            ProjectState::Failed => verifying_failed(self, record, project),
+            ProjectState::Suspend => {
+                cancelling(self, record, project).or_else(|| long_running(self, record, project, true))
+            }
+            ProjectState::Failed => {
+                cancelling(self, record, project).or_else(|| verifying_failed(self, record, project))
+            }
             ProjectState::Releasing => record
                 .components
                 .iter()
@@ -262,6 +268,30 @@ fn switching(plan: &mut Plan<'_>, record: &ProjectRecord, project: &Project) -> 
         }
     }
     None
+}
+
+/// Runs the component that restores the source for a paused or failed project, which keeps its state and its error.
+fn cancelling(plan: &mut Plan<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
+    if !is_cancelling(project) || plan.state.feature_level() < CANCELS_IN_ANY_STATE {
+        return None;
+    }
+    let (step, kind) = (StepKind::TransferAppSwitch, ComponentKind::Switchover);
+    let component = find(record, kind)?;
+    if component.state() != ComponentState::Failed {
+        return plan.start(record, project, kind, step, Some(component));
+    }
+    project
+        .steps
+        .iter()
+        .find(|s| s.kind() == step && s.state() != StepState::Failed)?;
+    Some(step_to(
+        project,
+        step,
+        StepState::Failed,
+        component.error.clone(),
+        String::new(),
+        ProjectState::Unspecified,
+    ))
 }
 
 /// Incremental synchronization that ended for good on a node that is gone: nobody else says that it has stopped.

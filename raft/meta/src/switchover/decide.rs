@@ -3,15 +3,16 @@
 use oms_proto::{
     meta::{DecideSwitchover, ProjectRecord},
     v1::{
-        DecideSwitchoverRequest, ProjectState, StepKind, SwitchStep, SwitchStepKind, SwitchStepState,
-        Switchover, SwitchoverDecision, SwitchoverSkip, SwitchoverState,
+        ComponentState, DecideSwitchoverRequest, ProjectState, StepKind, StepState, SwitchStep,
+        SwitchStepKind, SwitchStepState, Switchover, SwitchoverDecision, SwitchoverSkip, SwitchoverState,
     },
 };
-use oms_types::codes;
+use oms_types::{ComponentKind, codes};
 
 use super::{
-    MAX_SKIPS, MAX_TEXT, advance::begin, end_own, end_workers, note, present, present_mut, shown,
-    under_way_mut,
+    CANCELS_IN_ANY_STATE, MAX_SKIPS, MAX_TEXT,
+    advance::{begin, renew},
+    end_own, end_workers, note, present, present_mut, shown, under_way_mut, worker,
 };
 use crate::{
     changes::restart,
@@ -29,6 +30,7 @@ impl MetaState {
         let Some(request) = &c.request else {
             return refuse(codes::api::INVALID_ARGUMENT, "the decision is missing");
         };
+        let level = self.feature_level();
         let Some(record) = self.project_mut(&request.project) else {
             return refuse(
                 codes::api::NOT_FOUND,
@@ -43,6 +45,8 @@ impl MetaState {
             state,
             ProjectState::Running | ProjectState::Suspend | ProjectState::Failed
         );
+        let restarts = level >= CANCELS_IN_ANY_STATE
+            && worker(record, ComponentKind::Switchover).is_some_and(|c| c.state() == ComponentState::Failed);
         let Some(switchover) = under_way_mut(record).filter(|_| works) else {
             return wrong("no switchover is under way");
         };
@@ -52,6 +56,11 @@ impl MetaState {
             }
             SwitchoverDecision::Complete => complete(switchover, now, &request.item)?,
             SwitchoverDecision::Skip => skip(record, now, request)?,
+            SwitchoverDecision::Cancel if restarts => {
+                cancel(record, now)?;
+                restart_failed(record, now);
+                0
+            }
             _ if switchover.state() == SwitchoverState::Cancelling => {
                 return wrong("the switchover is being cancelled");
             }
@@ -253,6 +262,17 @@ fn cancel(record: &mut ProjectRecord, now: i64) -> Outcome {
         canceled(record, now);
     }
     Ok(0)
+}
+
+/// Lets the switchover's failed component run again, without resuming the project.
+fn restart_failed(record: &mut ProjectRecord, now: i64) {
+    renew(record, ComponentKind::Switchover, now);
+    let steps = record.public.iter_mut().flat_map(|p| &mut p.steps);
+    for step in steps.filter(|s| s.kind() == StepKind::TransferAppSwitch) {
+        step.set_state(StepState::Running);
+        step.error = None;
+        step.finished_at_ms = 0;
+    }
 }
 
 /// The project is released by force: nobody goes on with its switchover.

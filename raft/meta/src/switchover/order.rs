@@ -59,7 +59,7 @@ pub struct SwitchoverOrder {
 /// interrupted before it. Every piece of work may be done again.
 pub fn switchover_order(record: &ProjectRecord) -> Option<SwitchoverOrder> {
     let project = record.public.as_ref()?;
-    let switchover = under_way(project).filter(|_| project.state() == ProjectState::Running)?;
+    let switchover = under_way(project)?;
     if switchover.state() == SwitchoverState::Cancelling {
         let step = switchover
             .steps
@@ -68,7 +68,7 @@ pub fn switchover_order(record: &ProjectRecord) -> Option<SwitchoverOrder> {
         let before = switchover.source_writes?;
         return Some(order(switchover, step, SwitchoverWork::Undo { before }));
     }
-    let step = present(switchover)?;
+    let step = present(switchover).filter(|_| project.state() == ProjectState::Running)?;
     let runs = step.state() == SwitchStepState::Running;
     let looks = |due: bool| {
         let due = due && !is_quiet(switchover, step);

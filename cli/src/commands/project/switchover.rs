@@ -372,6 +372,9 @@ fn wants(name: &str, switchover: &Switchover, step: &SwitchStep) -> String {
             .as_ref()
             .map(|e| format!(": {} {}", e.code, e.message))
             .unwrap_or_default(),
+        _ if switchover.confirmed_at_ms != 0 => {
+            ": writes-stopped is confirmed and follows by itself".to_owned()
+        }
         _ => String::new(),
     }
 }

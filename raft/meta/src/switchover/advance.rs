@@ -13,7 +13,7 @@ use super::{
     end_own, fails, is_quiet, note,
     order::{activation_waits, has_schema, items_are_complete, objects_are_made, programs_wait},
     prepared::{VerificationWork, begins_again, constraints_wait, is_following, verification_order},
-    present, present_mut, shown, step_mut, under_way, under_way_mut, worker,
+    present, present_mut, shown, step_mut, under_way, under_way_mut, withdraw_confirmation, worker,
 };
 use crate::{
     MetaCommand,
@@ -193,12 +193,20 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
     let stops_by_itself = switchover.set_read_only && !switchover.ask_before_stop;
     let (set_read_only, stop) = (switchover.set_read_only, switchover.stop_position.clone());
     let prepares_constraints = switchover.prepares_constraints;
+    let is_confirmed = switchover.confirmed_at_ms != 0
+        && present(switchover).is_some_and(|s| s.kind() == SwitchStepKind::WritesStopped);
+    if is_confirmed {
+        let confirmed_at_ms = std::mem::take(&mut switchover.confirmed_at_ms);
+        if !set_read_only {
+            switchover.writes_stopped_at_ms = confirmed_at_ms;
+        }
+    }
     let Some(step) = present_mut(switchover) else {
         return;
     };
     let kind = step.kind();
     // Who retries has been asked before.
-    let goes_on = stops_by_itself || set_read_only && step.attempt > 0;
+    let goes_on = is_confirmed || stops_by_itself || set_read_only && step.attempt > 0;
     let asks = kind == SwitchStepKind::WritesStopped && !goes_on;
     step.set_state(if asks {
         SwitchStepState::NeedsUser
@@ -364,6 +372,7 @@ impl MetaState {
                         now,
                         format!("{}: {} {}", shown(kind), error.code, error.message),
                     );
+                    withdraw_confirmation(s, now);
                     present_mut(s)
                 });
                 if let Some(step) = failed {

@@ -21,6 +21,9 @@ use crate::{
     state::{MetaState, Outcome, refuse},
 };
 
+/// From this feature level on, the write stop can be confirmed while `prepared` runs.
+const CONFIRMS_EARLY: u32 = 8;
+
 fn wrong(words: impl Into<String>) -> Outcome {
     refuse(codes::api::WRONG_STATE, words)
 }
@@ -64,6 +67,19 @@ impl MetaState {
             _ if switchover.state() == SwitchoverState::Cancelling => {
                 return wrong("the switchover is being cancelled");
             }
+            SwitchoverDecision::Confirm
+                if level >= CONFIRMS_EARLY && is_early(switchover, request.step()) =>
+            {
+                if switchover.confirmed_at_ms == 0 {
+                    switchover.confirmed_at_ms = now.max(1);
+                    note(
+                        switchover,
+                        now,
+                        "the user confirmed writes-stopped, which follows when prepared is done",
+                    );
+                }
+                0
+            }
             SwitchoverDecision::Confirm => confirm(switchover, now, request.step())?,
             SwitchoverDecision::Retry => retry(record, now)?,
             SwitchoverDecision::Cancel => cancel(record, now)?,
@@ -84,6 +100,19 @@ fn complete(switchover: &mut Switchover, now: i64, name: &str) -> Outcome {
         note(switchover, now, format!("{name} was completed by the user"));
     }
     Ok(0)
+}
+
+/// Whether a confirmation comes after the precheck, and before the switchover asks for it.
+fn is_early(switchover: &Switchover, confirmed: SwitchStepKind) -> bool {
+    use {SwitchStepKind as K, SwitchStepState as S};
+    let will_ask = !switchover.set_read_only || switchover.ask_before_stop;
+    let at = present(switchover).map(|s| (s.kind(), s.state()));
+    confirmed == K::WritesStopped
+        && will_ask
+        && matches!(
+            at,
+            Some((K::Prepared, S::Waiting | S::Running) | (K::WritesStopped, S::Waiting))
+        )
 }
 
 fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> Outcome {

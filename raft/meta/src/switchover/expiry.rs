@@ -5,7 +5,7 @@ use oms_proto::{
     v1::{SwitchStep, SwitchStepKind as K, SwitchStepState as S, SwitchoverState},
 };
 
-use super::{note, present, step_mut, under_way_mut};
+use super::{note, present, step_mut, under_way_mut, withdraw_confirmation};
 use crate::changes::{restart, settled};
 
 /// Before the write stop `prepared` is repeated; during it the drain is, and `verified` compares all rows.
@@ -24,6 +24,7 @@ pub(crate) fn expire_proof(record: &mut ProjectRecord, now: i64, reason: &str) {
     switchover.change_verification = None;
     switchover.drained_position.clear();
     note(switchover, now, format!("the verification has expired: {reason}"));
+    withdraw_confirmation(switchover, now);
     if let Some(prepared) = step_mut(switchover, K::Prepared).filter(|s| s.state() != S::Skipped) {
         if is_before_stop {
             reopen(prepared);

@@ -131,6 +131,13 @@ fn note(switchover: &mut Switchover, at_ms: i64, text: impl Into<String>) {
     switchover.log.drain(..excess);
 }
 
+/// Drops an early confirmation: until a failure is fixed, applications may have been started again.
+fn withdraw_confirmation(switchover: &mut Switchover, now: i64) {
+    if std::mem::take(&mut switchover.confirmed_at_ms) != 0 {
+        note(switchover, now, "writes-stopped must be confirmed again");
+    }
+}
+
 /// A component as far as it works for the switchover.
 fn worker(record: &ProjectRecord, kind: ComponentKind) -> Option<&ComponentRecord> {
     record

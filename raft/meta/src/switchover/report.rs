@@ -106,7 +106,10 @@ impl MetaState {
             }
             (Said::StoppedAt(position), kind @ SwitchStepKind::WritesStopped) if !position.is_empty() => {
                 switchover.stop_position.clone_from(position);
-                switchover.writes_stopped_at_ms = now;
+                // An early confirmation has set it.
+                if switchover.writes_stopped_at_ms == 0 {
+                    switchover.writes_stopped_at_ms = now;
+                }
                 over(switchover, now, kind, "writes have stopped");
             }
             (

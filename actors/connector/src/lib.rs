@@ -30,6 +30,6 @@ pub use grants::{AccountRole, GrantRequest};
 pub use link::{LinkProbe, LinkSpeed};
 pub use queue::{Queue, server_list};
 pub use registry::Registry;
-pub use route::{ObjectsReport, Route, SchemaPlan, ServerObjects};
+pub use route::{ObjectsPreview, ObjectsReport, Route, SchemaPlan, ServerObjects};
 pub use schema_check::{SchemaCheck, SchemaFindings};
 pub use source::{Catalog, PreparedTransactions, Routine, SourceDatabase, SourceOptions};

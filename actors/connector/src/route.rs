@@ -58,6 +58,11 @@ pub trait ServerObjects: Send + Sync {
     /// For each end whose account may not see all routines: what is missing, and the GRANT.
     async fn hidden(&self) -> Result<Vec<String>, Failure>;
 
+    /// Predicts the changes to the source's triggers and events, with or without `reverse` replication. Changes nothing.
+    async fn preview(&self, _reverse: bool) -> Result<ObjectsPreview, Failure> {
+        Ok(ObjectsPreview::default())
+    }
+
     /// Lists what there is to move. Changes nothing.
     async fn list(&self) -> Result<ObjectsReport, Failure>;
 
@@ -77,6 +82,17 @@ pub trait ServerObjects: Send + Sync {
 
     /// Enables the destination's events, and keeps the source's triggers and events from acting on rows that come back.
     async fn activate(&self) -> Result<ObjectsReport, Failure>;
+}
+
+/// The predicted effect of a switchover on triggers and events.
+#[derive(Clone, Debug, Default)]
+pub struct ObjectsPreview {
+    /// One line for each object that is changed at the source.
+    pub source_changes: Vec<String>,
+    /// Why the source would refuse to create its triggers again, with the remedy.
+    pub source_refusal: Option<String>,
+    /// Why the destination would refuse to create triggers, with the remedy.
+    pub destination_refusal: Option<String>,
 }
 
 /// What was found or done.

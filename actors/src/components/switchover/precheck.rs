@@ -16,7 +16,8 @@ const ASK: Duration = Duration::from_millis(200);
 /// Waits for what the source's log holds now, for as long as the allowed lag.
 ///
 /// # Errors
-/// `OMS-SWITCH-0001` when it has not arrived by then; `OMS-SWITCH-0006` when routines may be hidden from an account.
+/// `OMS-SWITCH-0001` when it has not arrived by then; `OMS-SWITCH-0006` when routines may be hidden from an account;
+/// `OMS-SWITCH-0010` when the source would not create its triggers again.
 pub(super) async fn look(ends: &Ends) -> Result<Report, Failure> {
     let allowed = ends
         .scope
@@ -54,6 +55,11 @@ pub(super) async fn look(ends: &Ends) -> Result<Report, Failure> {
         return Err(Failure::new(codes::switchover::PROGRAMS_HIDDEN, hidden.join(" ")));
     }
     if ends.scope.switchover().is_some_and(|s| s.moves_programs) {
+        if ends.scope.has_reverse()
+            && let Some(refusal) = objects.preview(true).await?.source_refusal
+        {
+            return Err(Failure::new(codes::switchover::TRIGGER_NOT_REPLACEABLE, refusal));
+        }
         let listed = objects.list().await?;
         let summary = format!("{said}; {}", listed.summary);
         return Ok(Report::of(Said::Done, ObjectsReport { summary, ..listed }));

@@ -264,6 +264,9 @@ fn print_plan(context: &Context, plan: &SwitchoverPlan) -> Result<(), CliError> 
     }
     context.out.table(&table)?;
     print_untracked(context, plan.change_verification.as_ref())?;
+    for change in &plan.source_changes {
+        context.out.line(&format!("at the source: {change}"))?;
+    }
     context.out.line(&format!(
         "writes would be stopped for about {}, and for the time that people take; {} would be created",
         duration_ms(plan.write_stop_ms),

@@ -72,7 +72,26 @@ impl Projects {
                     Err(failure) => missing.push(failure.text()),
                 }
             }
-            if can_begin && wanted.way_back.as_ref().is_some_and(|w| w.left_out.is_empty()) {
+            let reverse = wanted.way_back.as_ref().is_some_and(|w| w.left_out.is_empty());
+            let mut source_changes = Vec::new();
+            if wanted.set_read_only {
+                source_changes
+                    .push("it is set read-only, and stays so unless the switchover is cancelled".to_owned());
+            }
+            if can_begin && wanted.moves_programs {
+                let ends = Ends::of(&*self.0.wiring, &state, record)?;
+                match ends.server_objects()?.preview(reverse).await {
+                    Ok(preview) => {
+                        source_changes.extend(preview.source_changes);
+                        missing.extend(preview.source_refusal);
+                        missing.extend(preview.destination_refusal);
+                    }
+                    // Programs that are hidden cannot be listed either, which is reported above.
+                    Err(_) if !missing.is_empty() => {}
+                    Err(failure) => missing.push(failure.text()),
+                }
+            }
+            if can_begin && reverse {
                 let ends = Ends::of(&*self.0.wiring, &state, record)?;
                 let now_us = self.0.metadata.now_ms().saturating_mul(1_000);
                 let of_reverse = reverse_missing(&state, &ends, now_us).await;
@@ -90,7 +109,11 @@ impl Projects {
                     Err(failure) => missing.push(failure.text()),
                 }
             }
-            return Ok(self.planned(record, &project, &wanted, missing, untracked).await);
+            let plan = self.planned(record, &project, &wanted, missing, untracked).await;
+            return Ok(SwitchoverPlan {
+                source_changes,
+                ..plan
+            });
         }
         self.0
             .metadata

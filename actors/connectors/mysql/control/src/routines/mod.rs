@@ -84,6 +84,8 @@ pub(crate) struct Rendered {
     pub(crate) session: Vec<String>,
     /// What was replaced because the destination does not know it.
     pub(crate) notes: Vec<String>,
+    /// Of a trigger: creates [`PROBE_TRIGGER`], which has the same body and never runs it.
+    pub(crate) probe: Option<String>,
     /// The statement from its kind on.
     rest: String,
 }
@@ -97,6 +99,9 @@ impl Rendered {
         }
     }
 }
+
+/// The name of the trigger that tests whether a server accepts another.
+pub(crate) const PROBE_TRIGGER: &str = "omsnode_probe";
 
 /// A setting's value, which has no backslashes, in quotes.
 fn literal(text: &str) -> String {
@@ -112,16 +117,18 @@ pub(crate) fn render(program: &ProgramDefinition, target: &Target) -> Result<Ren
     let database = target.database_of(program);
     let mut rewriter = Rewriter::new(program, target, &database);
     let mut rest = format!("{} {}", parts.keywords, quote_identifier(&program.name));
+    let mut probe = None;
     match program.kind.as_str() {
         "trigger" => {
             let table = target.table(&program.database, &program.table);
             let table = table.map_or_else(|| program.table.clone(), |t| t.table);
-            rest.push_str(&format!(
-                " {} ON {} FOR EACH ROW ",
-                parts.timing(),
-                quote_identifier(&table)
+            let header = format!("{} ON {} FOR EACH ROW", parts.timing(), quote_identifier(&table));
+            let body = rewriter.text(parts.body())?;
+            rest.push_str(&format!(" {header} {body}"));
+            let body = body.trim_end_matches(|c: char| c == ';' || c.is_whitespace());
+            probe = Some(format!(
+                "CREATE TRIGGER {PROBE_TRIGGER} {header} IF 1 = 0 THEN {body}; END IF"
             ));
-            rest.push_str(&rewriter.text(parts.body())?);
         }
         "event" => {
             let (schedule, comment) = parts.schedule();
@@ -151,6 +158,7 @@ pub(crate) fn render(program: &ProgramDefinition, target: &Target) -> Result<Ren
     Ok(Rendered {
         session,
         notes: rewriter.into_notes(),
+        probe,
         rest,
     })
 }

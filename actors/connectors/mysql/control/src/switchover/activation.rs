@@ -2,27 +2,18 @@
 
 use oms_connector::ObjectsReport;
 use oms_core::{Failure, TableName};
-use oms_mysql::{
-    connection::{Flavor, Side},
-    precheck::account_name,
-};
+use oms_mysql::{connection::Side, precheck::account_name};
 use oms_plan::items;
 use oms_proto::v1::{SavedProgram, SwitchoverItem};
-use oms_schema::Renames;
 
-use super::Ends;
-use crate::{
-    routines::{Target, guarded, render},
-    server::{Answer, Server},
-};
+use super::{Ends, triggers};
+use crate::server::{Answer, Server};
 
-/// `ER_TRG_DOES_NOT_EXIST`.
-const NO_TRIGGER: u16 = 1360;
 /// `ER_EVENT_DOES_NOT_EXIST`.
 const NO_EVENT: u16 = 1539;
 
 /// The saved routines of a kind, with their items.
-fn saved<'e>(ends: &'e Ends, kind: &str) -> Vec<(&'e SwitchoverItem, &'e SavedProgram)> {
+pub(super) fn saved<'e>(ends: &'e Ends, kind: &str) -> Vec<(&'e SwitchoverItem, &'e SavedProgram)> {
     let all = ends.items().iter().filter_map(|i| Some((i, i.program.as_ref()?)));
     all.filter(|(_, p)| p.kind == kind).collect()
 }
@@ -93,51 +84,14 @@ pub(super) async fn resume_events(ends: &Ends) -> Result<String, Failure> {
     Ok(words)
 }
 
-/// Replaces the source's triggers by guarded ones, in their order. How many are guarded, and how many were only dropped.
-async fn guard_triggers(ends: &Ends, left: &mut Vec<SwitchoverItem>) -> Result<(usize, usize), Failure> {
-    let mut triggers = saved(ends, "trigger");
-    triggers.retain(|(_, p)| !p.database.is_empty());
-    triggers.sort_by_key(|(_, p)| p.order);
-    let mut source = Server::open(&ends.source, Side::Source).await?;
-    let unchanged = Target::new(&Renames::default(), &source.info, &source.info);
-    let (mut kept, mut dropped) = (0, 0);
-    for (item, trigger) in triggers {
-        let statement = format!(
-            "DROP TRIGGER {}",
-            TableName::new(&trigger.database, &trigger.name)
-        );
-        if let Err(refusal) = source.execute(&statement).await?
-            && refusal.code != NO_TRIGGER
-        {
-            let what = "drop the trigger at the source: it would fire again for every row that comes back";
-            let name = format!("source-{}", item.name);
-            left.push(items::left(
-                name,
-                what.to_owned(),
-                &[statement],
-                refusal.to_string(),
-            ));
-            continue;
-        }
-        // OceanBase writes several times slower to a table with a trigger, whatever that does.
-        let again = guarded(&super::saved::definition(trigger.clone()))
-            .filter(|_| source.info.flavor != Flavor::OceanBase);
-        let is_kept = match again.and_then(|t| render(&t, &unchanged).ok()) {
-            Some(rendered) => source.create(&rendered, Some(&trigger.definer)).await?.is_ok(),
-            None => false,
-        };
-        *(if is_kept { &mut kept } else { &mut dropped }) += 1;
-    }
-    Ok((kept, dropped))
-}
-
 /// Keeps the source's triggers from firing for rows that come back, disables its events, and enables those of the destination.
 pub(super) async fn activate(ends: &Ends) -> Result<ObjectsReport, Failure> {
     let mut source = Server::open(&ends.source, Side::Source).await?;
     let mut destination = Server::open(&ends.destination, Side::Destination).await?;
     let mut left = Vec::new();
     let (guarded, dropped) = match ends.has_reverse() {
-        true => guard_triggers(ends, &mut left).await?,
+        true if triggers::drops_triggers(&source) => (0, triggers::guard(ends, &mut left).await?),
+        true => (triggers::guard(ends, &mut left).await?, 0),
         false => (0, 0),
     };
     let mut enabled = 0usize;

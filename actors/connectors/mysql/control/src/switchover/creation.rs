@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use oms_connector::ObjectsReport;
-use oms_core::{Failure, TableName};
+use oms_core::Failure;
 use oms_mysql::connection::Side;
 use oms_plan::items;
 use oms_proto::v1::SwitchoverItem;
@@ -14,6 +14,7 @@ use super::{
     Ends, accounts, counters,
     inventory::{self, Planned},
     listing,
+    triggers::{drop_trigger, probe},
 };
 use crate::{
     routines::{Rendered, is_same, timing},
@@ -80,16 +81,33 @@ async fn drop_guarded(ends: &Ends, programs: &[Planned], destination: &mut Serve
             triggers.remove(&(planned.database.as_str(), planned.program.name.as_str()));
         }
     }
+    if triggers.is_empty() {
+        return Ok(());
+    }
+    let mut session = Server::open(&ends.destination, Side::Destination).await?;
     for database in triggers
         .iter()
         .map(|(database, _)| *database)
         .collect::<BTreeSet<_>>()
     {
         for name in destination.catalog().guarded_triggers(database).await? {
-            if triggers.contains(&(database, name.as_str())) {
-                // If it stays, its successor is refused and becomes an item.
-                let statement = format!("DROP TRIGGER {}", TableName::new(database, name));
-                destination.execute(&statement).await?.ok();
+            if !triggers.contains(&(database, name.as_str())) {
+                continue;
+            }
+            let successor = programs.iter().find(|p| {
+                p.program.kind == "trigger"
+                    && p.program.name == name
+                    && p.database.eq_ignore_ascii_case(database)
+            });
+            let is_replaceable = match successor.map(|p| &p.rendered) {
+                Some(Ok(rendered)) => probe(&mut session, database, rendered).await?.is_ok(),
+                Some(Err(_)) => false,
+                // The user has dropped it at the other end since.
+                None => true,
+            };
+            // If it stays, its successor is refused and becomes an item.
+            if is_replaceable {
+                drop_trigger(destination, database, &name).await?.ok();
             }
         }
     }
@@ -197,7 +215,9 @@ impl Creator {
             .await
         {
             Ok(there) if is_same(program, rendered, &there) => Ok(Ok("the destination has it".to_owned())),
-            Ok(_) => Ok(Err("the destination has another one of this name".to_owned())),
+            Ok(_) => Ok(Err(format!(
+                "the destination has another one of this name ({refusal})"
+            ))),
             Err(failure) if failure.is_transient() => Err(failure),
             Err(_) => Ok(Err(refusal.to_string())),
         }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use oms_connector::ObjectsReport;
-use oms_core::{Failure, codes};
+use oms_connector::{ObjectsPreview, ObjectsReport};
+use oms_core::{Failure, TableName, codes, listed};
 use oms_mysql::{
     connection::Side,
     precheck::{HiddenPrograms, PROGRAMS_KEY},
@@ -14,6 +14,7 @@ use oms_proto::v1::SwitchoverItem;
 use super::{
     Ends, accounts,
     inventory::{self, Planned},
+    triggers,
 };
 use crate::server::Server;
 
@@ -43,6 +44,59 @@ pub(super) async fn list(ends: &Ends) -> Result<ObjectsReport, Failure> {
         accounts: accounts.shown(),
         summary: said,
     })
+}
+
+/// Predicts the changes to the source's triggers and events, and whether both ends would create triggers.
+pub(super) async fn preview(ends: &Ends, reverse: bool) -> Result<ObjectsPreview, Failure> {
+    let mut source = Server::open(&ends.source, Side::Source).await?;
+    let mut destination = Server::open(&ends.destination, Side::Destination).await?;
+    let (mut source_changes, mut replaced, mut created) = (Vec::new(), Vec::new(), Vec::new());
+    for planned in inventory::programs(ends, &mut source, &mut destination).await? {
+        if planned.program.kind == "trigger" && planned.rendered.is_ok() {
+            created.push(TableName::new(&planned.database, &planned.program.name));
+        }
+        let Some(saved) = planned.saved.filter(|saved| !saved.database.is_empty()) else {
+            continue;
+        };
+        let name = TableName::new(&saved.database, &saved.name);
+        if saved.kind == "event" && saved.enabled {
+            source_changes.push(format!("event {name} is disabled"));
+        } else if saved.kind == "trigger" && reverse {
+            source_changes.push(match triggers::drops_triggers(&source) {
+                true => format!("trigger {name} is dropped; switching back creates it again"),
+                false => format!(
+                    "trigger {name} is replaced by one that ignores replicated rows; its definer becomes omsnode's account unless \
+                     that may name {}",
+                    saved.definer
+                ),
+            });
+            replaced.push(name);
+        }
+    }
+    Ok(ObjectsPreview {
+        source_changes,
+        source_refusal: trigger_refusal(&mut source, "source", &replaced).await?,
+        destination_refusal: trigger_refusal(&mut destination, "destination", &created).await?,
+    })
+}
+
+/// Why the server would refuse to create these triggers, with the remedy.
+async fn trigger_refusal(
+    server: &mut Server,
+    end: &str,
+    names: &[TableName],
+) -> Result<Option<String>, Failure> {
+    let Some(first) = names.first() else {
+        return Ok(None);
+    };
+    let names: Vec<String> = names.iter().map(ToString::to_string).collect();
+    Ok(triggers::needs_trust(server, &first.database).await?.then(|| {
+        format!(
+            "the {end} writes a binary log, and would not let this account create the triggers {}. Run there: \
+             SET GLOBAL log_bin_trust_function_creators = ON;",
+            listed(&names)
+        )
+    }))
 }
 
 /// For each end where routines may be hidden from the account: what is missing, and the GRANT. Nothing where the project's

@@ -7,11 +7,12 @@ mod creation;
 mod inventory;
 mod listing;
 mod saved;
+mod triggers;
 
 use std::ops::Deref;
 
 use async_trait::async_trait;
-use oms_connector::{ObjectsReport, ServerObjects};
+use oms_connector::{ObjectsPreview, ObjectsReport, ServerObjects};
 use oms_core::Failure;
 use oms_mysql::connection::Endpoint;
 use oms_plan::SwitchoverScope;
@@ -36,6 +37,10 @@ impl Deref for Ends {
 impl ServerObjects for Ends {
     async fn hidden(&self) -> Result<Vec<String>, Failure> {
         listing::hidden_programs(self).await
+    }
+
+    async fn preview(&self, reverse: bool) -> Result<ObjectsPreview, Failure> {
+        listing::preview(self, reverse).await
     }
 
     async fn list(&self) -> Result<ObjectsReport, Failure> {

@@ -1,7 +1,7 @@
 //! The items that there are.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 58] = [
+pub const PRECHECK_KEYS: [&str; 59] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
@@ -36,6 +36,7 @@ pub const PRECHECK_KEYS: [&str; 58] = [
     "DB_SQL_MODE",
     "DB_SYSTEM_VIEWS",
     "DB_TABLE_CYCLICALLY",
+    "DB_TABLE_EMPTY",
     "DB_TABLE_LOB_SIZE",
     "DB_TABLE_NAME_UNIQUE",
     "DB_TABLE_TYPE",

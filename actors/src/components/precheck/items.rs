@@ -22,7 +22,7 @@ use oms_proto::{
 };
 use oms_transform::Shape;
 
-use super::{cascades, formats, merged_tables};
+use super::{cascades, existing_rows, formats, merged_tables};
 
 /// Runs all prechecks that change nothing, and gives their items as the API shows them.
 ///
@@ -62,6 +62,9 @@ pub async fn precheck_items(
             items.extend(
                 merged_tables::items(spec, reader, database.catalog(), selection, &plan.tables).await,
             );
+        }
+        if route.is_some() && plan.steps.full {
+            items.push(existing_rows::item(spec, destination, &plan.tables).await);
         }
         if let Some(route) = route.filter(|_| plan.steps.schema) {
             items.push(conversions(&*route, spec, selection).await);

@@ -2,6 +2,7 @@
 
 mod cascades;
 mod cycles;
+mod existing_rows;
 mod formats;
 mod items;
 mod merged_tables;

@@ -76,6 +76,20 @@ async fn the_destination_is_not_empty() {
     assert_eq!(code, "OMS-IMPORT-0001", "{message}");
     mentions(&message, &["`shop`.`full`"]);
     assert!(!message.contains("`shop`.`empty`"), "{message}");
+    let request = oms_proto::v1::ProjectRequest {
+        project: project.name.clone(),
+    };
+    let listed = node
+        .projects()
+        .await
+        .unwrap()
+        .list_precheck_items(request)
+        .await
+        .unwrap()
+        .into_inner();
+    let item = listed.items.iter().find(|i| i.key == "DB_TABLE_EMPTY").unwrap();
+    assert_eq!(item.status(), oms_proto::v1::PrecheckStatus::Warning);
+    assert!(item.message.ends_with(": `shop`.`full`"), "{item:?}");
     let rows = "SELECT id, v FROM shop.full ORDER BY id";
     assert_eq!(
         there.query_strings(rows).await.unwrap(),

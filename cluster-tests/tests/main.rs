@@ -94,6 +94,7 @@ mod stops;
 mod structure;
 mod switch_back;
 mod switchover;
+mod switchover_interrupted;
 mod switchover_prepared;
 mod switchover_programs;
 mod testbed_binary;

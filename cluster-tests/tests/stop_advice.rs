@@ -138,6 +138,25 @@ async fn only_the_named_transaction_is_skipped_and_that_is_recorded() {
     let (_, number) = said.rsplit_once(": transaction ").expect(&said);
     let number: u64 = number.split([' ', ',']).next().unwrap().parse().unwrap();
 
+    // The refused row has voided "equal" everywhere.
+    let json = |words: &str| serde_json::from_str::<serde_json::Value>(&ends(0, &scenario, words)).unwrap();
+    let project = json("--output json project show p");
+    assert!(
+        project["verification"].is_null() && project["verification_expiry"].is_object(),
+        "{project}"
+    );
+    assert!(!ends(0, &scenario, "project show p").contains("no differences"));
+    assert_eq!(
+        json("--output json project verified-tables p")["tables"],
+        serde_json::json!([])
+    );
+    assert!(ends(1, &scenario, "project diff p").contains("OMS-VERIFY-0008"));
+    let (_, metrics) = crate::operations::get(&scenario.node.address(), "/metrics", None).await;
+    assert!(
+        metrics.contains("omsnode_verification_expired{")
+            && !metrics.contains("omsnode_verification_differences{")
+    );
+
     let other = ends(
         1,
         &scenario,
@@ -167,6 +186,12 @@ async fn only_the_named_transaction_is_skipped_and_that_is_recorded() {
     assert!(said.contains("omsnode project repair"), "{said}");
     ends(0, &scenario, "project repair p --yes --until verified");
     assert_eq!(scenario.assert_equal("d", &["orders"]).await.unwrap(), 203);
+
+    // A skipped statement expires the verification too, and the next one comes unasked.
+    sql(source, &["TRUNCATE d.orders"]).await;
+    stop(&scenario, "OMS-APPLY-0003");
+    ends(0, &scenario, "project resume p --ddl-applied");
+    ends(3, &scenario, "project watch p --until verified --timeout 2m");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -322,3 +322,77 @@ async fn sequences_and_merged_counters_are_advanced_and_a_cancellation_enables_e
         "21,9"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trigger_that_could_not_be_created_again_is_not_dropped() {
+    const BODY: &str = "SELECT action_statement FROM information_schema.triggers WHERE trigger_schema = 'd'";
+    let mut ends = Ends::start(ServerKind::Mysql80, ServerKind::MariaDb).await;
+    let setup = [
+        "CREATE DATABASE d CHARACTER SET latin1",
+        "USE d",
+        "CREATE TABLE t (id INT PRIMARY KEY, n INT)",
+        "CREATE TRIGGER bump BEFORE INSERT ON t FOR EACH ROW SET NEW.n = NEW.n + 1",
+        "GRANT INSERT, UPDATE, DELETE, CREATE, ALTER, DROP, INDEX ON *.* TO 'oms'@'%'",
+    ];
+    ends.old.run_all(&setup).await.unwrap();
+    ends.launch("p", "d", |_| {}).await;
+    for (trust, missing) in [("ON", 0), ("OFF", 1)] {
+        let set = format!("SET GLOBAL log_bin_trust_function_creators = {trust}");
+        ends.old.query_drop(&set).await.unwrap();
+        let request = oms_proto::v1::StartSwitchoverRequest {
+            project: "p".to_owned(),
+            dry_run: true,
+            ..Default::default()
+        };
+        let mut projects = ends.scenario.node.projects().await.unwrap();
+        let plan = projects.start_switchover(request).await.unwrap().into_inner();
+        assert_eq!(plan.missing.len(), missing, "{:?}", plan.missing);
+        assert!(plan.source_changes[0].contains("`d`.`bump`"), "{plan:?}");
+    }
+    let refused = ends.switch("start", "p", &[]).await;
+    assert_eq!(refused.steps[0].error.as_ref().unwrap().code, "OMS-SWITCH-0010");
+
+    // Past the precheck it stays as it is, and the item's statements replace it.
+    let waiting = ends
+        .switch("skip", "p", &["precheck", "--reason", "test", "--yes"])
+        .await;
+    assert_eq!(answer(&mut ends.old, BODY).await, "SET NEW.n = NEW.n + 1");
+    let item = waiting.items.iter().find(|i| i.completed_at_ms == 0);
+    let item = item.unwrap_or_else(|| panic!("{waiting:#?}"));
+    assert!(
+        item.name == "source-trigger/d.bump" && item.error.contains("1419"),
+        "{item:?}"
+    );
+    let statements: Vec<&str> = item.statement.split_terminator(";\n").collect();
+    ends.old.run_all(&statements).await.unwrap();
+    let node = &ends.scenario.node;
+    node.client(&["project", "switchover", "complete", "p", &item.name])
+        .unwrap();
+    project("p")
+        .wait_step(node, StepKind::TransferAppSwitch, &[StepState::Finished])
+        .await
+        .unwrap();
+    ends.new
+        .query_drop("INSERT INTO d.t VALUES (1, 1)")
+        .await
+        .unwrap();
+    ends.caught_up("p (reverse)").await;
+    assert_eq!(answer(&mut ends.old, "SELECT * FROM t").await, "1,2");
+
+    // Switching back keeps the guarded trigger until the original can take its place.
+    let guarded = answer(&mut ends.old, BODY).await;
+    let waiting = ends
+        .switch("start", "p (reverse)", &["--no-reverse", "test"])
+        .await;
+    assert!(
+        waiting.items.iter().any(|i| i.error.contains("1419")),
+        "{waiting:#?}"
+    );
+    assert_eq!(answer(&mut ends.old, BODY).await, guarded);
+    ends.old
+        .query_drop("SET GLOBAL log_bin_trust_function_creators = ON")
+        .await
+        .unwrap();
+    assert_done(&ends.switch("retry", "p (reverse)", &[]).await);
+    assert_eq!(answer(&mut ends.old, BODY).await, "SET NEW.n = NEW.n + 1");
+}

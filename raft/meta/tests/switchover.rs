@@ -1,6 +1,8 @@
 //! Switchovers: what is allowed when, and that nothing of the source's log is lost whoever crashes or changes their mind.
 #![allow(clippy::indexing_slicing)]
 
+mod interruptions;
+
 use crate::made;
 
 use std::collections::BTreeMap;
@@ -852,6 +854,7 @@ enum Act {
     Kill,
     User(u8),
     Pause,
+    Expire,
 }
 
 fn act() -> impl Strategy<Value = Act> {
@@ -865,6 +868,7 @@ fn act() -> impl Strategy<Value = Act> {
         2 => Just(Act::Kill),
         6 => any::<u8>().prop_map(Act::User),
         1 => Just(Act::Pause),
+        1 => Just(Act::Expire),
     ]
 }
 
@@ -1057,6 +1061,7 @@ impl World {
                 self.c.alive(node);
             }
             Act::User(what) => self.user(*what),
+            Act::Expire => interruptions::expire(&mut self.c),
             Act::Pause => {
                 let change = match self.c.project_state("p") {
                     P::Running => ProjectChange::Pause,

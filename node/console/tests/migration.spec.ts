@@ -94,6 +94,10 @@ test("a project is made, and is verified", async ({ page }) => {
     CREATE TABLE scratch (id INT PRIMARY KEY);
     CREATE DATABASE many; CREATE TABLE many.t0 (id INT) ENGINE = MyISAM`,
   );
+  sql(
+    "DESTINATION",
+    "CREATE DATABASE shop; CREATE TABLE shop.orders (id INT PRIMARY KEY, note VARCHAR(60)); INSERT INTO shop.orders VALUES (1, 'foreign')",
+  );
   // Copies of its files are tables. Creating each would sync the disk 10,000 times.
   const many = `${sql("SOURCE", "SELECT @@datadir")}/many`;
   const copies = ["frm", "MYI", "MYD"].flatMap((end) =>
@@ -136,6 +140,7 @@ test("a project is made, and is verified", async ({ page }) => {
   await expect(region(page, "Precheck")).toContainText("Ready to start. Tables: 3");
   await expect(row(region(page, "Preview"), "shop.customers").first()).toContainText("shop.no");
   await expect(row(region(page, "Preview"), "shop.scratch")).toBeVisible();
+  await expect(row(region(page, "Precheck"), "DB_TABLE_EMPTY")).toContainText("`shop`.`orders`");
   await inspect(page, "new-review");
 
   // The command line reads the YAML as the same project.
@@ -161,6 +166,13 @@ test("a project is made, and is verified", async ({ page }) => {
   await open(page, "Tables");
   expect(JSON.parse(omsnode("project", "list")).projects[0].spec).toEqual(fromYaml);
   expect(fromYaml.databases[0].tables).toHaveLength(3);
+
+  await expect(failure(page)).toContainText("OMS-IMPORT-0001");
+  await button(failure(page), "Resume").click();
+  await expect(page.getByRole("dialog")).toContainText("`shop`.`orders`");
+  await button(page.getByRole("dialog"), "Close").click();
+  expect(sql("DESTINATION", "SELECT note FROM shop.orders")).toBe("foreign");
+  await act(failure(page), "Resume", { confirm });
 
   await expect(row(page, "shop.orders")).toContainText(/Finished\s*3,000/);
   sql("SOURCE", "UPDATE shop.orders SET note = 'second' WHERE id <= 77");
@@ -210,6 +222,7 @@ test("a failure shows its cause and its way out", async ({ page }) => {
   sql("DESTINATION", "INSERT INTO shop.orders VALUES (9000, 'in the way')");
   sql("SOURCE", "INSERT INTO shop.orders VALUES (9000, 'new')");
   await expect(row(region(page, "Projects"), NAME)).toContainText("OMS-APPLY-0002");
+  await expect(row(region(page, "Projects"), NAME)).toContainText("Expired");
   await expect(region(page, "Open alerts")).toContainText("Firing");
   await inspect(page, "overview");
   await region(page, "Projects").getByRole("link", { name: NAME }).click();
@@ -217,6 +230,7 @@ test("a failure shows its cause and its way out", async ({ page }) => {
   await inspect(page, "project-failed");
   await act(failure(page), "Resume in safe mode", { confirm });
   await arrives("SELECT note FROM shop.orders WHERE id = 9000", "new");
+  await expect(page.getByText("Equal", { exact: true })).toBeVisible();
 
   // Rows that exist get a NULL, which omsnode cannot know.
   sql("SOURCE", "ALTER TABLE shop.orders ADD shipped DATE DEFAULT (IF(RAND() < 0, CURDATE(), NULL))");

@@ -219,6 +219,13 @@ export const zh = {
   "No rows are recorded as different.": "没有记录到不一致的行。",
   "No switchover is under way.": "当前没有进行中的切换。",
   "No table has been verified yet.": "还没有校验过的表。",
+  Expired: "已失效",
+  "The last verification has expired, and both sides may differ: {0}": "上次校验的结果已失效，两端可能不一致：{0}",
+  "Resuming deletes all rows of the destination's tables that have no key. In the other tables it overwrites rows that have a key of the source. This applies to every table of the project.":
+    "恢复后，目标端无主键且无唯一键的表将被清空；其他表中与源端键值相同的行将被覆盖。此操作涉及项目的所有表。",
+  "To keep these rows, close this dialog and copy them elsewhere first.":
+    "如需保留这些行，请关闭此对话框，先将其备份到别处。",
+  "At the source: {0}": "源端变更：{0}",
   "No tickets.": "没有工单。",
   "No tokens. A new node needs one to join.": "没有令牌。新节点需要令牌才能加入。",
   "No user yet, or the password is lost?": "还没有用户，或忘记了密码？",

@@ -14,7 +14,16 @@ import { Recopy } from "./Recopy";
 const ROW_REFUSED = ["OMS-APPLY-0001", "OMS-APPLY-0002"];
 const DDL_NOT_FOLLOWED = "OMS-APPLY-0003";
 const DDL_WAITS = "OMS-APPLY-0011";
-const NEEDS_NEW_COPY = ["OMS-SRC-0008", "OMS-SRC-0019", "OMS-SRC-0035", "OMS-APPLY-0006", DDL_NOT_FOLLOWED];
+const NOT_EMPTY = "OMS-IMPORT-0001";
+const NEEDS_NEW_COPY = [
+  "OMS-SRC-0008",
+  "OMS-SRC-0014",
+  "OMS-SRC-0035",
+  "OMS-APPLY-0016",
+  "OMS-SRC-0019",
+  "OMS-APPLY-0006",
+  DDL_NOT_FOLLOWED,
+];
 
 /** Where the failure of a step is dealt with. */
 const VIEWS: Partial<Record<StepKind, [string, Text]>> = {
@@ -65,6 +74,28 @@ function RefusedChange({ project }: { project: Project }): ReactNode {
   );
 }
 
+/** The ways past destination tables that hold rows. Both delete rows, so both ask first. */
+function ExistingRows({ project }: { project: Project }): ReactNode {
+  return (
+    <>
+      <Recopy project={project} mode={RecopyMode.ALL} />
+      <Action
+        label={t("Resume")}
+        confirm={project.spec?.name ?? project.id}
+        run={() => projects.resumeProject({ project: project.id })}
+      >
+        <p>{project.error?.message}</p>
+        <p className="notice warn">
+          {t(
+            "Resuming deletes all rows of the destination's tables that have no key. In the other tables it overwrites rows that have a key of the source. This applies to every table of the project.",
+          )}
+        </p>
+        <p>{t("To keep these rows, close this dialog and copy them elsewhere first.")}</p>
+      </Action>
+    </>
+  );
+}
+
 /** Why a project has stopped or does not advance, with its ways out. */
 export function Failure({ project, snapshot }: { project: Project; snapshot: ProjectSnapshot }): ReactNode {
   const error = lastError(snapshot);
@@ -97,7 +128,11 @@ export function Failure({ project, snapshot }: { project: Project; snapshot: Pro
           </Action>
         )}
         {NEEDS_NEW_COPY.includes(error.code) && <Recopy project={project} mode={RecopyMode.ALL} />}
-        <Action label={t("Resume")} run={() => projects.resumeProject({ project: project.id })} />
+        {error.code === NOT_EMPTY ? (
+          <ExistingRows project={project} />
+        ) : (
+          <Action label={t("Resume")} run={() => projects.resumeProject({ project: project.id })} />
+        )}
       </div>
     </ErrorBox>
   );

@@ -8,6 +8,14 @@ import { Badge, Status } from "../../ui/Status";
 export function Verdict({ project }: { project?: Project }): ReactNode {
   const step = project?.steps.find((step) => step.kind === StepKind.FULL_VERIFIER);
   const result = project?.verification;
+  const expiry = project?.verificationExpiry;
+  if (expiry && step?.state !== StepState.RUNNING)
+    return (
+      <div>
+        <Badge tone="warn">{t("Expired")}</Badge>
+        <small>{time(expiry.atMs)}</small>
+      </div>
+    );
   if (!step) return UNKNOWN;
   if (result?.consistent && step.state === StepState.FINISHED)
     return (

@@ -101,7 +101,7 @@ export function Verification({ project }: { project: Project }): ReactNode {
   const actions = (
     <>
       <Verdict project={project} />
-      {!isWorking && step?.state !== StepState.INIT && (
+      {!isWorking && (step?.state !== StepState.INIT || project.verificationExpiry) && (
         <Action label={t("Verify again")} run={() => projects.verifyProject(request)} />
       )}
       {(isWorking || step?.state === StepState.FAILED) && (
@@ -116,6 +116,11 @@ export function Verification({ project }: { project: Project }): ReactNode {
   return (
     <>
       <Card title={t("Last verification")} actions={actions}>
+        {project.verificationExpiry && (
+          <p className="notice warn">
+            {t("The last verification has expired, and both sides may differ: {0}", project.verificationExpiry.reason)}
+          </p>
+        )}
         <Loaded from={verified}>
           {({ tables }) => {
             const rows = tables.map((table) => ({

@@ -1,4 +1,5 @@
 import {
+  StepKind,
   SwitchoverDecision,
   SwitchoverState,
   SwitchStepKind,
@@ -41,6 +42,10 @@ export function Checklist({
     about: { step?: SwitchStepKind; reason?: string; item?: string } = {},
   ): Promise<unknown> => projects.decideSwitchover({ project: project.id, decision, ...about });
   const isUnderWay = switchover.state === SwitchoverState.RUNNING;
+  const undoError =
+    switchover.state === SwitchoverState.CANCELLING
+      ? project.steps.find((step) => step.kind === StepKind.TRANSFER_APP_SWITCH)?.error
+      : undefined;
   const name = project.spec?.name;
   const waitsForItems =
     isUnderWay &&
@@ -56,6 +61,7 @@ export function Checklist({
           {t("The switchover is done. Point the applications at the destination.")}
         </p>
       )}
+      {undoError && <ErrorBox problem={undoError} />}
       <Figures
         figures={[
           [t("State"), <Status of={SwitchoverState} value={switchover.state} />],
@@ -66,7 +72,7 @@ export function Checklist({
       <Card
         title={t("Checklist")}
         actions={
-          isUnderWay &&
+          (isUnderWay || undoError) &&
           !switchover.forwardStopped && (
             <Action label={t("Cancel switchover")} run={() => decide(SwitchoverDecision.CANCEL)}>
               <p>{t("The source is as before, and synchronization goes on.")}</p>

@@ -140,6 +140,12 @@ async fn the_proof_expires_and_the_source_is_freed_in_every_state() {
             );
         }
     }
+
+    // A refused cancellation says so, and a forced release completes it.
+    sql(source, &["REVOKE READ_ONLY ADMIN, SUPER ON *.* FROM 'oms'@'%'"]).await;
+    ends(0, &scenario, "project switchover cancel p");
+    assert!(ends(1, &scenario, "project switchover show p --watch --timeout 2m").contains("OMS-SWITCH-0004"));
+    sql(source, &["GRANT READ_ONLY ADMIN ON *.* TO 'oms'@'%'"]).await;
     assert!(is_read_only(&scenario).await);
     ends(0, &scenario, "project release p --force --yes");
     until(&scenario, "release", |p| p.state() == ProjectState::Released).await;

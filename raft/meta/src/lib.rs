@@ -56,8 +56,8 @@ pub use state::{MetaState, StateError};
 pub use steps::{component_of, has_step, steps_of};
 pub use switchover::{
     DEFAULT_MAX_LAG_SECONDS, MAX_PROGRAM_ITEMS, SwitchoverOrder, SwitchoverWork, VerificationOrder,
-    VerificationWork, abandoned_write_stop, planned_switchover, prepares_constraints, reads_from_stop,
-    switched_over, switchover_missing, switchover_order, verification_order,
+    VerificationWork, planned_switchover, prepares_constraints, reads_from_stop, switched_over,
+    switchover_missing, switchover_order, verification_order,
 };
 pub use tuning::{MOST_WORKERS, check_full, check_incremental};
 pub use verification::verifies_failed;

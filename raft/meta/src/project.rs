@@ -90,9 +90,10 @@ impl MetaState {
     }
 
     pub(crate) fn change_project(&mut self, now: i64, c: &ChangeProject) -> Outcome {
+        let level = self.feature_level();
         // Nodes below this level would go on counting as before.
-        let fences_runs = self.feature_level() >= 3;
-        let verifies_failed = self.feature_level() >= verification::VERIFIES_FAILED;
+        let fences_runs = level >= 3;
+        let verifies_failed = level >= verification::VERIFIES_FAILED;
         self.not_a_log(&c.id)?;
         let Some(record) = self.project_mut(&c.id) else {
             return refuse(codes::api::NOT_FOUND, format!("project {} does not exist", c.id));
@@ -158,7 +159,7 @@ impl MetaState {
                 resume(record);
             }
             ProjectChange::Release => {
-                abandon(record, now);
+                abandon(record, now, level);
                 release(record, c.force);
             }
             ProjectChange::Verify => {

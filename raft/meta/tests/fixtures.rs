@@ -378,6 +378,7 @@ fn switchover() -> v1::Switchover {
         number: 2,
         expirations: 0,
         confirmed_at_ms: 0,
+        undone_by_release: false,
         state: v1::SwitchoverState::Cancelling as i32,
         set_read_only: true,
         max_lag_seconds: 30,

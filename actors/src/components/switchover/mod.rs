@@ -15,7 +15,7 @@ use std::{sync::atomic::AtomicU32, time::Duration};
 use async_trait::async_trait;
 use oms_connector::{DataSource, ObjectsReport, PreparedTransactions};
 use oms_core::{ComponentId, Failure, Position, codes};
-use oms_meta::{MetaCommand, SwitchoverOrder, SwitchoverWork, abandoned_write_stop, switchover_order};
+use oms_meta::{MetaCommand, SwitchoverOrder, SwitchoverWork, switchover_order};
 use oms_plan::position;
 use oms_proto::{
     meta::{ReportSwitchover, report_switchover::Outcome as Said},
@@ -298,7 +298,8 @@ impl Behavior for Switchover {
     async fn remove(&self, context: &Context) -> Result<(), Failure> {
         let state = self.metadata.latest().await?;
         if let Some(record) = state.project(context.id.project().as_str())
-            && let Some(before) = record.public.as_ref().and_then(abandoned_write_stop)
+            && let Some(last) = record.public.as_ref().and_then(|p| p.switchovers.last())
+            && let Some(before) = last.source_writes.filter(|_| last.undone_by_release)
         {
             undo(context, &Ends::of(&*self.metadata, &state, record)?, &before).await?;
         }

@@ -305,12 +305,21 @@ fn restart_failed(record: &mut ProjectRecord, now: i64) {
 }
 
 /// The project is released by force: nobody goes on with its switchover.
-pub(crate) fn abandon(record: &mut ProjectRecord, now: i64) {
+pub(crate) fn abandon(record: &mut ProjectRecord, now: i64, level: u32) {
     if let Some(switchover) = under_way_mut(record) {
+        let has_frozen = level >= CANCELS_IN_ANY_STATE && switchover.source_writes.is_some();
+        // Without a cancellation the applications may be at the destination, as when this record is from a backup.
+        switchover.undone_by_release = has_frozen && switchover.state() == SwitchoverState::Cancelling;
+        let stays_frozen = has_frozen && !switchover.undone_by_release;
         switchover.set_state(SwitchoverState::Canceled);
         switchover.finished_at_ms = now;
         note(switchover, now, "given up: the project was released by force");
         super::remove_store_again(record);
+        if let Some(project) = record.public.as_mut().filter(|_| stays_frozen) {
+            project
+                .left_behind
+                .push("switchover: the read-only setting and the disabled events of the source".to_owned());
+        }
     }
 }
 

@@ -11,7 +11,7 @@ mod report;
 use oms_proto::{
     meta::{ComponentRecord, Desired, ProjectRecord},
     v1::{
-        ErrorInfo, Project, SourceWrites, StepKind, SwitchStep, SwitchStepKind, SwitchStepState, Switchover,
+        ErrorInfo, Project, StepKind, SwitchStep, SwitchStepKind, SwitchStepState, Switchover,
         SwitchoverLogLine, SwitchoverState,
     },
 };
@@ -67,18 +67,6 @@ fn under_way_mut(record: &mut ProjectRecord) -> Option<&mut Switchover> {
 /// Whether a cancelled switchover has yet to restore the source's settings.
 pub(crate) fn is_cancelling(project: &Project) -> bool {
     under_way(project).is_some_and(|s| s.state() == SwitchoverState::Cancelling)
-}
-
-/// The source's settings to restore, if a forced release has given up a switchover that could still be cancelled.
-pub fn abandoned_write_stop(project: &Project) -> Option<SourceWrites> {
-    // A cancellation that was carried out has removed the step.
-    project
-        .steps
-        .iter()
-        .find(|s| s.kind() == StepKind::TransferAppSwitch)?;
-    let last = project.switchovers.last()?;
-    last.source_writes
-        .filter(|_| last.state() == SwitchoverState::Canceled && !last.forward_stopped)
 }
 
 /// Whether a project's capture and application of changes have ended for good.

@@ -134,3 +134,64 @@ async fn migrate_copies_without_logical_decoding() {
     assert!(succeeded, "{said}");
     bed.assert_same("*", "t").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_objects_are_named() {
+    let bed = Bed::usual("
+    CREATE DOMAIN lo AS oid; CREATE TYPE file AS (name text, content lo);
+    CREATE TABLE t (id int PRIMARY KEY, plain oid, of_domain lo, in_array lo[], in_row file, unused oid, number oid, omitted oid);
+    INSERT INTO t SELECT 1, o, o, ARRAY[o], ROW('a', o)::file, NULL, 7, o FROM lo_from_bytea(0, 'contract') o").await;
+    bed.node
+        .launch(spec(
+            "databases: [{name: public, rename_to: shop, tables: [{name: t, omit_columns: [omitted]}]}]",
+        ))
+        .await
+        .unwrap();
+    bed.assert_stops("OMS-PRECHECK-0001", &[]).await;
+    let items = bed.project.precheck_items(&bed.node).await.unwrap();
+    let item = items.iter().find(|item| item.key == "DB_TABLE_LOB_SIZE").unwrap();
+    assert_eq!(item.status(), PrecheckStatus::Failed);
+    let named = [
+        "plain",
+        "of_domain",
+        "in_array",
+        "in_row",
+        "unused",
+        "number",
+        "omitted",
+    ]
+    .map(|c| item.message.contains(&format!("`{c}`")));
+    assert_eq!(
+        named,
+        [true, true, true, true, true, false, false],
+        "{}",
+        item.message
+    );
+
+    bed.run("ALTER TABLE t ALTER plain TYPE bytea USING lo_get(plain)")
+        .await;
+    bed.node
+        .client(&["project", "set", "test", "precheck.skip=DB_TABLE_LOB_SIZE"])
+        .unwrap();
+    bed.resume().await;
+    bed.verified().await;
+    assert_eq!(
+        bed.at_destination("SELECT CAST(plain AS CHAR) FROM shop.t").await,
+        [["contract"]]
+    );
+    let start = [
+        "--yes",
+        "project",
+        "switchover",
+        "start",
+        "test",
+        "--no-reverse",
+        "not needed",
+    ];
+    bed.node.client(&start).unwrap();
+    let listed = bed.project.wait(&bed.node, "the item", |project| {
+        let mut items = project.switchovers.iter().flat_map(|s| &s.items);
+        items.any(|item| item.name == "large-objects/public.t.of_domain")
+    });
+    listed.await.unwrap();
+}

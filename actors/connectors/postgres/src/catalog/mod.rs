@@ -5,6 +5,7 @@
 
 mod constraints;
 mod indexes;
+mod large_objects;
 mod listing;
 mod relations;
 mod tables;
@@ -12,6 +13,7 @@ mod types;
 
 pub(crate) use constraints::{Constraint, constraints};
 pub(crate) use indexes::Index;
+pub(crate) use large_objects::{OidContents, oid_columns};
 pub(crate) use listing::{objects, routines, triggers};
 pub(crate) use relations::{Identity, Relation, RelationKind, relations_by_name, relations_by_oid};
 pub(crate) use tables::{Attribute, Table, load, load_relations};

@@ -1,6 +1,7 @@
 //! The prechecks of PostgreSQL as a source. They change nothing.
 
 mod destination;
+mod large_objects;
 mod replication;
 mod tables;
 
@@ -87,6 +88,11 @@ async fn check(
     });
     checked.items.push(durability(session, SIDE).await?);
     let tables = tables::check(session, endpoint, plan, &mut checked.items).await?;
+    if plan.steps.full || plan.steps.incr {
+        checked
+            .items
+            .extend(large_objects::item(session, plan, &tables).await?);
+    }
     if plan.steps.incr {
         replication::check(session, endpoint, plan, (&tables, target), &mut checked.items).await?;
     }

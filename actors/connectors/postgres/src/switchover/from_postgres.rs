@@ -28,6 +28,24 @@ impl FromPostgresObjects {
             .counters(Side::Destination, &Vec::from_iter(tables.values().cloned()))
             .await?;
         let mut left = untranslated(&self.scope, catalog::routines(&session, &schemas).await?);
+        // The precheck may have been skipped, or be older than the column.
+        for column in catalog::oid_columns(&session).await? {
+            if tables.contains_key(&column.table)
+                && column.contents(&session).await? == catalog::OidContents::LargeObjects
+            {
+                let what = "copy their contents to the destination".to_owned();
+                let why = "the project moves only their numbers".to_owned();
+                left.push(items::left(
+                    format!(
+                        "large-objects/{}.{}.{}",
+                        column.table.database, column.table.table, column.name
+                    ),
+                    what,
+                    &[],
+                    why,
+                ));
+            }
+        }
         let mut wanted: BTreeMap<TableName, u128> = BTreeMap::new();
         for sequence in sequences(&session, &schemas).await? {
             let moved: Vec<_> = sequence

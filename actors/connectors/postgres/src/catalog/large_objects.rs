@@ -1,0 +1,77 @@
+//! Columns that can refer to large objects.
+
+use std::fmt;
+
+use oms_core::{Failure, TableName};
+
+use crate::{connection::Session, sql};
+
+/// `oid` and the types that contain it: domains such as `lo`, arrays and composite types, at any depth.
+const HOLDERS: &str = "WITH RECURSIVE parts(whole, part) AS ( \
+    SELECT oid, typbasetype FROM pg_type WHERE typtype = 'd' \
+    UNION ALL SELECT oid, typelem FROM pg_type WHERE typelem <> 0 \
+    UNION ALL SELECT t.oid, f.atttypid FROM pg_type t JOIN pg_attribute f ON f.attrelid = t.typrelid WHERE f.attnum > 0), \
+    holders(id) AS (SELECT 26::oid UNION SELECT p.whole FROM parts p JOIN holders h ON h.id = p.part) SELECT id FROM holders";
+/// Without recursive queries: `oid`, its array, and domains over these.
+const DIRECT_HOLDERS: &str = "SELECT oid FROM pg_type WHERE oid IN (26, 1028) OR typbasetype IN (26, 1028)";
+
+/// A column whose type is or contains `oid`.
+pub(crate) struct OidColumn {
+    pub(crate) table: TableName,
+    pub(crate) name: String,
+}
+
+/// The values of an [`OidColumn`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OidContents {
+    Nothing,
+    /// None is the number of a large object.
+    Numbers,
+    LargeObjects,
+}
+
+/// All such columns of the database's tables.
+pub(crate) async fn oid_columns(session: &Session) -> Result<Vec<OidColumn>, Failure> {
+    let query = format!(
+        "SELECT n.nspname, c.relname, a.attname FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid \
+         JOIN pg_namespace n ON n.oid = c.relnamespace WHERE a.attnum > 0 AND c.relkind IN ('r', 'p') \
+         AND n.nspname <> 'pg_catalog' AND a.atttypid IN ({}) ORDER BY 1, 2, 3",
+        session.since(90_000, HOLDERS, DIRECT_HOLDERS)
+    );
+    let mut columns = Vec::new();
+    for row in &session.rows(&query, &[]).await? {
+        let table = TableName::new(session.get::<String>(row, 0)?, session.get::<String>(row, 1)?);
+        columns.push(OidColumn {
+            table,
+            name: session.get(row, 2)?,
+        });
+    }
+    Ok(columns)
+}
+
+impl OidColumn {
+    /// Reads the column up to its first reference. Every role sees which large objects exist.
+    pub(crate) async fn contents(&self, session: &Session) -> Result<OidContents, Failure> {
+        let (table, name) = (sql::table(&self.table), sql::identifier(&self.name));
+        let numbers =
+            format!("SELECT 1 FROM (SELECT regexp_matches({name}::text, '[0-9]+', 'g') AS n FROM {table}) v");
+        let objects = session.since(
+            90_000,
+            "oid::text FROM pg_largeobject_metadata",
+            "loid::text FROM pg_largeobject",
+        );
+        let query =
+            format!("SELECT EXISTS ({numbers}), EXISTS ({numbers} WHERE v.n[1] IN (SELECT {objects}))");
+        Ok(match session.texts(&query).await?.map(|answer| answer == "t") {
+            [_, true] => OidContents::LargeObjects,
+            [true, false] => OidContents::Numbers,
+            [false, false] => OidContents::Nothing,
+        })
+    }
+}
+
+impl fmt::Display for OidColumn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.`{}`", self.table, self.name)
+    }
+}

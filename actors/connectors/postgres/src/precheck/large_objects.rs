@@ -1,0 +1,62 @@
+//! Columns that refer to large objects. Their contents are in no table of the project and not in the logical log.
+
+use oms_core::{Failure, PrecheckItem, PrecheckPlan, codes, listed};
+
+use super::{none_of, warning};
+use crate::{
+    catalog::{OidContents, Table, oid_columns},
+    connection::Session,
+};
+
+const KEY: &str = "DB_TABLE_LOB_SIZE";
+const ACTION: &str = "Only the numbers of large objects move, not their contents. Store the contents in the table (ALTER TABLE t ALTER c \
+    TYPE bytea USING lo_get(c)) and resume, or leave the column out. If you move them yourself, or the numbers mean something else, add \
+    DB_TABLE_LOB_SIZE to `precheck.skip` and resume.";
+
+/// The item, if a column that moves can hold such a reference. One without values counts where changes follow.
+pub(super) async fn item(
+    session: &Session,
+    plan: &PrecheckPlan,
+    tables: &[Table],
+) -> Result<Option<PrecheckItem>, Failure> {
+    let (mut referring, mut numbers) = (Vec::new(), Vec::new());
+    for column in oid_columns(session).await? {
+        let Some(table) = tables
+            .iter()
+            .find(|t| *t.name() == column.table && t.relation.is_readable && !t.relation.hides_rows)
+        else {
+            continue;
+        };
+        if !moves(plan, table, &column.name) {
+            continue;
+        }
+        match column.contents(session).await? {
+            OidContents::LargeObjects => referring.push(column.to_string()),
+            OidContents::Nothing if plan.steps.incr => referring.push(format!("{column} (no values yet)")),
+            OidContents::Nothing | OidContents::Numbers => numbers.push(column.to_string()),
+        }
+    }
+    if !referring.is_empty() {
+        let found = (referring.as_slice(), "columns that refer to large objects");
+        return Ok(Some(
+            none_of(KEY, codes::src::TYPE_NOT_SUPPORTED, found, ACTION).skippable(),
+        ));
+    }
+    let message = format!("columns of type oid move as numbers: {}", listed(&numbers));
+    Ok((!numbers.is_empty()).then(|| {
+        warning(
+            KEY,
+            message,
+            "Do not store large objects in them while the project runs.",
+        )
+    }))
+}
+
+/// Whether the project takes a column, under whatever name: it is marked, and looked for in the projection.
+fn moves(plan: &PrecheckPlan, table: &Table, name: &str) -> bool {
+    let mut schema = table.schema();
+    for column in &mut schema.columns {
+        column.invisible = column.name == name;
+    }
+    (plan.seen)(schema).map_or(true, |seen| seen.columns.iter().any(|column| column.invisible))
+}

@@ -24,6 +24,9 @@ pub struct SourceTraits {
     /// The collation that a character set has when none is written
     /// (`information_schema.CHARACTER_SETS.DEFAULT_COLLATE_NAME`).
     pub default_collations: BTreeMap<String, String>,
+    /// The kinds of generated columns whose values its changes carry.
+    #[serde(default)]
+    pub logged_generated: Vec<oms_core::Generated>,
 }
 
 impl SourceTraits {

@@ -368,6 +368,7 @@ async fn migrate(
     let objects = read(source).await;
     assert!(objects.len() > 45);
     let source_traits = SourceTraits {
+        logged_generated: vec![oms_core::Generated::Stored, oms_core::Generated::Virtual],
         flavor: flavor(from),
         default_collations: default_collations(source).await,
     };

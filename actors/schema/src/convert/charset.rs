@@ -215,6 +215,14 @@ impl CharsetRules {
     }
 }
 
+/// Whether text that both character sets hold has the same bytes in both.
+pub(crate) fn same_bytes(a: &str, b: &str) -> bool {
+    a == b
+        || [a, b]
+            .iter()
+            .all(|name| name.starts_with("utf8") || *name == "ascii")
+}
+
 /// Whether text of a character set may need more bytes in UTF-8.
 pub(super) fn grows(from: &str, to: &str) -> bool {
     let from_is_small = !matches!(

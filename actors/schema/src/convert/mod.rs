@@ -4,6 +4,7 @@ mod charset;
 mod column;
 mod constraint;
 mod database;
+mod divergence;
 mod engine;
 mod expression;
 mod index;
@@ -18,10 +19,12 @@ use oms_core::{ErrorCode, ObjectName};
 use serde::{Deserialize, Serialize};
 
 pub use charset::CharsetRules;
+pub(crate) use charset::same_bytes;
 pub(crate) use constraint::is_generated_check_name;
 pub use database::convert_database;
+pub(crate) use divergence::{Divergence, Divergences, OF_BYTES};
 pub use table::convert_table;
-pub(crate) use table::write_statements;
+pub(crate) use table::{convert_existing_table, write_statements};
 pub use view::convert_view;
 
 use crate::{Renames, TableDefinition};
@@ -127,7 +130,7 @@ pub struct Converted {
     /// Indexes that wait until the rows are there ([`IndexPolicy::AfterData`]).
     pub deferred: Vec<Statement>,
     /// Indexes, checks and triggers that depend on the session's time zone, and therefore wait for the switchover.
-    /// The statements of one object follow each other.
+    /// So do the triggers of other generated columns that take the source's values. The statements of one object follow each other.
     pub zone_dependent: Vec<Statement>,
     /// What was changed.
     pub notes: Vec<ConversionNote>,

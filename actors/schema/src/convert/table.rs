@@ -3,7 +3,7 @@
 use oms_core::{ObjectKind, ObjectName};
 
 use super::{
-    CheckPolicy, ConvertOptions, Converted, ForeignKeyPolicy, IndexPolicy, Outcome, Statement,
+    CheckPolicy, ConvertOptions, Converted, Divergences, ForeignKeyPolicy, IndexPolicy, Outcome, Statement,
     charset::Mapped, column, constraint, engine, index, partition, report::Report, time_zone,
 };
 use crate::{
@@ -46,8 +46,28 @@ pub fn convert_table(
     destination: &DestinationTraits,
     options: &ConvertOptions,
 ) -> Converted {
+    convert_existing_table(definition, database, source, destination, options, &[])
+}
+
+/// The same, where the destination has the table already and generates the `computed` columns.
+pub(crate) fn convert_existing_table(
+    definition: &TableDefinition,
+    database: &str,
+    source: &SourceTraits,
+    destination: &DestinationTraits,
+    options: &ConvertOptions,
+    computed: &[&str],
+) -> Converted {
     let mut report = Report::default();
-    let (definition, postponed) = time_zone::split(definition, destination, options.checks, &mut report);
+    let divergences = Divergences {
+        table: definition,
+        source,
+        destination,
+        charsets: &options.charsets,
+    };
+    let divergent = divergences.copied(computed, &mut report);
+    let (definition, postponed) =
+        time_zone::split(definition, &divergent, destination, options.checks, &mut report);
     let definition = &definition;
     let (charset, collation) = definition.effective_charset(&|charset| source.default_collation(charset));
     let charset = options.charsets.map(&charset, &collation, destination);

@@ -2,12 +2,13 @@
 //!
 //! Rows are written to the destination in UTC, and the zone in which a row was written at the source is not known. So the
 //! destination must not evaluate such an expression before its applications write: stored columns take the source's
-//! values, and keys, checks and the triggers that compute those columns wait for the switchover.
+//! values, and keys, checks and the triggers that compute those columns wait for the switchover. Columns with a
+//! [`Divergence`] are converted in the same way.
 
 use oms_core::{Generated, ObjectKind, ObjectName};
 
 use super::{
-    CheckPolicy, Statement, constraint, expression, index,
+    CheckPolicy, Divergence, Statement, constraint, expression, index,
     report::Report,
     table::{Work, named_checks},
 };
@@ -33,7 +34,7 @@ impl TableDefinition {
 /// How deep generated columns are followed into each other. Servers refuse circles; a text might still have one.
 const DEPTH: usize = 8;
 
-fn column_depends(table: &TableDefinition, column: &ColumnDefinition, depth: usize) -> bool {
+pub(super) fn column_depends(table: &TableDefinition, column: &ColumnDefinition, depth: usize) -> bool {
     column.generated.as_ref().is_some_and(|generated| {
         matches!(column.ty, DataType::Timestamp(_)) || depends(table, &generated.expression, depth)
     })
@@ -58,21 +59,36 @@ pub(super) struct Postponed {
     checks: Vec<CheckDefinition>,
 }
 
-/// The table without what depends on the time zone.
+/// The table without what depends on the time zone, and without the expressions of the `divergent` columns.
 pub(super) fn split(
     table: &TableDefinition,
+    divergent: &[(&ColumnDefinition, Divergence<'_>)],
     destination: &DestinationTraits,
     checks: CheckPolicy,
     report: &mut Report,
 ) -> (TableDefinition, Postponed) {
     let mut rest = table.clone();
     let mut postponed = Postponed::default();
-    for column in table.zone_dependent_columns() {
+    let divergence = |column: &ColumnDefinition| divergent.iter().find(|d| d.0 == column).map(|d| d.1);
+    let zone_dependent = table.zone_dependent_columns();
+    let copied: Vec<&ColumnDefinition> = table
+        .columns
+        .iter()
+        .filter(|c| zone_dependent.contains(c) || divergence(c).is_some())
+        .collect();
+    for &column in &copied {
         let label = format!("column {}", syntax::identifier(&column.name));
         let written = column
             .generated
             .as_ref()
-            .map(|g| of_new_row(table, &g.expression, 0));
+            .map(|g| match divergence(column) {
+                Some(Divergence::JsonDecimal) => syntax::json_decimals_as_text(
+                    &g.expression,
+                    matches!(column.ty, DataType::Decimal { .. }),
+                ),
+                _ => g.expression.clone(),
+            })
+            .map(|text| of_new_row(table, &copied, &text, 0));
         let Some(value) = written.and_then(|text| expression::adapt(&text, destination)) else {
             report.refuse_construct(format!(
                 "{label} is generated from a text in a character set the destination lacks"
@@ -83,12 +99,22 @@ pub(super) fn split(
             continue;
         };
         let from = new.generated.take().map(|g| g.expression).unwrap_or_default();
-        report.changed(
-            &label,
-            "generated column that depends on the session's time zone",
-            from,
-            "an ordinary column with the source's values, computed by triggers from the switchover on",
-        );
+        let to = "an ordinary column with the source's values, computed by triggers from the switchover on";
+        match divergence(column) {
+            // The triggers compute as the destination does.
+            Some(why) => report.weakened(
+                &label,
+                &format!("generated column that {}", why.reason()),
+                from,
+                to,
+            ),
+            None => report.changed(
+                &label,
+                "generated column that depends on the session's time zone",
+                from,
+                to,
+            ),
+        }
         let in_primary_key = table
             .primary_key()
             .and_then(IndexDefinition::whole_columns)
@@ -129,14 +155,18 @@ pub(super) fn split(
 }
 
 /// An expression as a trigger says it: over those columns of the new row that hold values of their own.
-fn of_new_row(table: &TableDefinition, expression: &str, depth: usize) -> String {
+fn of_new_row(
+    table: &TableDefinition,
+    copied: &[&ColumnDefinition],
+    expression: &str,
+    depth: usize,
+) -> String {
     syntax::replace_columns(expression, &|name| {
         let column = table.column(name)?;
-        let is_ordinary = || table.zone_dependent_columns().contains(&column);
         Some(match &column.generated {
             // A trigger runs before the server computes generated columns.
-            Some(generated) if depth < DEPTH && !is_ordinary() => {
-                let inner = of_new_row(table, &generated.expression, depth + 1);
+            Some(generated) if depth < DEPTH && !copied.contains(&column) => {
+                let inner = of_new_row(table, copied, &generated.expression, depth + 1);
                 match super::column::cast_target(&column.ty) {
                     Some(ty) => format!("cast(({inner}) as {ty})"),
                     None => format!("({inner})"),

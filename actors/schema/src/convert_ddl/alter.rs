@@ -7,7 +7,7 @@ use super::{
     alteration::{Alteration, Versions},
     auto_increment, chosen, clock, dependents,
     diff::{self, Change, Origins, Rank},
-    existing_rows, foreign_keys, non_strict, partition, refuse, rename, table, time_zone, values,
+    existing_rows, foreign_keys, non_strict, partition, recode, refuse, rename, table, time_zone, values,
 };
 use crate::{
     AlterClause, AlterTable, ConversionNote, Converted, Flavor, Refusal, TableDefinition, TableOption,
@@ -72,9 +72,6 @@ fn changes(
     }
     let (origins, renamed) = origins(alter, at_source)?;
     let (mut origins, renamed) = chosen::seen(r, &alter.table, last, origins, renamed)?;
-    if flavor == Flavor::OceanBase {
-        dependents::replace_generated(before, after, &mut origins);
-    }
     let versions = (
         Versions {
             before: at_source,
@@ -82,6 +79,7 @@ fn changes(
         },
         Versions { before, after },
     );
+    dependents::replace_generated(flavor, versions, &mut origins);
     let alteration = Alteration::new(r, alter, to, versions, &origins);
     let (steps, notes) = steps(&alteration, origins, &renamed)?;
     let mut result = ConvertedDdl::ignored("it changes nothing that the destination keeps");
@@ -130,6 +128,7 @@ fn steps(
     let mut before = time_zone::localized(a.destination.before, offset_s);
     let after = time_zone::localized(a.destination.after, offset_s);
     let mut list = auto_increment::number(a, (&mut before, &mut origins), &mut session, &mut guards);
+    list.extend(recode::changes(a, &mut before, &mut guards));
     list.extend(existing_rows::of_nulls(a, offset_s, &mut before, &mut guards));
     list.extend(diff::columns(flavor, a.to, &before, &after, &origins));
     list.extend(existing_rows::of_new_columns(a, &mut guards)?);

@@ -3,23 +3,33 @@
 
 use super::{
     DdlFact, DdlPart,
-    alteration::{Alteration, AlteredColumn, same, same_generation},
+    alteration::{Alteration, AlteredColumn, Versions, same, same_generation},
     diff::{Change, Origins, Rank},
 };
 use crate::{
-    DataType, IndexKind, IndexPart, IndexPartKey, TableDefinition,
+    DataType, Flavor, IndexKind, IndexPart, IndexPartKey, TableDefinition,
     definition::{check_clause, index_clause},
     syntax::{self, identifier},
 };
 
-/// Marks generated columns whose expression changes as dropped and added. Their values follow from the other columns.
-pub(super) fn replace_generated(before: &TableDefinition, after: &TableDefinition, origins: &mut Origins) {
-    for new in after.columns.iter().filter(|c| c.generated.is_some()) {
+/// Marks generated columns as dropped and added: on OceanBase if their expression changes, and everywhere if the destination begins
+/// or ceases to compute them. Their values follow from the other columns.
+pub(super) fn replace_generated(
+    flavor: Flavor,
+    (source, destination): (Versions<'_>, Versions<'_>),
+    origins: &mut Origins,
+) {
+    for new in &destination.after.columns {
         let is_marked = origins.iter().any(|(name, _)| same(name, &new.name));
-        if !is_marked
-            && before
-                .column(&new.name)
-                .is_some_and(|old| !same_generation(old, new))
+        let Some(old) = destination.before.column(&new.name).filter(|_| !is_marked) else {
+            continue;
+        };
+        let generates =
+            |table: &TableDefinition| table.column(&new.name).is_some_and(|c| c.generated.is_some());
+        if flavor == Flavor::OceanBase && new.generated.is_some() && !same_generation(old, new)
+            || generates(source.before)
+                && generates(source.after)
+                && old.generated.is_some() != new.generated.is_some()
         {
             origins.push((new.name.clone(), None));
         }

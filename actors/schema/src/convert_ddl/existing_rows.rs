@@ -3,8 +3,8 @@
 
 use super::{
     DdlStep,
-    alteration::{Alteration, AlteredColumn, same, same_type},
-    clock,
+    alteration::{Alteration, AlteredColumn, same, same_generation, same_type},
+    clock, computed,
     diff::{Change, Rank},
     refuse,
 };
@@ -59,7 +59,9 @@ pub(super) fn of_new_columns(a: &Alteration<'_>, guards: &mut Vec<DdlStep>) -> R
                 "column {name:?} is added with a default of {function}(): rows that are there would get other values"
             ));
         }
-        let Some(value) = missing_value(column) else {
+        let expression = evaluated(a, column);
+        let corrected = expression.and_then(|text| computed::corrected(a, column, text, guards));
+        let Some(value) = corrected.or_else(|| missing_value(column, expression)) else {
             continue;
         };
         let choice = a.r.options.choice(&a.alter.table);
@@ -83,13 +85,37 @@ pub(super) fn of_new_columns(a: &Alteration<'_>, guards: &mut Vec<DdlStep>) -> R
     Ok(list)
 }
 
+/// The expression that the source evaluates for all rows: that of a generated column which is new or changes, or whose inputs do, or
+/// the default of a new column.
+fn evaluated<'c>(a: &Alteration<'_>, column: &'c AlteredColumn<'_>) -> Option<&'c str> {
+    let source = column.source_new?;
+    match (&source.generated, &source.default) {
+        (Some(generated), _) => column.computed_expression().or_else(|| {
+            let words = syntax::words(&generated.expression);
+            let changes = |input: &AlteredColumn<'_>| {
+                input.source_old.zip(input.source_new).is_some_and(|(old, new)| {
+                    words.iter().any(|word| same(word, &new.name))
+                        && (old.collation != new.collation
+                            || !same_generation(old, new)
+                            || input.changes_type() && !input.only_gets_longer())
+                })
+            };
+            // The time zone of the statement is known only where the column itself changes.
+            let is_local = a.source.after.zone_dependent_columns().contains(&source);
+            (!is_local && a.columns.iter().any(changes)).then_some(generated.expression.as_str())
+        }),
+        (None, Some(DefaultValue::Expression(default))) if column.old.is_none() => Some(default),
+        _ => None,
+    }
+}
+
 /// What the source's rows get in a column, if the destination's definition does not give them that.
-fn missing_value(column: &AlteredColumn<'_>) -> Option<String> {
+fn missing_value(column: &AlteredColumn<'_>, evaluated: Option<&str>) -> Option<String> {
     let source = column.source_new?;
     if column.new.generated.is_some() {
         return None;
     }
-    if let Some(expression) = column.computed_expression() {
+    if let Some(expression) = evaluated.filter(|_| source.generated.is_some()) {
         return Some(format!("({expression})"));
     }
     if column.old.is_some() || column.new.default.is_some() {

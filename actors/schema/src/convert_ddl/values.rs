@@ -18,13 +18,7 @@ pub(super) fn same_result(
             old.name, new.ty
         ));
     }
-    let is_bytes = |ty: &DataType| {
-        ty.is_character()
-            || matches!(
-                ty,
-                DataType::Binary(_) | DataType::VarBinary(_) | DataType::Blob(_)
-            )
-    };
+    let is_bytes = |ty: &DataType| ty.is_character() || ty.is_binary();
     let differs = match &old.ty {
         DataType::Bit(_) => is_bytes(&new.ty),
         DataType::Real { .. } => digits(&new.ty).is_some(),

@@ -142,6 +142,11 @@ impl DataType {
         )
     }
 
+    /// Whether it is a string of bytes.
+    pub fn is_binary(&self) -> bool {
+        matches!(self, Self::Binary(_) | Self::VarBinary(_) | Self::Blob(_))
+    }
+
     /// Whether it is stored outside of the row and refuses literal defaults on most servers.
     pub fn is_large(&self) -> bool {
         matches!(

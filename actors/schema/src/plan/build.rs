@@ -11,8 +11,9 @@ use super::{
 use crate::{
     ColumnDefinition, ConversionNote, Converted, DatabaseDefinition, ForeignKeyDefinition, ForeignKeyPolicy,
     IndexDefinition, Outcome, SchemaError, Statement, TableDefinition, ViewDefinition,
-    choose::choose_columns, convert::write_statements, convert_database, convert_table, convert_view,
-    differences,
+    choose::choose_columns,
+    convert::{convert_existing_table, write_statements},
+    convert_database, convert_view, differences,
 };
 
 /// Converts all objects and puts them in order. The same request always gives the same plan.
@@ -237,7 +238,24 @@ impl Builder<'_> {
                 return planned(record, after);
             }
         };
-        let mut converted = convert_table(&definition, &from.database, source, destination, options);
+        let existing = self
+            .request
+            .existing_tables
+            .get(&name)
+            .into_iter()
+            .flat_map(|table| &table.columns);
+        let computed: Vec<&str> = existing
+            .filter(|c| c.generated.is_some())
+            .map(|c| c.name.as_str())
+            .collect();
+        let mut converted = convert_existing_table(
+            &definition,
+            &from.database,
+            source,
+            destination,
+            options,
+            &computed,
+        );
         if !chosen.is_empty() && converted.outcome == Outcome::Compatible {
             converted.outcome = Outcome::Converted;
         }

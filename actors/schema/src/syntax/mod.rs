@@ -4,6 +4,7 @@ mod cursor;
 mod database;
 mod ddl;
 mod expression;
+mod operations;
 mod options;
 mod partition;
 mod quote;
@@ -20,6 +21,7 @@ pub(crate) use expression::{
     call_name, comparable, has_function, rename_columns, replace_columns, strip_introducers,
     unwrap_parentheses, words,
 };
+pub(crate) use operations::{compares_strings, is_only_argument_of, json_decimals_as_text, operations};
 pub(crate) use quote::{identifier, text};
 pub(crate) use sequence::rename_sequences;
 pub(crate) use text_call::{replace_text_calls, text_arguments};

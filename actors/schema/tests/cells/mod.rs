@@ -468,6 +468,7 @@ pub(crate) fn source_of(flavor: Flavor) -> SourceTraits {
         ("utf8mb3", "utf8mb3_general_ci"),
     ];
     SourceTraits {
+        logged_generated: vec![oms_core::Generated::Stored, oms_core::Generated::Virtual],
         flavor,
         default_collations: pairs
             .iter()

@@ -3,6 +3,7 @@
 mod case;
 mod columns;
 mod corpus;
+mod divergences;
 mod engines;
 mod keys;
 mod plans;

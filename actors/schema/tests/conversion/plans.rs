@@ -361,3 +361,34 @@ fn constraints_wait_for_the_switchover_with_their_statements() {
         .max();
     assert_eq!(worst, Some(Severity::NotMoved), "the check of JSON is left out");
 }
+
+#[test]
+fn an_existing_table_may_compute_a_divergent_column() {
+    let body = |charset: &str| {
+        format!("`s` varchar(9) CHARACTER SET {charset}, `n` int GENERATED ALWAYS AS (length(`s`)) STORED")
+    };
+    let options = ConvertOptions::default();
+    let earlier = fresh(vec![table("t", &body("utf8mb4"))], &options);
+    let there = get(&earlier, ObjectKind::Table, "t");
+    let name = TableName::new(&there.record.name.database, "t");
+    let there = there
+        .definition
+        .as_ref()
+        .unwrap()
+        .to_schema(name.clone(), &|_| "utf8mb4_general_ci".to_owned());
+    let plan = planned(
+        vec![table("t", &body("latin1"))],
+        &options,
+        &[(name, there.unwrap())].into(),
+        &BTreeSet::new(),
+    );
+    let record = &get(&plan, ObjectKind::Table, "t").record;
+    assert!(record.error.is_none(), "{record:?}");
+    assert!(
+        record
+            .notes
+            .iter()
+            .any(|note| note.lossy && note.object == "column `n`")
+    );
+    assert!(plan.objects.iter().all(|object| !object.at_switchover));
+}

@@ -511,3 +511,26 @@ fn a_foreign_key_that_the_engine_forgets_is_only_an_index() {
     let steps = session.steps(&format!("ALTER TABLE t ENGINE=InnoDB, ADD {key}"));
     assert!(steps.join("; ").contains("FOREIGN KEY"), "{steps:?}");
 }
+
+#[test]
+fn existing_rows_that_the_destination_would_compute_differently_stop() {
+    let table =
+        ["CREATE TABLE x (id int PRIMARY KEY, l varchar(9) CHARSET latin1, g varchar(9) CHARSET gbk)"];
+    for (column, is_guarded) in [
+        ("int AS (length(l)) STORED", false),
+        ("int DEFAULT (length(l))", false),
+        ("int AS (char_length(g)) STORED", false),
+        ("int AS (length(concat(l, id))) STORED", true),
+        ("int AS (length(g)) STORED", true),
+        ("int AS (l = 'a') STORED", true),
+    ] {
+        let mut session = Session::new(Flavor::MySql, Flavor::OceanBase, &table);
+        let steps = session.convert(&format!("ALTER TABLE x ADD n {column}")).steps;
+        assert_eq!(steps[0].guard.is_some(), is_guarded, "{column}");
+        assert_eq!(
+            steps.iter().any(|step| step.sql.contains("REPLACE(")),
+            column.contains("(length(l))"),
+            "{column}"
+        );
+    }
+}

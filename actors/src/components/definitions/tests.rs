@@ -238,6 +238,7 @@ impl DdlPorts for FakePorts {
             flavor: Flavor::MariaDb,
             version: VERSION,
             traits: SourceTraits {
+                logged_generated: vec![oms_core::Generated::Stored, oms_core::Generated::Virtual],
                 flavor: Flavor::MariaDb,
                 default_collations: collations(),
             },

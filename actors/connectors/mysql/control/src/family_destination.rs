@@ -43,6 +43,11 @@ pub trait ForeignSource: Send + Sync {
         options: &ConvertOptions,
     ) -> Result<Vec<(SourceObject, Vec<ConversionNote>)>, Failure>;
 
+    /// The kinds of generated columns whose values its changes carry.
+    fn logged_generated(&self) -> Vec<oms_core::Generated> {
+        Vec::new()
+    }
+
     /// The tables that a database has now.
     async fn tables(&self, database: &str) -> Result<BTreeSet<TableName>, Failure>;
 }
@@ -122,10 +127,14 @@ impl FamilyDestination {
             schema::existing(&mut server.catalog(), selection, &options.renames).await?;
         let mut plan = plan(PlanRequest {
             objects,
-            source: &SourceTraits {
-                flavor: Flavor::MySql,
-                default_collations: BTreeMap::new(),
-            },
+            source: &crate::traits::for_project(
+                SourceTraits {
+                    flavor: Flavor::MySql,
+                    default_collations: BTreeMap::new(),
+                    logged_generated: source.logged_generated(),
+                },
+                spec,
+            ),
             destination: &destination,
             options: &options,
             existing_tables: &existing_tables,

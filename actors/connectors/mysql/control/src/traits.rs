@@ -24,7 +24,27 @@ pub(crate) async fn source_traits(conn: &mut Conn, info: &ServerInfo) -> Result<
     Ok(SourceTraits {
         flavor: dialect(info.flavor),
         default_collations,
+        logged_generated: logged_generated(info),
     })
+}
+
+/// The traits under which a project creates its tables. One that only copies has no switchover, which would create the triggers for
+/// generated columns that take the source's values; so these stay generated.
+pub(crate) fn for_project(mut traits: SourceTraits, spec: &oms_proto::v1::ProjectSpec) -> SourceTraits {
+    if spec.steps.is_some_and(|steps| steps.schema && !steps.incremental) {
+        traits.logged_generated.clear();
+    }
+    traits
+}
+
+fn logged_generated(info: &ServerInfo) -> Vec<oms_core::Generated> {
+    use oms_core::Generated::{Stored, Virtual};
+    match info.flavor {
+        // MariaDB 11.8 leaves them out of updates; 10.11 does not.
+        Flavor::MariaDb if !info.version.starts_with("10.") => Vec::new(),
+        Flavor::Mysql | Flavor::MariaDb => vec![Stored, Virtual],
+        Flavor::OceanBase | Flavor::TiDb => vec![Stored],
+    }
 }
 
 pub(crate) async fn destination_traits(

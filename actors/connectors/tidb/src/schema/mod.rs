@@ -24,6 +24,10 @@ pub(crate) struct Definitions(pub(crate) Endpoint);
 
 #[async_trait]
 impl ForeignSource for Definitions {
+    fn logged_generated(&self) -> Vec<oms_core::Generated> {
+        vec![oms_core::Generated::Stored]
+    }
+
     async fn definitions(
         &self,
         selection: &[SelectedObject],

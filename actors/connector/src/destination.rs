@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_core::{Failure, Sink, SqlDialect, TableName};
+use oms_core::{Collator, Failure, Sink, SqlDialect, TableName};
 use oms_proto::v1::SchemaObject;
 
 /// How a destination is written.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct SinkSettings {
     /// A reverse project may run at the same time: a destination whose loop prevention is a journal keeps it.
     pub bidirectional: bool,
@@ -16,6 +16,8 @@ pub struct SinkSettings {
     pub protects_other_rows: bool,
     /// Tables without a key may get an index by which changed rows are found ([`Sink::drop_lookup_indexes`]).
     pub lookup_indexes: bool,
+    /// The source's collations, by which the actions of foreign keys find their rows.
+    pub collator: Option<Arc<dyn Collator>>,
 }
 
 /// A database as a destination.

@@ -74,6 +74,11 @@ pub trait SourceDatabase: Send + Sync {
     /// Its SQL.
     fn dialect(&self) -> Arc<dyn SqlDialect>;
 
+    /// Its collations. Needed of a source that does not log what foreign keys change. Connects to nothing yet.
+    fn collator(&self) -> Option<Arc<dyn oms_core::Collator>> {
+        None
+    }
+
     /// How messages name it.
     fn message_origin(&self) -> MessageOrigin;
 

@@ -57,7 +57,7 @@ mod value;
 pub use backoff::Backoff;
 pub use capabilities::{Capabilities, LoopPrevention, MessageSection};
 pub use captured_tables::{CapturedTables, Selects};
-pub use cascade::{Cascade, CascadeAction, CascadeEdge, CascadeGraph, ParentChange};
+pub use cascade::{Cascade, CascadeAction, CascadeEdge, CascadeGraph, Collator, ParentChange};
 pub use catalog::{CatalogObject, ObjectType};
 pub use change::{DdlContext, LogEvent, LoggedDdl, RowChange, TableMap};
 pub use checkpoint::{AppliedSet, ApplyCheckpoint, LaneState, Watermark};

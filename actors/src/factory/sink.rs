@@ -27,6 +27,7 @@ impl Assignment<'_> {
                 // An older node would leave the index behind.
                 lookup_indexes: !spec.incremental.is_some_and(|i| i.scan_keyless_tables)
                     && self.factory.metadata.state()?.feature_level() >= DROPS_LOOKUP_INDEXES,
+                collator: self.source.as_source()?.collator(),
             };
             return Ok(self.destination.as_destination()?.sink(settings));
         };

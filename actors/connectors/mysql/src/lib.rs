@@ -3,6 +3,7 @@
 
 pub mod binlog;
 pub mod catalog;
+mod collator;
 pub mod connection;
 mod dialect;
 pub mod precheck;
@@ -12,5 +13,6 @@ pub mod snapshot;
 mod source;
 mod wire;
 
+pub use collator::MysqlCollator;
 pub use dialect::MysqlSql;
 pub use source::MysqlSource;

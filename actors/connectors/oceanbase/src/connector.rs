@@ -139,7 +139,8 @@ impl FamilyMember for Tenant {
     fn sink(&self, endpoint: Endpoint, settings: SinkSettings) -> Arc<dyn Sink> {
         let sink = OceanBaseSink::new(endpoint)
             .with_lookup_indexes(settings.lookup_indexes)
-            .protecting_other_rows(settings.protects_other_rows);
+            .protecting_other_rows(settings.protects_other_rows)
+            .with_collator(settings.collator);
         Arc::new(if settings.bidirectional && !self.has_service {
             sink.journaling()
         } else {

@@ -57,6 +57,14 @@ impl OceanBaseSink {
         }
     }
 
+    /// The same, whose actions of foreign keys find their rows by the source's collations.
+    #[must_use]
+    pub fn with_collator(self, collator: Option<Arc<dyn oms_core::Collator>>) -> Self {
+        Self {
+            inner: self.inner.with_collator(collator),
+        }
+    }
+
     /// The hidden tables, which must not be migrated.
     pub fn meta(&self) -> &MetaTables {
         self.inner.meta()

@@ -101,12 +101,11 @@ impl FamilyMember for SqlLayer {
         Ok(Arc::new(TidbSource::new(endpoint, None, options)?))
     }
 
-    fn sink(&self, endpoint: Endpoint, _: SinkSettings) -> Arc<dyn Sink> {
-        Arc::new(MysqlSink::with_dialect(
-            endpoint,
-            Arc::new(TidbDialect),
-            MetaTables::default(),
-        ))
+    fn sink(&self, endpoint: Endpoint, settings: SinkSettings) -> Arc<dyn Sink> {
+        Arc::new(
+            MysqlSink::with_dialect(endpoint, Arc::new(TidbDialect), MetaTables::default())
+                .with_collator(settings.collator),
+        )
     }
 
     fn message_origin(&self, _: &Endpoint) -> MessageOrigin {

@@ -13,7 +13,7 @@ use oms_core::{
     SqlDialect, TableName, are_connected, codes,
 };
 use oms_mysql::{
-    MysqlSql,
+    MysqlCollator, MysqlSql,
     connection::{Endpoint, Flavor, Side, TlsMode, failure, identity},
     precheck::{check_replicas, run_source},
     replicas::{Standby, find_primary},
@@ -160,6 +160,10 @@ impl SourceDatabase for FamilyDatabase {
 
     fn dialect(&self) -> Arc<dyn SqlDialect> {
         Arc::new(MysqlSql)
+    }
+
+    fn collator(&self) -> Option<Arc<dyn oms_core::Collator>> {
+        Some(Arc::new(MysqlCollator::new(self.endpoint.clone())))
     }
 
     fn message_origin(&self) -> MessageOrigin {

@@ -103,7 +103,8 @@ impl FamilyMember for MysqlConnector {
         Arc::new(
             MysqlSink::new(endpoint)
                 .with_lookup_indexes(settings.lookup_indexes)
-                .protecting_other_rows(settings.protects_other_rows),
+                .protecting_other_rows(settings.protects_other_rows)
+                .with_collator(settings.collator),
         )
     }
 

@@ -3,6 +3,7 @@
 mod durability;
 mod foreign_keys;
 mod grants;
+mod invalid_dates;
 mod ledger;
 mod log;
 mod objects;

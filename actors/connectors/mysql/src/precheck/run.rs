@@ -4,7 +4,7 @@ use mysql_async::Conn;
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, TableSchema};
 
 use super::{
-    durability, foreign_keys,
+    durability, foreign_keys, invalid_dates,
     ledger::Ledger,
     log, objects,
     pair::{self, End},
@@ -209,6 +209,9 @@ async fn check_destination(
     privileges::destination(conn, plan, ledger).await.map_err(at)?;
     if info.flavor == Flavor::OceanBase {
         system_views::check(conn, plan, ledger).await.map_err(at)?;
+        invalid_dates::check(conn, &found.tables, ledger)
+            .await
+            .map_err(at)?;
     }
     let mut catalog = Catalog::new(conn, info.flavor, Side::Destination);
     objects::destination(&mut catalog, info, plan, found, ledger).await?;

@@ -9,6 +9,7 @@ use super::{
     batch::{self, Change, Step},
     block, cascade, collision,
     fence::{Fence, Opening},
+    invalid_dates,
     journal::Journal,
     lookup_index::Indexer,
     packet::{Expect, Origin, Packet, RecordEncoder},
@@ -270,6 +271,16 @@ pub(super) async fn add_all(
     ops: &[RowOp],
     matching: Matching,
 ) -> Result<(), Failure> {
+    for op in ops {
+        invalid_dates::check(
+            session,
+            plans.get(op.table)?,
+            op.before.as_ref(),
+            op.after.as_ref(),
+        )
+        .await?;
+        cascade::note(plans, op);
+    }
     for table in batch::plan(ops, plans)? {
         let plan = plans.get(table.table)?;
         for (step, count) in repeats::counted(plan, table.steps) {
@@ -538,7 +549,8 @@ impl Applier for MysqlApplier {
     async fn begin_writing(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         if self.resolver.is_some() || has_actions(ops) {
             // What is undone for a conflict must not be the beginning, and actions read before they write.
-            self.begin().await?;
+            self.begin_with(has_actions(ops) && self.plans.cascades.may_scan_long)
+                .await?;
             return self.write(ops).await;
         }
         self.leave(Stage::Idle)?;

@@ -9,7 +9,7 @@ use super::{
     claim::WriterRow,
     collision::{self, FoundBy},
     fence::{Fence, Holder},
-    load,
+    invalid_dates, load,
     plan::{Plans, TablePlan},
     receipt,
     session::{Session, impossible},
@@ -299,6 +299,10 @@ impl ChunkWriter for MysqlChunkWriter {
         let (table, existing) = self
             .current
             .ok_or_else(|| impossible("rows were written outside a chunk"))?;
+        let plan = self.plans.get(table)?;
+        for row in rows {
+            invalid_dates::check(&mut self.session, plan, None, Some(row)).await?;
+        }
         let outcome = if self.write_as_is(table, rows).await? {
             WriteOutcome {
                 written: rows.len() as u64,

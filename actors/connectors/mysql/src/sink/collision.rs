@@ -50,7 +50,33 @@ fn may_collide(from: &str, to: &str, flavor: Flavor) -> bool {
     !to.ends_with("_bin") || is_no_pad(&from) && !is_no_pad(&to)
 }
 
-fn is_no_pad(collation: &str) -> bool {
+/// The source's collation of a text column, if other strings are equal under it than under the destination's.
+pub(super) fn differing_collation(column: &ColumnPlan, flavor: Flavor) -> Option<&str> {
+    let (from, to) = (&column.from, &column.to);
+    collations(from, to, flavor)
+        .or_else(|| collations(to, from, flavor))
+        .and(from.collation())
+}
+
+/// Whether a string equals what LOWER makes of it.
+pub(super) fn ignores_case(collation: &str) -> bool {
+    collation.ends_with("_ci") && !collation.contains("turkish") && !collation.contains("_tr_")
+}
+
+/// SQL for a string as bytes, without the case and the trailing spaces that a collation ignores.
+pub(super) fn folded(string: &[u8], collation: &str) -> Vec<u8> {
+    let lower = if ignores_case(collation) { "LOWER" } else { "" };
+    let trim = if is_no_pad(collation) { "" } else { "RTRIM" };
+    [
+        format!("CAST({lower}({trim}(CONVERT(").as_bytes(),
+        string,
+        b" USING utf8mb4))) AS BINARY)",
+    ]
+    .concat()
+}
+
+/// Whether trailing spaces count.
+pub(crate) fn is_no_pad(collation: &str) -> bool {
     collation.contains("nopad") || collation.contains("_0900_")
 }
 
@@ -155,16 +181,9 @@ impl Part {
     /// The same as bytes, without the case and the trailing spaces that the source's collation ignores: a value may change in these
     /// while rows are copied, and stay the same key.
     fn folded(&self, sql: &mut Vec<u8>, collation: &str, row: Option<&Row>) -> Result<(), Unfit> {
-        let turkish = collation.contains("turkish") || collation.contains("_tr_");
-        let lower = if collation.ends_with("_ci") && !turkish {
-            "LOWER"
-        } else {
-            ""
-        };
-        let trim = if is_no_pad(collation) { "" } else { "RTRIM" };
-        sql.extend_from_slice(format!("CAST({lower}({trim}(CONVERT(").as_bytes());
-        self.indexed(sql, row)?;
-        sql.extend_from_slice(b" USING utf8mb4))) AS BINARY)");
+        let mut string = Vec::new();
+        self.indexed(&mut string, row)?;
+        sql.extend(folded(&string, collation));
         Ok(())
     }
 

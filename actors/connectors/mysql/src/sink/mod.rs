@@ -24,8 +24,9 @@ mod dialect;
 mod fence;
 mod form;
 mod gauge;
+mod invalid_dates;
 pub mod journal;
-mod literal;
+pub(crate) mod literal;
 mod load;
 mod locker;
 mod lookup_index;
@@ -41,6 +42,7 @@ mod session;
 mod statement;
 mod value;
 
+pub(crate) use collision::is_no_pad;
 pub use dialect::{Dialect, MysqlDialect, SessionFacts};
 pub(crate) use lookup_index::LOOKUP_INDEX;
 pub(crate) use meta::FENCE_TABLE;

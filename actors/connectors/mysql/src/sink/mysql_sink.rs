@@ -49,6 +49,7 @@ impl MysqlSink {
                 journals: false,
                 protects_other_rows: false,
                 lookup_indexes: None,
+                collator: None,
             }),
         }
     }
@@ -82,6 +83,17 @@ impl MysqlSink {
         Self {
             shared: Arc::new(Shared {
                 protects_other_rows: wanted,
+                ..(*self.shared).clone()
+            }),
+        }
+    }
+
+    /// The same, whose actions of foreign keys find their rows by the source's collations.
+    #[must_use]
+    pub fn with_collator(self, collator: Option<Arc<dyn oms_core::Collator>>) -> Self {
+        Self {
+            shared: Arc::new(Shared {
+                collator,
                 ..(*self.shared).clone()
             }),
         }

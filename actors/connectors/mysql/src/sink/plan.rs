@@ -11,6 +11,7 @@ use super::{
     cascade::CascadePlan,
     collision::{self, CoarseKey},
     dialect::Dialect,
+    invalid_dates::DateColumns,
     literal, load,
     lookup_index::LookupIndex,
 };
@@ -53,6 +54,7 @@ pub(crate) struct TablePlan {
     pub(crate) bulk: Option<BulkInsert>,
     /// Of a table without a key.
     pub(crate) lookup: LookupIndex,
+    pub(crate) dates: DateColumns,
 }
 
 /// A written column.
@@ -169,6 +171,7 @@ impl TablePlan {
             bulk: load.as_ref().and_then(|_| BulkInsert::new(&target, &columns)),
             load,
             lookup: LookupIndex::default(),
+            dates: DateColumns::new(&columns, server.flavor),
             target,
             columns,
             key: pair.key.clone(),

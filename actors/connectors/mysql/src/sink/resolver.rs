@@ -416,6 +416,7 @@ async fn force(
     key: &Row,
     after: Option<&Row>,
 ) -> Result<(), Failure> {
+    super::invalid_dates::check(session, plan, Some(key), after).await?;
     let made: Statement = match after {
         Some(row) if is_there => statement::overwrite(plan, row)?,
         Some(row) => {

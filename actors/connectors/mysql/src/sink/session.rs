@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mysql_async::{Error, FromRowError, prelude::FromRow};
-use oms_core::{ErrorCode, Failure, codes};
+use oms_core::{Collator, ErrorCode, Failure, codes};
 
 use super::{
     connection::Connection,
@@ -32,6 +32,8 @@ pub(crate) struct Shared {
     pub(crate) protects_other_rows: bool,
     /// `Some`: lanes add indexes to tables without a key.
     pub(crate) lookup_indexes: Option<Refusals>,
+    /// The source's collations.
+    pub(crate) collator: Option<Arc<dyn Collator>>,
 }
 
 /// The strict mode of [`connection::connect`] and the same without strictness.
@@ -158,6 +160,10 @@ impl Session {
 
     pub(crate) fn meta(&self) -> &MetaTables {
         &self.shared.meta
+    }
+
+    pub(crate) fn collator(&self) -> Option<Arc<dyn Collator>> {
+        self.shared.collator.clone()
     }
 
     pub(crate) fn dialect(&self) -> &dyn Dialect {

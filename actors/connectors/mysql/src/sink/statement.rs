@@ -65,7 +65,7 @@ pub(crate) fn unfit(plan: &TablePlan, column: &ColumnPlan, reason: Unfit) -> Fai
 }
 
 /// [`unfit`], with the row's key as far as it consists of integers and UUIDs: errors are logged, and other keys may be personal.
-fn unfit_in(plan: &TablePlan, row: &Row, column: &ColumnPlan, reason: Unfit) -> Failure {
+pub(super) fn unfit_in(plan: &TablePlan, row: &Row, column: &ColumnPlan, reason: Unfit) -> Failure {
     let failure = unfit(plan, column, reason);
     let is_uuid = |text: &[u8]| text.len() == 36 && text.iter().all(|b| b.is_ascii_hexdigit() || *b == b'-');
     let key: Vec<String> = plan

@@ -2,8 +2,12 @@
 
 use oms_core::{CascadeAction, CascadeEdge, ColumnType, Failure, ParentChange, Row, RowOp};
 
-use super::{CascadePlan, plan::column_of};
+use super::{
+    CascadePlan,
+    plan::{column_of, in_table_order},
+};
 use crate::sink::{
+    collision::folded,
     literal,
     plan::{ColumnPlan, Plans},
     session::impossible,
@@ -18,7 +22,7 @@ pub(super) type Literal = Vec<u8>;
 pub(super) type Values = Vec<Option<Literal>>;
 
 /// The change of all rows of a table that refer to some parent rows.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Action {
     pub(super) table: u32,
     /// The source columns by which rows are found.
@@ -58,6 +62,11 @@ impl Action {
         })
     }
 
+    /// The columns that get a value other than NULL.
+    pub(super) fn assigned(&self) -> impl Iterator<Item = &(usize, Literal)> {
+        self.set.iter().flatten().filter(|(_, new)| new != b"NULL")
+    }
+
     /// Whether the two differ in their keys only.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         (self.table, &self.columns, &self.set) == (other.table, &other.columns, &other.set)
@@ -82,6 +91,7 @@ impl Action {
         read: &[usize],
         rows: &[Values],
     ) -> Option<Self> {
+        let edge = in_table_order(edge);
         let key = |row: &Values| -> Option<Values> {
             let held = |column| row.get(read.iter().position(|c| c == column)?)?.clone().map(Some);
             edge.parent_columns.iter().map(held).collect()
@@ -154,24 +164,48 @@ impl Action {
     }
 }
 
-/// The condition that the columns hold one of these lists of values.
+/// The condition that the columns hold one of these lists of values. Strings that only the destination takes for equal do not match.
 pub(super) fn condition(
     plans: &Plans,
     table: u32,
     columns: &[usize],
     keys: &[Values],
 ) -> Result<Vec<u8>, Failure> {
-    let name = |column: &usize| Ok(column_of(plans, table, *column)?.name.as_slice());
-    let names: Vec<&[u8]> = columns.iter().map(name).collect::<Result<_, Failure>>()?;
+    let named = |&column: &usize| {
+        let name = column_of(plans, table, column)?.name.as_slice();
+        Ok((name, plans.cascades.source_collation(table, column)))
+    };
+    let names: Vec<(&[u8], Option<&str>)> = columns.iter().map(named).collect::<Result<_, Failure>>()?;
     let listed: Option<Vec<&[u8]>> = keys.iter().map(|key| key.first()?.as_deref()).collect();
-    if let ([name], Some(listed)) = (names.as_slice(), listed) {
-        return Ok([*name, b" IN(", &listed.join(&b','), b")"].concat());
+    if let ([(name, collation)], Some(listed)) = (names.as_slice(), listed) {
+        let mut sql = [*name, b" IN(", &listed.join(&b','), b")"].concat();
+        if let Some(collation) = collation {
+            let listed: Vec<Vec<u8>> = listed.iter().map(|held| folded(held, collation)).collect();
+            sql.extend(
+                [
+                    b" AND ",
+                    folded(name, collation).as_slice(),
+                    b" IN(",
+                    &listed.join(&b','),
+                    b")",
+                ]
+                .concat(),
+            );
+        }
+        return Ok(sql);
     }
     let one = |key: &Values| {
-        let parts = names.iter().zip(key).map(|(name, held)| match held {
-            Some(held) => [*name, b"=", held].concat(),
-            None => [*name, b" IS NULL"].concat(),
-        });
+        let parts = names
+            .iter()
+            .zip(key)
+            .map(|((name, collation), held)| match (held, collation) {
+                (Some(held), Some(collation)) => {
+                    let exact = [folded(name, collation), folded(held, collation)].join(&b'=');
+                    [*name, b"=", held, b" AND ", &exact].concat()
+                }
+                (Some(held), None) => [*name, b"=", held].concat(),
+                (None, _) => [*name, b" IS NULL"].concat(),
+            });
         parts.collect::<Vec<_>>().join(b" AND ".as_slice())
     };
     let any = keys.iter().map(one).collect::<Vec<_>>().join(b" OR ".as_slice());

@@ -1,5 +1,7 @@
 //! Writing changes among which are actions of foreign keys.
 
+use std::borrow::Cow;
+
 use oms_core::{Failure, RowOp, codes};
 
 use super::action::{Action, Values, condition, values};
@@ -63,6 +65,13 @@ pub(crate) async fn write(session: &mut Session, plans: &Plans, ops: &[RowOp]) -
     writer.packet.send(writer.session).await
 }
 
+/// Must be told of every change before it is written, so that later actions find its row.
+pub(crate) fn note(plans: &Plans, op: &RowOp) {
+    for variants in plans.cascades.variants(op.table) {
+        variants.note(plans, op);
+    }
+}
+
 struct Writer<'w> {
     session: &'w mut Session,
     plans: &'w Plans,
@@ -79,6 +88,26 @@ impl Writer<'_> {
 
     /// Executes an action and all that follow from it.
     async fn act(&mut self, action: &Action, depth: usize) -> Result<(), Failure> {
+        let plans = self.plans;
+        let of_table = plans.cascades.variants(action.table);
+        let variants = of_table.iter().find(|v| v.edge.columns == action.columns);
+        let mut action = Cow::Borrowed(action);
+        if let Some(variants) = variants.filter(|v| !v.are_ruled_out(plans, &action)) {
+            self.packet.send(self.session).await?;
+            let name = &plans.get(action.table)?.name;
+            let keys = Box::pin(variants.keys(self.session, plans, &action)).await;
+            action.to_mut().keys =
+                keys.map_err(|e| e.context(format!("{name}: the children of a foreign key")))?;
+        }
+        self.act_on_keys(&action, depth).await?;
+        for variants in of_table {
+            variants.note_action(&action);
+        }
+        Ok(())
+    }
+
+    /// The same, of an action whose keys have all spellings.
+    async fn act_on_keys(&mut self, action: &Action, depth: usize) -> Result<(), Failure> {
         let plans = self.plans;
         let triggered = action.triggered(&plans.cascades);
         if triggered.is_empty() {

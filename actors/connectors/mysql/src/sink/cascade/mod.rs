@@ -6,6 +6,7 @@
 mod action;
 mod execute;
 mod plan;
+mod variants;
 
-pub(super) use execute::write;
+pub(super) use execute::{note, write};
 pub(super) use plan::CascadePlan;

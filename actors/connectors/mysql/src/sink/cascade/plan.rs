@@ -2,26 +2,36 @@
 
 use std::collections::BTreeMap;
 
-use oms_core::{CascadeGraph, ColumnType, Failure, TablePair, codes};
+use oms_core::{CascadeEdge, CascadeGraph, ColumnType, Failure, TablePair, codes};
 
+use super::variants::Variants;
 use crate::{
     connection::ServerInfo,
     sink::{
+        collision::{differing_collation, is_no_pad},
         literal,
         plan::{ColumnPlan, Plans},
         session::impossible,
     },
 };
 
+const LARGE_TABLE_ROWS: u64 = 2_000_000;
+
 /// The cascading keys of a claim's tables, with their columns at the destination.
 #[derive(Debug)]
 pub(crate) struct CascadePlan {
     pub(super) graph: CascadeGraph,
     pub(super) deletes_commute: bool,
+    /// The search for variants may outlast the time limit of an ordinary transaction.
+    pub(crate) may_scan_long: bool,
     /// By table and source column. Not those of the table's plan: a key may be on generated columns.
     columns: BTreeMap<(u32, usize), ColumnPlan>,
     /// By table: the quoted names of columns that the server may set to the current time when a row changes.
     times: BTreeMap<u32, Vec<Vec<u8>>>,
+    /// By table and source column: the source's collation, where the destination's compares otherwise.
+    collations: BTreeMap<(u32, usize), String>,
+    /// By child table.
+    variants: BTreeMap<u32, Vec<Variants>>,
 }
 
 impl CascadePlan {
@@ -40,12 +50,75 @@ impl CascadePlan {
                 times.entry(table).or_insert_with(|| time_columns(pair));
             }
         }
-        Ok(Self {
+        let collations = columns
+            .iter()
+            .filter_map(|(at, column)| Some((*at, differing_collation(column, server.flavor)?.to_owned())));
+        let mut plan = Self {
             deletes_commute: graph.deletes_commute(),
+            may_scan_long: false,
             graph,
+            collations: collations.collect(),
             columns,
             times,
+            variants: BTreeMap::new(),
+        };
+        let mut variants: BTreeMap<u32, Vec<Variants>> = BTreeMap::new();
+        for edge in plan.graph.edges().filter(|edge| plan.may_have_variants(edge)) {
+            let edge = &in_table_order(edge);
+            let of_table = variants.entry(edge.child).or_default();
+            match of_table
+                .iter_mut()
+                .find(|other| other.edge.columns == edge.columns)
+            {
+                Some(other) => other.has_one_parent &= other.edge == *edge,
+                None => of_table.push(Variants::new(edge.clone(), plan.has_one_parent(edge, tables))),
+            }
+        }
+        let mut children = variants.keys().filter_map(|table| tables.get(*table as usize));
+        plan.may_scan_long = children
+            .any(|pair| pair.source.estimated_rows.max(pair.destination.estimated_rows) > LARGE_TABLE_ROWS);
+        plan.variants = variants;
+        Ok(plan)
+    }
+
+    /// Under a binary collation only trailing spaces can differ.
+    fn may_have_variants(&self, edge: &CascadeEdge) -> bool {
+        edge.columns.iter().any(|&column| {
+            let pads = !self
+                .destination_collation(edge.child, column)
+                .is_some_and(is_no_pad);
+            self.source_collation(edge.child, column)
+                .is_some_and(|name| !(name.ends_with("_bin") && pads))
         })
+    }
+
+    /// Whether the referenced columns are unique, and the destination can join them to the child's.
+    fn has_one_parent(&self, edge: &CascadeEdge, tables: &[TablePair]) -> bool {
+        let mut keys = tables
+            .get(edge.parent as usize)
+            .into_iter()
+            .flat_map(|pair| &pair.source.keys);
+        let mut pairs = edge.columns.iter().zip(&edge.parent_columns);
+        keys.any(|key| {
+            key.parts
+                .iter()
+                .all(|part| part.column.is_some_and(|c| edge.parent_columns.contains(&c)))
+        }) && pairs.all(|(own, referred)| {
+            self.destination_collation(edge.child, *own) == self.destination_collation(edge.parent, *referred)
+        })
+    }
+
+    fn destination_collation(&self, table: u32, column: usize) -> Option<&str> {
+        self.columns.get(&(table, column))?.to.collation()
+    }
+
+    /// The source's collation of a key's column, if the destination's compares otherwise.
+    pub(super) fn source_collation(&self, table: u32, column: usize) -> Option<&str> {
+        self.collations.get(&(table, column)).map(String::as_str)
+    }
+
+    pub(super) fn variants(&self, table: u32) -> &[Variants] {
+        self.variants.get(&table).map_or(&[], Vec::as_slice)
     }
 
     pub(super) fn times(&self, table: u32) -> &[Vec<u8>] {
@@ -58,6 +131,18 @@ pub(super) fn column_of(plans: &Plans, table: u32, column: usize) -> Result<&Col
     let written = plans.get(table)?.columns.iter().find(|c| c.source == column);
     let of_key = plans.cascades.columns.get(&(table, column));
     of_key.or(written).ok_or_else(outside)
+}
+
+/// A key with its columns in the order of the child table, which is that of every action.
+pub(super) fn in_table_order(edge: &CascadeEdge) -> CascadeEdge {
+    let mut pairs: Vec<_> = edge.columns.iter().zip(&edge.parent_columns).collect();
+    pairs.sort_unstable();
+    let (columns, parent_columns) = pairs.into_iter().unzip();
+    CascadeEdge {
+        columns,
+        parent_columns,
+        ..*edge
+    }
 }
 
 fn outside() -> Failure {

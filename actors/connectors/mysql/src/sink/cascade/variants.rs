@@ -1,0 +1,389 @@
+//! Variant spellings: strings of a foreign key that equal their parent's only under the source's collation, such as `Giessen` under
+//! `Gießen`.
+//!
+//! At the destination such a child has no parent, and is found by that: at the key's first action among all rows, later among those
+//! written since. The source then tells to which parent it belongs. An action holds its tables exclusively, so no other lane
+//! writes them meanwhile.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use oms_core::{CascadeEdge, Failure, RowOp, codes};
+
+use super::{
+    action::{Action, Literal, Values, condition},
+    plan::column_of,
+};
+use crate::sink::{
+    collision::{folded, ignores_case, is_no_pad},
+    literal,
+    plan::{ColumnPlan, Plans},
+    session::{Session, impossible},
+    value,
+};
+
+/// Most written keys, and most variants, that are kept of one foreign key. Beyond that the table is scanned again.
+const CAPACITY: usize = 16_384;
+/// Keys of one query.
+const BATCH: usize = 256;
+
+/// The strings of a table whose variants are known.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Coverage {
+    #[default]
+    None,
+    /// Enough for parents in printable ASCII, and free of cost for tables that hold nothing else.
+    NonAscii,
+    All,
+}
+
+#[derive(Debug, Default)]
+struct Cache {
+    coverage: Coverage,
+    /// Keys written since the last action.
+    written: BTreeSet<Values>,
+    /// By column and sort key.
+    variants: BTreeMap<(usize, Vec<u8>), Spellings>,
+}
+
+#[derive(Debug, Default)]
+struct Spellings {
+    literals: BTreeSet<Literal>,
+    /// An action has changed such rows. They are never evicted: a scan would not see rows that a rollback brings back.
+    used: bool,
+}
+
+/// The variants in the columns of one foreign key.
+#[derive(Debug)]
+pub(super) struct Variants {
+    pub(super) edge: CascadeEdge,
+    /// A child that matches a parent belongs to no other. If not, each of its strings counts as a variant.
+    pub(super) has_one_parent: bool,
+    cache: Mutex<Cache>,
+}
+
+impl Variants {
+    pub(super) fn new(edge: CascadeEdge, has_one_parent: bool) -> Self {
+        Self {
+            edge,
+            has_one_parent,
+            cache: Mutex::default(),
+        }
+    }
+
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes the key that a change of the child table writes.
+    pub(super) fn note(&self, plans: &Plans, op: &RowOp) {
+        let (Some(after), mut cache) = (&op.after, self.cache()) else {
+            return;
+        };
+        let columns = || self.edge.columns.iter().copied();
+        if cache.coverage == Coverage::None
+            || columns().any(|c| after.get(c).is_null())
+            || columns().all(|c| after.get(c).is_absent())
+        {
+            return;
+        }
+        let literal = |column| {
+            let mut text = Vec::new();
+            value::key_literal(
+                &mut text,
+                column_of(plans, op.table, column).ok()?,
+                after.get(column),
+            )
+            .ok()?;
+            Some(Some(text))
+        };
+        match columns().map(literal).collect::<Option<Values>>() {
+            Some(key) if cache.coverage == Coverage::NonAscii && is_ascii(&key) => {}
+            Some(key) if cache.written.len() < CAPACITY => {
+                cache.written.insert(key);
+            }
+            _ => cache.coverage = Coverage::None,
+        }
+    }
+
+    /// Notes an action on the child table. Only the key's own actions are known to write the spelling of a parent.
+    pub(super) fn note_action(&self, action: &Action) {
+        let is_own = self.has_one_parent && action.columns == self.edge.columns;
+        if !is_own
+            && action
+                .assigned()
+                .any(|(column, _)| self.edge.columns.contains(column))
+        {
+            self.cache().coverage = Coverage::None;
+        }
+    }
+
+    /// Whether the keys of an action are known to find all children as they are.
+    pub(super) fn are_ruled_out(&self, plans: &Plans, action: &Action) -> bool {
+        let cache = self.cache();
+        cache.coverage >= self.needed(plans, action) && cache.written.is_empty() && cache.variants.is_empty()
+    }
+
+    fn needed(&self, plans: &Plans, action: &Action) -> Coverage {
+        let is_alike = self
+            .strings(plans)
+            .all(|(_, column, collation)| compares_ascii_alike(collation, column));
+        match is_alike && action.keys.iter().all(is_ascii) {
+            true => Coverage::NonAscii,
+            false => Coverage::All,
+        }
+    }
+
+    /// The columns with another collation at the source: place in the key, plan, and that collation.
+    fn strings<'p>(&self, plans: &'p Plans) -> impl Iterator<Item = (usize, &'p ColumnPlan, &'p str)> {
+        let table = self.edge.child;
+        self.edge
+            .columns
+            .iter()
+            .enumerate()
+            .filter_map(move |(at, &column)| {
+                Some((
+                    at,
+                    column_of(plans, table, column).ok()?,
+                    plans.cascades.source_collation(table, column)?,
+                ))
+            })
+    }
+
+    /// The keys of an action in every spelling that children have. Everything before the action must have been sent.
+    pub(super) async fn keys(
+        &self,
+        session: &mut Session,
+        plans: &Plans,
+        action: &Action,
+    ) -> Result<Vec<Values>, Failure> {
+        // After an error nothing counts as covered.
+        let (covered, written) = {
+            let mut cache = self.cache();
+            (
+                std::mem::take(&mut cache.coverage),
+                Vec::from_iter(std::mem::take(&mut cache.written)),
+            )
+        };
+        let coverage = covered.max(self.needed(plans, action));
+        let orphans = self.orphans(plans, action)?;
+        let mut scopes = Vec::new();
+        if covered < coverage {
+            scopes.push(orphans);
+        } else {
+            for batch in written.chunks(BATCH) {
+                let among = condition(plans, action.table, &action.columns, batch)?;
+                scopes.push([orphans.as_slice(), b" AND ", &among].concat());
+            }
+        }
+        let mut is_complete = true;
+        let mut spelled: Vec<Vec<Values>> = action.keys.iter().map(|key| vec![key.clone()]).collect();
+        for (at, column, collation) in Vec::from_iter(self.strings(plans)) {
+            let mut wanted = Vec::new();
+            if !self.cache().variants.is_empty() {
+                wanted = parent_sort_keys(session, action, at, collation).await?;
+            }
+            for scope in &scopes {
+                for offset in (0..).step_by(CAPACITY) {
+                    let found: Vec<String> = session
+                        .rows(strings_query(column, scope, coverage, offset))
+                        .await?;
+                    if found.is_empty() {
+                        break;
+                    }
+                    if wanted.is_empty() {
+                        wanted = parent_sort_keys(session, action, at, collation).await?;
+                    }
+                    let keys = sort_keys(session, collation, &found).await?;
+                    is_complete &= self.cache().insert(at, found.iter().zip(keys), &wanted);
+                    if found.len() < CAPACITY {
+                        break;
+                    }
+                }
+            }
+            for (keys, sort_key) in spelled.iter_mut().zip(wanted) {
+                self.cache().respell(keys, at, sort_key);
+            }
+        }
+        match is_complete {
+            true => self.cache().coverage = coverage,
+            false => self.cache().variants.retain(|_, spellings| spellings.used),
+        }
+        Ok(spelled.concat())
+    }
+
+    /// FROM and WHERE for the children that match neither a parent nor the action's keys.
+    fn orphans(&self, plans: &Plans, action: &Action) -> Result<Vec<u8>, Failure> {
+        let edge = &self.edge;
+        let matched = condition(plans, action.table, &action.columns, &action.keys)?;
+        let mut sql = [
+            b" FROM ",
+            plans.get(edge.child)?.target.as_slice(),
+            b" AS c WHERE NOT(",
+            &matched,
+            b")",
+        ]
+        .concat();
+        let (mut joined, mut is_updated) = (Vec::new(), Vec::new());
+        for (&own, &referred) in edge.columns.iter().zip(&edge.parent_columns) {
+            let child = [b"c.", column_of(plans, edge.child, own)?.name.as_slice()].concat();
+            let parent = [b"p.", column_of(plans, edge.parent, referred)?.name.as_slice()].concat();
+            sql.extend([b" AND ", child.as_slice(), b" IS NOT NULL"].concat());
+            joined.push([parent.as_slice(), &child].join(&b'='));
+            if let Some(collation) = plans.cascades.source_collation(edge.child, own) {
+                joined.push([folded(&parent, collation), folded(&child, collation)].join(&b'='));
+            }
+            let new = action.assigned().find(|(column, _)| *column == own);
+            is_updated.extend(new.map(|(_, new)| [parent.as_slice(), new].join(&b'=')));
+        }
+        // The parent has its new key already, which may be the spelling of a child.
+        if !is_updated.is_empty() {
+            joined.push([b"NOT(", is_updated.join(b" AND ".as_slice()).as_slice(), b")"].concat());
+        }
+        if self.has_one_parent {
+            let (parent, joined) = (
+                plans.get(edge.parent)?.target.as_slice(),
+                joined.join(b" AND ".as_slice()),
+            );
+            sql.extend(
+                [
+                    b" AND NOT EXISTS(SELECT 1 FROM ",
+                    parent,
+                    b" AS p WHERE ",
+                    &joined,
+                    b")",
+                ]
+                .concat(),
+            );
+        }
+        Ok(sql)
+    }
+}
+
+impl Cache {
+    /// Keeps strings with their sort keys, the `wanted` ones in any case. Returns whether there was room for all.
+    fn insert<'s>(
+        &mut self,
+        at: usize,
+        found: impl Iterator<Item = (&'s String, Vec<u8>)>,
+        wanted: &[Vec<u8>],
+    ) -> bool {
+        let mut is_complete = true;
+        for (string, sort_key) in found {
+            if self.variants.len() >= CAPACITY && !wanted.contains(&sort_key) {
+                is_complete = false;
+                continue;
+            }
+            let mut text = Vec::new();
+            literal::text(&mut text, string.as_bytes());
+            self.variants
+                .entry((at, sort_key))
+                .or_default()
+                .literals
+                .insert(text);
+        }
+        is_complete
+    }
+
+    /// Adds copies of the keys with each variant of their part `at`.
+    fn respell(&mut self, keys: &mut Vec<Values>, at: usize, sort_key: Vec<u8>) {
+        let Some(spellings) = self.variants.get_mut(&(at, sort_key)) else {
+            return;
+        };
+        spellings.used = true;
+        for mut key in keys.clone() {
+            for spelling in &spellings.literals {
+                if let Some(part) = key.get_mut(at) {
+                    *part = Some(spelling.clone());
+                }
+                keys.push(key.clone());
+            }
+        }
+    }
+}
+
+/// The query for a page of the different strings of a column.
+fn strings_query(column: &ColumnPlan, scope: &[u8], coverage: Coverage, offset: usize) -> Vec<u8> {
+    let text = format!("CONVERT({} USING utf8mb4)", String::from_utf8_lossy(&column.name));
+    let filter = match coverage {
+        Coverage::NonAscii => {
+            format!(" AND (LENGTH({text})<>CHAR_LENGTH({text}) OR {text} REGEXP '[[:cntrl:]]')")
+        }
+        Coverage::None | Coverage::All => String::new(),
+    };
+    let page = format!("{filter} ORDER BY 1 LIMIT {CAPACITY} OFFSET {offset}");
+    [
+        format!("SELECT DISTINCT CAST({text} AS BINARY)").as_bytes(),
+        scope,
+        page.as_bytes(),
+    ]
+    .concat()
+}
+
+/// The sort keys of part `at` of an action's keys. The destination turns its literals back into strings.
+async fn parent_sort_keys(
+    session: &mut Session,
+    action: &Action,
+    at: usize,
+    collation: &str,
+) -> Result<Vec<Vec<u8>>, Failure> {
+    let literals: Vec<&[u8]> = action
+        .keys
+        .iter()
+        .filter_map(|key| key.get(at)?.as_deref())
+        .collect();
+    let mut rows: Vec<mysql_async::Row> = session
+        .rows([b"SELECT ".to_vec(), literals.join(&b',')].concat())
+        .await?;
+    let strings: Option<Vec<String>> = (0..action.keys.len())
+        .map(|n| rows.first_mut()?.take_opt(n)?.ok())
+        .collect();
+    let strings = strings.ok_or_else(|| impossible("a foreign key's string is shown as something else"))?;
+    sort_keys(session, collation, &strings).await
+}
+
+async fn sort_keys(
+    session: &mut Session,
+    collation: &str,
+    strings: &[String],
+) -> Result<Vec<Vec<u8>>, Failure> {
+    let Some(collator) = session.collator() else {
+        let detail = format!("children may equal their parent only under the source's collation {collation}");
+        return Err(Failure::new(codes::dst::CASCADE_NOT_REPRODUCIBLE, detail));
+    };
+    collator.sort_keys(collation, strings).await
+}
+
+/// Whether a key's literals hold printable ASCII only. Escapes and introducers may stand for anything.
+fn is_ascii(key: &Values) -> bool {
+    let is_plain = |byte: &u8| (b' '..=b'~').contains(byte) && *byte != b'\\';
+    key.iter()
+        .flatten()
+        .all(|text| !text.starts_with(b"_") && text.iter().all(is_plain))
+}
+
+/// Whether strings of printable ASCII that are equal under the source's collation match in this column. Some languages take two
+/// letters for one, as Lithuanian does `i` and `y`.
+fn compares_ascii_alike(collation: &str, column: &ColumnPlan) -> bool {
+    const UNTAILORED: [&str; 12] = [
+        "bin",
+        "general",
+        "unicode",
+        "0900",
+        "uca1400_a",
+        "uca1400_nopad",
+        "nopad",
+        "swedish",
+        "german",
+        "chinese",
+        "japanese",
+        "korean",
+    ];
+    let (_, rules) = collation.split_once('_').unwrap_or_default();
+    let there = column.to.collation().unwrap_or_default();
+    UNTAILORED.iter().any(|name| rules.starts_with(name))
+        && (!ignores_case(collation) || ignores_case(there))
+        && (is_no_pad(collation) || !is_no_pad(there))
+}

@@ -7,7 +7,7 @@ use oms_proto::v1::{
 use oms_testbed::{Scenario, ServerKind};
 
 /// Starts a project of its own for a new database with these tables.
-async fn follow(scenario: &mut Scenario, database: &str, tables: &[&str]) {
+pub(crate) async fn follow(scenario: &mut Scenario, database: &str, tables: &[&str]) {
     let mut client = scenario.source.client().await.unwrap();
     let create = format!("CREATE DATABASE {database} CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci");
     client.query_drop(&create).await.unwrap();
@@ -28,7 +28,7 @@ async fn follow(scenario: &mut Scenario, database: &str, tables: &[&str]) {
     monitoring(scenario).await;
 }
 
-async fn monitoring(scenario: &Scenario) {
+pub(crate) async fn monitoring(scenario: &Scenario) {
     let (project, step) = (&scenario.project, StepKind::IncrTransfer);
     project
         .wait_step(&scenario.node, step, &[StepState::Monitoring])
@@ -37,7 +37,7 @@ async fn monitoring(scenario: &Scenario) {
 }
 
 /// Runs statements in one session of the source.
-async fn run(scenario: &Scenario, database: &str, statements: &[&str]) {
+pub(crate) async fn run(scenario: &Scenario, database: &str, statements: &[&str]) {
     let mut client = scenario.source.client().await.unwrap();
     client.query_drop(&format!("USE {database}")).await.unwrap();
     for sql in statements {
@@ -48,7 +48,7 @@ async fn run(scenario: &Scenario, database: &str, statements: &[&str]) {
     }
 }
 
-async fn assert_arrives(scenario: &Scenario, tables: &[&str]) {
+pub(crate) async fn assert_arrives(scenario: &Scenario, tables: &[&str]) {
     let (project, node) = (&scenario.project, &scenario.node);
     let failed = project.wait(node, "a failure", |p| p.state() == ProjectState::Failed);
     tokio::select! {
@@ -59,7 +59,7 @@ async fn assert_arrives(scenario: &Scenario, tables: &[&str]) {
 }
 
 /// Waits for the project to stop with these words, and skips the statement.
-async fn skip(scenario: &Scenario, words: &str) {
+pub(crate) async fn skip(scenario: &Scenario, words: &str) {
     let (code, message) = scenario.project.wait_failed(&scenario.node).await.unwrap();
     assert!(
         code == "OMS-APPLY-0011" && message.contains(words),
@@ -90,7 +90,7 @@ async fn skip(scenario: &Scenario, words: &str) {
     monitoring(scenario).await;
 }
 
-async fn at_destination(scenario: &Scenario, query: &str) -> Vec<String> {
+pub(crate) async fn at_destination(scenario: &Scenario, query: &str) -> Vec<String> {
     let mut client = scenario.destination.client().await.unwrap();
     client.query_strings(query).await.unwrap().concat()
 }

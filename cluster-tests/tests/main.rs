@@ -39,6 +39,7 @@ mod differential;
 mod disk;
 mod docs;
 mod effective_spec;
+mod exact_values;
 mod exactness;
 mod example_cluster;
 mod example_switchover;

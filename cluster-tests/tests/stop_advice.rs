@@ -18,7 +18,7 @@ pub(crate) fn ends(code: i32, scenario: &Scenario, words: &str) -> String {
 }
 
 /// Waits for the project's failure, which must have this code, and gives what was said of it.
-fn stop(scenario: &Scenario, code: &str) -> String {
+pub(crate) fn stop(scenario: &Scenario, code: &str) -> String {
     let said = ends(1, scenario, "project watch p --timeout 2m");
     assert!(said.contains(code), "{code}: {said}");
     said
@@ -42,12 +42,12 @@ fn advised(said: &str, table: &str) -> String {
     format!("{command}{until} --yes --timeout 2m")
 }
 
-fn follow_advice(scenario: &Scenario, code: &str, table: &str) {
+pub(crate) fn follow_advice(scenario: &Scenario, code: &str, table: &str) {
     let said = ends(0, scenario, &advised(&stop(scenario, code), table));
     assert!(said.contains("are equal"), "{said}");
 }
 
-fn launch(scenario: &Scenario, lines: &str) {
+pub(crate) fn launch(scenario: &Scenario, lines: &str) {
     let (code, said) = create(scenario, lines, " --start --until verified");
     assert_eq!(code, 0, "{said}");
 }
@@ -203,11 +203,11 @@ async fn ddl_is_applied_by_hand_and_then_replicated() {
     sql(source, &[add, "INSERT INTO d.orders VALUES (5, 'late', 8, 9)"]).await;
     let said = stop(&scenario, "OMS-APPLY-0003");
     assert!(ends(1, &scenario, "project resume p --safe-mode").contains("resume without it"));
-    assert!(ends(1, &scenario, "project resume p --until monitoring").contains("OMS-DST-0010"));
+    assert!(ends(1, &scenario, "project resume p --until monitoring").contains("OMS-APPLY-0003"));
     sql(destination, &[add]).await;
     assert!(ends(0, &scenario, &advised(&said, "")).contains("4 rows in 1 table are equal"));
 
-    // The row between the two would be read with `a` and `b` exchanged.
+    // The row between the two must not be read with `a` and `b` exchanged.
     let (index, exchange) = (
         "CREATE INDEX s ON d.orders (state)",
         "ALTER TABLE d.orders MODIFY a INT DEFAULT 7 AFTER b",
@@ -219,13 +219,21 @@ async fn ddl_is_applied_by_hand_and_then_replicated() {
         &["INSERT INTO d.orders VALUES (6, 'between', 1, 2)", exchange],
     )
     .await;
-    sql(destination, &["DROP TABLE d.orders"]).await;
-    sql(
-        destination,
-        &["CREATE TABLE d.orders (id INT PRIMARY KEY, state VARCHAR(9), b INT, a INT)"],
-    )
-    .await;
+    sql(destination, &[index, exchange]).await;
     ends(0, &scenario, "project resume p --ddl-applied");
+    assert!(stop(&scenario, "OMS-APPLY-0003").contains(exchange));
+    ends(0, &scenario, "project resume p --ddl-applied");
+    ends(0, &scenario, "project wait p");
+    assert_eq!(scenario.assert_equal("d", &["orders"]).await.unwrap(), 5);
+
+    // DDL that is not logged shows only in the rows after it.
+    let unlogged = [
+        "SET sql_log_bin = 0",
+        "ALTER TABLE d.orders ADD u INT",
+        "SET sql_log_bin = 1",
+        "UPDATE d.orders SET u = id",
+    ];
+    sql(source, &unlogged).await;
     stop(&scenario, "OMS-SCHEMA-0005");
     sql(destination, &["DROP TABLE d.orders"]).await;
     follow_advice(&scenario, "OMS-SCHEMA-0005", "orders");
@@ -239,8 +247,6 @@ async fn ddl_is_applied_by_hand_and_then_replicated() {
     stop(&scenario, "OMS-APPLY-0003");
     sql(destination, &[first, second]).await;
     ends(0, &scenario, "project set p incremental.ddl=follow");
-    ends(0, &scenario, "project resume p --ddl-applied");
-    assert!(stop(&scenario, "OMS-APPLY-0003").contains("ADD c INT"));
     assert!(ends(1, &scenario, "project set p incremental.ddl=stop").contains("cannot be turned off"));
     ends(0, &scenario, "project resume p --ddl-applied --until monitoring");
     let began = Instant::now();

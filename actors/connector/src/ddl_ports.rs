@@ -1,15 +1,16 @@
 //! What DDL replication asks of both servers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use oms_core::{CivilDateTime, DdlContext, Failure, Position, TableName};
 use oms_schema::{
     ConvertOptions, DestinationTraits, Flavor, SchemaTracker, SourceTraits, StatementContext, TableDefinition,
 };
+use serde::{Deserialize, Serialize};
 
 /// What statements of the log are read with.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceFacts {
     /// The family of the server.
     pub flavor: Flavor,
@@ -27,6 +28,8 @@ pub struct SourceFacts {
     pub system_offset_s: Option<i32>,
     /// Whether names of databases and tables are kept in lower case.
     pub lower_case_names: bool,
+    /// As [`oms_core::Source::logs_cascades`].
+    pub logs_cascades: bool,
 }
 
 impl SourceFacts {
@@ -101,7 +104,7 @@ fn offset(zone: &str) -> Option<i32> {
 }
 
 /// The definitions that the source shows.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SourceDefinitions {
     /// The databases and their tables. Tables that cannot be read are not in it.
     pub tracker: SchemaTracker,
@@ -111,15 +114,23 @@ pub struct SourceDefinitions {
     pub read_at: Position,
 }
 
-/// What DDL replication asks of both servers.
+/// Reads the definitions with which a schema history begins. Changes no table.
 #[async_trait]
-pub trait DdlPorts: Send + Sync {
-    /// What statements of the source's log are read with, asked now.
+pub trait SchemaReader: Send + Sync {
+    /// The settings with which statements of the source's log are parsed, asked now.
     async fn facts(&self) -> Result<SourceFacts, Failure>;
 
-    /// All definitions of the databases, as they are now.
-    async fn read_source(&self, databases: &[String]) -> Result<SourceDefinitions, Failure>;
+    /// The present definitions of the databases, with all their tables or `only` these.
+    async fn read_source(
+        &self,
+        databases: &[String],
+        only: Option<&BTreeSet<TableName>>,
+    ) -> Result<SourceDefinitions, Failure>;
+}
 
+/// What DDL replication asks of both servers.
+#[async_trait]
+pub trait DdlPorts: SchemaReader {
     /// Whether the source has this table now.
     async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure>;
 

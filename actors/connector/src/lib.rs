@@ -24,7 +24,7 @@ pub use column_changes::{ColumnChange, ColumnChanges, ColumnPlan};
 pub use connector::{Connector, Database, Descriptor, WriteFreeze};
 pub use credentials::{Credentials, Login};
 pub use data_source::DataSource;
-pub use ddl_ports::{DdlPorts, SourceDefinitions, SourceFacts, ZoneFacts};
+pub use ddl_ports::{DdlPorts, SchemaReader, SourceDefinitions, SourceFacts, ZoneFacts};
 pub use destination::{CreateError, DdlWait, DestinationDatabase, SchemaSession, SinkSettings};
 pub use grants::{AccountRole, GrantRequest};
 pub use link::{LinkProbe, LinkSpeed};

@@ -11,7 +11,7 @@ use oms_plan::MessageOrigin;
 use oms_proto::v1::HbaseOptions;
 use oms_schema::ConvertOptions;
 
-use crate::{Address, DataSource, DdlPorts};
+use crate::{Address, DataSource, DdlPorts, SchemaReader};
 
 /// How a source is read. The default reads definitions, positions and present rows.
 #[derive(Clone, Debug)]
@@ -109,6 +109,11 @@ pub trait SourceDatabase: Send + Sync {
     /// Why its changes cannot be read by a second reader while the Store reads them; `None`: they can.
     async fn single_reader(&self) -> Result<Option<String>, Failure> {
         Ok(None)
+    }
+
+    /// Reads definitions for the schema history; `None` where its DDL cannot be parsed. `log` tells positions.
+    fn schema_reader(&self, _log: Arc<dyn Source>) -> Option<Arc<dyn SchemaReader>> {
+        None
     }
 
     /// What DDL replication asks of both ends; `None` where DDL cannot be replicated to this destination. `log` tells positions.

@@ -78,6 +78,8 @@ pub struct DdlContext {
     pub in_transaction: bool,
     /// The tables that it empties, from a source with [`crate::Capabilities::logs_truncate`].
     pub truncated: Vec<TableName>,
+    /// It changes none of the decoder's tables, and is given only because of [`TableMap::following_definitions`].
+    pub unrelated: bool,
 }
 
 /// A change of one row. Rows hold all columns of the source table in its order; columns that a

@@ -33,6 +33,15 @@ pub trait Source: Send + Sync + std::fmt::Debug {
         Ok(table)
     }
 
+    /// The facts that decoders need of a loaded table besides its [`TableSchema`], serialized; `None` if they need none.
+    fn decoder_state(&self, _table: &TableName) -> Option<String> {
+        None
+    }
+
+    /// Restores a [`Source::decoder_state`], so that the table can be decoded without [`Source::load_tables`]. If the state
+    /// cannot be read, [`Source::decoder`] fails with a transient error until the table is loaded.
+    fn restore_decoder_state(&self, _table: &TableName, _state: &str) {}
+
     /// Whether its changes include the rows that foreign keys change. Where not, [`Source::load_tables`] gives
     /// [`TableSchema::cascades`], and changes tell whether these acted.
     async fn logs_cascades(&self) -> Result<bool, Failure> {

@@ -37,7 +37,7 @@ pub(crate) struct TopicClaim {
     options: SinkOptions,
     queue: Arc<dyn MessageSink>,
     publication: Arc<Publication>,
-    state_store: Option<Arc<StateStore>>,
+    state_store: Arc<StateStore>,
 }
 
 impl std::fmt::Debug for TopicClaim {
@@ -55,9 +55,9 @@ impl TopicClaim {
         options: SinkOptions,
         lanes: u32,
         (stream, run): (String, String),
-        state_store: Option<Arc<StateStore>>,
+        state_store: Arc<StateStore>,
     ) -> Result<Self, Failure> {
-        let partitions = partitions(sink, &*claim, &options, state_store.as_deref()).await?;
+        let partitions = partitions(sink, &*claim, &options, &state_store).await?;
         let find = |topic: &str| partitions.get(topic).copied();
         let mut subjects = Subjects::new(&sink.publication, &options.tables, stream, find)?;
         if let Some(registry) = &sink.publication.registry {
@@ -93,15 +93,6 @@ impl TopicClaim {
         })
     }
 
-    fn state_store(&self) -> Result<&Arc<StateStore>, Failure> {
-        self.state_store.as_ref().ok_or_else(|| {
-            Failure::new(
-                codes::apply::INTERNAL,
-                "a project that does not replicate DDL keeps no records",
-            )
-        })
-    }
-
     fn composer(&self) -> Composer {
         Composer::new(self.subjects.clone(), self.clock.clone())
     }
@@ -113,7 +104,7 @@ async fn partitions(
     sink: &TopicSink,
     claim: &dyn MessageClaim,
     options: &SinkOptions,
-    state_store: Option<&StateStore>,
+    state_store: &StateStore,
 ) -> Result<BTreeMap<String, u32>, Failure> {
     let mut known = claim.notes().clone();
     let mut new = taken_over(sink, &mut known).await?;
@@ -136,10 +127,8 @@ async fn partitions(
         let mut producer = claim.producer(LaneId(0))?;
         producer.begin().await?;
         producer.commit_notes(&new).await?;
-        if let Some(state_store) = state_store {
-            let noted = new.into_iter().filter_map(|(name, note)| Some((name, note?)));
-            state_store.notes().lock().extend(noted);
-        }
+        let noted = new.into_iter().filter_map(|(name, note)| Some((name, note?)));
+        state_store.notes().lock().extend(noted);
     }
     Ok(all)
 }
@@ -274,19 +263,18 @@ impl Claim for TopicClaim {
     }
 
     fn record_writer(&self) -> Result<Arc<dyn RecordWriter>, Failure> {
-        Ok(Arc::new(NoteRecordWriter(self.state_store()?.clone())))
+        Ok(Arc::new(NoteRecordWriter(self.state_store.clone())))
     }
 
     async fn forget_announcements(&self) -> Result<(), Failure> {
-        match &self.state_store {
-            Some(state_store) => state_store.write(Vec::new(), vec![(TOLD.to_owned(), None)]).await,
-            None => Ok(()),
-        }
+        self.state_store
+            .write(Vec::new(), vec![(TOLD.to_owned(), None)])
+            .await
     }
 
     /// To each topic of the tables once, naming the first of them there.
     async fn announce(&self, announcement: &Announcement) -> Result<(), Failure> {
-        let state_store = self.state_store()?;
+        let state_store = &self.state_store;
         let known = state_store.notes().lock().clone();
         let told: Option<(u64, u64)> = match known.get(TOLD) {
             None => None,

@@ -103,11 +103,13 @@ impl Sink for TopicSink {
         let stream = token.component.project().to_string();
         let component = token.component.clone();
         let run = format!("{component}.{}", token.epoch);
-        let follows = self.publication.follows.is_some() && component.kind() == ComponentKind::IncrSync;
-        // What is told and noted beside the changes has a lane of its own.
-        let claim = self.queue.claim(token, lanes + u32::from(follows)).await?;
-        let state_store = follows.then(|| Arc::new(StateStore::new(claim.clone(), LaneId(lanes))));
-        *self.claimed.lock() = state_store.clone().map(|state_store| (component, state_store));
+        // Announcements and records beside the changes have a lane of their own. An import writes records only before its rows.
+        let has_own_lane = component.kind() == ComponentKind::IncrSync;
+        let claim = self.queue.claim(token, lanes + u32::from(has_own_lane)).await?;
+        let lane = LaneId(if has_own_lane { lanes } else { 0 });
+        let state_store = Arc::new(StateStore::new(claim.clone(), lane));
+        // An import must not keep its producers, or a copy of its receipts, beyond its claim.
+        *self.claimed.lock() = has_own_lane.then(|| (component, state_store.clone()));
         Ok(Arc::new(
             TopicClaim::new(self, claim, options, lanes, (stream, run), state_store).await?,
         ))

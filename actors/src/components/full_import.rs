@@ -6,11 +6,12 @@ use async_trait::async_trait;
 use oms_apply::{
     CascadeScope, ImportConfig, ImportEnd, ImportReport, ImportTuning, Importer, TableState, Workers,
 };
-use oms_core::{ClaimToken, Failure, Mapping, Sink, Source};
+use oms_core::{ClaimToken, Failure, Mapping, Sink, SinkOptions, Source, TableName};
 use oms_proto::v1::{StepState, TableCounts};
 use oms_transform::LeftOut;
 
 use super::{
+    definitions::{Baseline, BaselineReader},
     incr_sync::left_out_words,
     pairs::{load_pairs, with_reproduced_keys},
     plural::counted,
@@ -44,6 +45,7 @@ pub struct FullImport {
     left_out: Option<Arc<LeftOut>>,
     cascades: Option<CascadeScope>,
     guard: Option<Arc<DestinationGuard>>,
+    baseline: Option<(BaselineReader, Vec<TableName>)>,
 }
 
 impl FullImport {
@@ -56,6 +58,7 @@ impl FullImport {
             left_out: None,
             cascades: None,
             guard: None,
+            baseline: None,
         }
     }
 
@@ -75,6 +78,29 @@ impl FullImport {
     pub fn cascading(mut self, scope: CascadeScope) -> Self {
         self.cascades = Some(scope);
         self
+    }
+
+    /// Stores the definitions of these tables before their first row, for the schema history.
+    #[must_use]
+    pub(crate) fn with_baseline(self, baseline: Option<(BaselineReader, Vec<TableName>)>) -> Self {
+        Self { baseline, ..self }
+    }
+
+    async fn store_baseline(&self, context: &Context, token: ClaimToken) -> Result<(), Failure> {
+        let (Some((reader, tables)), Some(records)) = (&self.baseline, self.sink.records(&context.id)) else {
+            return Ok(());
+        };
+        if Baseline::load(&*records).await?.is_some() {
+            return Ok(());
+        }
+        let baseline = reader.read(tables, &context.log).await?;
+        let options = SinkOptions {
+            tables: Arc::default(),
+            lanes: 1,
+            conflicts: None,
+        };
+        let claim = self.sink.claim(token, options).await?;
+        baseline.save(&*claim.record_writer()?).await
     }
 
     fn config(&self) -> ImportConfig {
@@ -234,6 +260,11 @@ impl Behavior for FullImport {
             component: context.id.clone(),
             epoch: context.epoch,
         };
+        let storing = Box::pin(self.store_baseline(context, token.clone()));
+        match context.cancel.run_until_cancelled(storing).await {
+            Some(stored) => stored?,
+            None => return Ok(Completion::Stopped),
+        }
         let importer = Importer::new(
             self.source.clone(),
             self.sink.clone(),

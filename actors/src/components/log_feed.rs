@@ -96,6 +96,7 @@ impl EventSource for LogEventSource {
             since_mark: 0,
             waiting: VecDeque::new(),
             usual: 0,
+            failure: None,
         }))
     }
 }
@@ -109,6 +110,8 @@ struct LogEventFeed {
     waiting: VecDeque<LogRecord>,
     /// How many events to make room for.
     usual: usize,
+    /// The decoder has failed after the events that were given last.
+    failure: Option<Failure>,
 }
 
 impl LogEventFeed {
@@ -141,7 +144,8 @@ impl LogEventFeed {
                 payload: std::mem::take(&mut logged.payload),
             };
             let known = events.len();
-            if self.decoder.decode_part(&record, events, max_bytes - bytes)? == DecodeProgress::More {
+            let decoded = self.decoder.decode_part(&record, events, max_bytes - bytes);
+            if decoded.inspect_err(|_| events.truncate(known))? == DecodeProgress::More {
                 // One record may hold a whole compressed transaction: it stays for the next call.
                 logged.payload = record.payload;
                 break;
@@ -163,10 +167,13 @@ impl EventFeed for LogEventFeed {
     async fn next(&mut self, max_bytes: usize) -> Result<Option<Vec<LogEvent>>, Failure> {
         let mut events = Vec::with_capacity(self.usual);
         while events.is_empty() {
+            if let Some(failure) = self.failure.take() {
+                return Err(failure);
+            }
             if self.waiting.is_empty() {
                 self.waiting = self.reader.next_batch(max_bytes).await?.into();
             }
-            self.decode(&mut events, max_bytes)?;
+            self.failure = self.decode(&mut events, max_bytes).err();
         }
         self.marks.batches.fetch_add(1, Ordering::Relaxed);
         // With a margin: growing would move all of them.

@@ -28,6 +28,7 @@ mod switchover;
 mod topic_creation;
 mod truncation;
 
+pub(crate) use definitions::{BaselineReader, HistorySettings, HistorySource};
 pub use definitions::{DdlDecision, DdlEntry, EntryState, EntryStep, FollowedSelection, History, NewTables};
 pub use failed_change::FailedChange;
 pub use full_import::{FullImport, FullImportSettings};

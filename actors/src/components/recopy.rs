@@ -108,7 +108,10 @@ impl Recopy {
     /// Gives the encoded position up to which the copy that follows holds all changes.
     async fn prepare(&self, context: &Context) -> Result<String, Failure> {
         // A former owner ends here, before it claims for another component.
-        self.claim(context, Arc::default()).await?;
+        let own = self.claim(context, Arc::default()).await?;
+        // The baseline of the earlier import may be of a log that the source has lost.
+        forget_definitions(&*own.record_writer()?).await?;
+        drop(own);
         let mut position = String::new();
         if let Some(sync) = &self.sync {
             // Only a former owner of this component can be in the way: that fences nobody for good.

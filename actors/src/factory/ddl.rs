@@ -7,9 +7,7 @@ use std::{
 
 use oms_connector::DataSource;
 use oms_core::{Failure, Source, TableName, codes};
-use oms_plan::{
-    NewTables, options::schema::convert_options, position, server_charsets, table_name, transforms,
-};
+use oms_plan::{NewTables, options::schema::convert_options, server_charsets, table_name, transforms};
 use oms_proto::{
     meta::{ProjectRecord, QualifiedName},
     v1::{ObjectKind, ObjectState, ProjectSpec},
@@ -49,12 +47,7 @@ pub(super) fn follow_settings(
             })
         })
         .collect();
-    let mut joined = BTreeMap::new();
-    for j in &project.joined {
-        if let (Some(table), Some(at)) = (&j.table, position(Some(&j.position))?) {
-            joined.insert(table_name(table), at);
-        }
-    }
+    let joined = super::history::joined_tables(project)?;
     let new = NewTables::of(spec)?;
     let mut databases: BTreeMap<String, String> = new.databases();
     // What is created later is for the project that the objects are added to.

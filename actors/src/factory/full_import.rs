@@ -55,9 +55,11 @@ impl Assignment<'_> {
             lock_tables: full::resolved(spec).lock_keyless_tables,
             ..self.source_options(&self.id.to_string())
         })?;
+        let baseline = self.import_baseline(&source)?;
         let (source, left_out) = transformed(source, project);
         let sink = self.sink(&source)?;
         let import = FullImport::new(source.clone(), sink.clone(), settings)
+            .with_baseline(baseline)
             .cascading(cascade_scope(spec, &project.selection))
             .guarded(guard.clone())
             .leaving_out(left_out);

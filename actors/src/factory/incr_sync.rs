@@ -25,11 +25,12 @@ impl Assignment<'_> {
         let (id, project, spec, source) = (self.id.project(), self.project, &self.spec, &self.source);
         let filter = LoopFilter::of(id);
         let has_markers = source.capabilities().loop_prevention == LoopPrevention::LogMarker;
-        let log = source.as_source()?.source(SourceOptions {
+        let server = source.as_source()?.source(SourceOptions {
             loop_filter: has_markers.then(|| filter.clone()),
             ..self.source_options(id.as_str())
         })?;
-        let (log, left_out) = transformed(log, project);
+        let history = self.history(&server)?;
+        let (log, left_out) = transformed(history.source.clone(), project);
         // A net change stands for many transactions, and its number for another one after the next capture.
         let names_transactions =
             !spec.publishes() && !source.capabilities().net_changes && !source.capabilities().cells;
@@ -48,6 +49,7 @@ impl Assignment<'_> {
             self.sync_settings()?,
         )
         .guarded(guard)
+        .with_history(history)
         .leaving_out(left_out)
         .comparing_columns(columns, spec.follows_columns())
         .after(interventions(project)?)
@@ -67,7 +69,7 @@ impl Assignment<'_> {
                 spec,
                 source,
                 &self.destination,
-                log,
+                server,
             )?),
             false => sync,
         }))
@@ -157,12 +159,6 @@ fn interventions(project: &ProjectRecord) -> Result<Interventions, Failure> {
             in_transaction,
         });
         interventions.applied_ddl.extend(at);
-    }
-    for joined in project.joined.iter().filter(|_| project.recopy.is_some()) {
-        let table = joined.table.as_ref().map(table_name);
-        interventions
-            .recopied
-            .extend(table.zip(position(Some(&joined.position))?));
     }
     Ok(interventions)
 }

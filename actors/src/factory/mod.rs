@@ -2,6 +2,7 @@
 
 mod ddl;
 mod full_import;
+mod history;
 mod incr_sync;
 mod reconciling;
 mod shared_log;

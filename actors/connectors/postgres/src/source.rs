@@ -81,6 +81,18 @@ impl Source for PostgresSource {
         Ok(tables.iter().map(catalog::Table::schema).collect())
     }
 
+    fn decoder_state(&self, table: &TableName) -> Option<String> {
+        serde_json::to_string(self.loaded.lock().get(table)?).ok()
+    }
+
+    fn restore_decoder_state(&self, table: &TableName, state: &str) {
+        let mut loaded = self.loaded.lock();
+        match serde_json::from_str(state) {
+            Ok(decoded) => loaded.insert(table.clone(), decoded),
+            Err(_) => loaded.remove(table),
+        };
+    }
+
     async fn prepare(&self) -> Result<(), Failure> {
         let CapturedTables::These(tables) = &self.options.tables else {
             return Err(Failure::new(

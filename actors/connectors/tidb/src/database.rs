@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use oms_connector::{
     Catalog, DataSource, Database, DestinationDatabase, LinkProbe, PreparedTransactions, Route, Routine,
-    SourceDatabase, SourceOptions,
+    SchemaReader, SourceDatabase, SourceOptions,
 };
 use oms_core::{
     CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
@@ -92,6 +92,15 @@ impl SourceDatabase for TidbDatabase {
     fn source(&self, options: SourceOptions) -> Result<Arc<dyn Source>, Failure> {
         let source = TidbSource::new(self.endpoint.clone(), self.changefeed.clone(), options)?;
         Ok(Arc::new(source))
+    }
+
+    fn schema_reader(&self, log: Arc<dyn Source>) -> Option<Arc<dyn SchemaReader>> {
+        let translate = |shown: String| crate::schema::translate(&shown, "table").text;
+        Some(oms_mysql_control::schema_reader(
+            self.endpoint.clone(),
+            log,
+            translate,
+        ))
     }
 
     fn catalog(&self) -> &dyn Catalog {

@@ -116,6 +116,27 @@ impl SchemaTracker {
         }
     }
 
+    /// Takes over the rules of another tracker, and the databases that only it follows, with their views and without their tables.
+    pub fn load_databases_of(&mut self, other: &Self) {
+        self.rules.clone_from(&other.rules);
+        for (name, database) in &other.databases {
+            if !self.follows(name) {
+                self.load_database(&database.definition);
+                for view in &database.views {
+                    self.load_view(&TableName::new(name, view));
+                }
+            }
+        }
+    }
+
+    /// Takes over a table from another tracker, or forgets it if that lacks it. Its database must have been loaded.
+    pub fn load_table_of(&mut self, other: &Self, name: &TableName) {
+        match other.tracked(name) {
+            Some(table) => self.put(name, table.clone()),
+            None => self.forget(name),
+        }
+    }
+
     /// Writes the character sets of the table and of all its columns out, so that a later change of
     /// a default does not change them.
     fn say_charsets(&self, table: &mut TableDefinition) {

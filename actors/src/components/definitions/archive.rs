@@ -1,20 +1,36 @@
-//! The followed definitions and the history of statements, in records at the destination.
+//! The schema history, in records at the destination.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use oms_core::{Failure, Position, Record, RecordReader, RecordWriter, TableName, codes};
-use oms_schema::SchemaTracker;
+use oms_connector::SourceFacts;
+use oms_core::{
+    Failure, Position, Record, RecordReader, RecordWriter, TableName, TableSchema, Watermark, codes,
+};
+use oms_schema::{DestinationTraits, SchemaTracker};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::entry::DdlEntry;
+use super::{
+    baseline::{Baseline, CatalogTables},
+    entry::DdlEntry,
+    followed::Followed,
+};
+use crate::DdlPosition;
 
 /// The list of statements. Number: that of the statement times [`PARTS`], plus the part.
 const HISTORY: &str = "ddl";
 /// The list with the definitions.
 const DEFINITIONS: &str = "definitions";
+/// The list with the definitions before a full import, among the records of that.
+const BASELINE: &str = "baseline";
+/// The list with the definitions of a source whose log has no DDL.
+const CATALOG: &str = "catalog";
+/// Statements after which the definitions are saved again.
+pub(super) const SAVE_AFTER: u64 = 64;
+/// The first bytes of a Zstandard frame.
+const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 /// Bytes of a part.
 const PART_BYTES: usize = 40 << 10;
 /// Parts that one statement may have: some 10 MiB.
@@ -46,41 +62,96 @@ pub(super) struct Snapshot {
     /// Tables that were added to the project while it ran and are taken up, with the position behind which they are followed.
     #[serde(default, with = "pairs")]
     pub(super) joined: BTreeMap<TableName, Position>,
+    /// DDL is recorded and not replicated. Stored from feature level 8 on: an older node would not keep it up to date.
+    #[serde(default)]
+    pub(super) manual: bool,
+    /// Tables that no statement has changed since the catalog showed them. They need not be in the tracker. Only if `manual`.
+    #[serde(default, with = "pairs")]
+    pub(super) catalog: BTreeMap<TableName, Arc<TableSchema>>,
+    /// A statement that the user confirmed before the history began.
+    #[serde(default)]
+    pub(super) confirmed: Option<DdlPosition>,
+    /// Tables of edited statements that could not be tracked: they are read from the source.
+    #[serde(default)]
+    pub(super) unknown: BTreeSet<TableName>,
+    /// The source's settings when it was last asked.
+    #[serde(default)]
+    pub(super) facts: Option<SourceFacts>,
+    /// The traits of a queue, which are the source's.
+    #[serde(default)]
+    pub(super) queue_traits: Option<DestinationTraits>,
+    /// Rows before this checkpoint may have other definitions.
+    #[serde(default)]
+    pub(super) valid_from: Option<Watermark>,
 }
 
 /// A map as a list of pairs: JSON has no keys but texts.
-mod pairs {
+pub(super) mod pairs {
     use std::collections::BTreeMap;
 
-    use oms_core::{Position, TableName};
-    use serde::{Deserialize, Deserializer, Serializer};
+    use oms_core::TableName;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    pub(super) fn serialize<S: Serializer>(
-        map: &BTreeMap<TableName, Position>,
+    pub(crate) fn serialize<S: Serializer, T: Serialize>(
+        map: &BTreeMap<TableName, T>,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(map)
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
         deserializer: D,
-    ) -> Result<BTreeMap<TableName, Position>, D::Error> {
-        let list = Vec::<(TableName, Position)>::deserialize(deserializer)?;
+    ) -> Result<BTreeMap<TableName, T>, D::Error> {
+        let list = Vec::<(TableName, T)>::deserialize(deserializer)?;
         Ok(list.into_iter().collect())
     }
 }
 
 impl Snapshot {
-    pub(super) const VERSION: u32 = VERSION;
+    /// The beginning of a history.
+    pub(super) fn new(tracker: SchemaTracker, read_at: Position) -> Self {
+        Self {
+            version: VERSION,
+            number: 0,
+            tracker,
+            read_at,
+            born: BTreeSet::new(),
+            excluded: BTreeSet::new(),
+            left_out_columns: Vec::new(),
+            left_out_tables: BTreeSet::new(),
+            joined: BTreeMap::new(),
+            manual: false,
+            catalog: BTreeMap::new(),
+            confirmed: None,
+            unknown: BTreeSet::new(),
+            facts: None,
+            queue_traits: None,
+            valid_from: None,
+        }
+    }
 }
 
 fn damaged(what: impl std::fmt::Display) -> Failure {
     Failure::new(codes::apply::DDL_STATE_DAMAGED, what.to_string())
 }
 
-/// Cuts a text into parts, each with the number of all of them in front.
 fn parts(list: &str, first: u64, value: &impl Serialize) -> Result<Vec<Record>, Failure> {
     let text = serde_json::to_vec(value).map_err(|e| damaged(format!("{list} {first}: {e}")))?;
+    split(list, first, &text)
+}
+
+/// The definitions of thousands of tables are tens of megabytes of JSON, which must fit into one transaction.
+fn compressed_parts(list: &str, value: &impl Serialize) -> Result<Vec<Record>, Failure> {
+    let compress = || -> std::io::Result<Vec<u8>> {
+        let mut writer = std::io::BufWriter::new(zstd::Encoder::new(Vec::new(), 1)?);
+        serde_json::to_writer(&mut writer, value)?;
+        writer.into_inner()?.finish()
+    };
+    split(list, 0, &compress().map_err(|e| damaged(format!("{list}: {e}")))?)
+}
+
+/// Cuts a text into parts, each of which begins with their number.
+fn split(list: &str, first: u64, text: &[u8]) -> Result<Vec<Record>, Failure> {
     let count = u32::try_from(text.len().div_ceil(PART_BYTES).max(1))
         .map_err(|_| damaged(format!("{list} {first} is too long")))?;
     let record = |(number, part): (u64, &[u8])| {
@@ -126,6 +197,9 @@ async fn joined<T: DeserializeOwned>(
             )));
         }
     }
+    if text.starts_with(&ZSTD_MAGIC) {
+        text = zstd::decode_all(text.as_slice()).map_err(|e| damaged(format!("{list} {first}: {e}")))?;
+    }
     serde_json::from_slice(&text)
         .map(Some)
         .map_err(|e| damaged(format!("{list} {first}: {e}")))
@@ -163,15 +237,32 @@ impl History {
     }
 }
 
-/// Whether DDL replication has read the definitions.
-pub(crate) async fn has_definitions(reader: &dyn RecordReader) -> Result<bool, Failure> {
-    Ok(!reader.read(DEFINITIONS, 0, 1).await?.is_empty())
+/// Removes the schema history, so that it begins as in a new project.
+pub(crate) async fn forget_definitions(writer: &dyn RecordWriter) -> Result<(), Failure> {
+    for list in [DEFINITIONS, HISTORY, BASELINE, CATALOG] {
+        writer.remove_below(list, i64::MAX.unsigned_abs()).await?;
+    }
+    Ok(())
 }
 
-/// Removes definitions and history, so that DDL replication begins as in a new project.
-pub(crate) async fn forget_definitions(writer: &dyn RecordWriter) -> Result<(), Failure> {
-    writer.remove_below(DEFINITIONS, i64::MAX.unsigned_abs()).await?;
-    writer.remove_below(HISTORY, i64::MAX.unsigned_abs()).await
+impl Baseline {
+    pub(crate) async fn load(reader: &dyn RecordReader) -> Result<Option<Self>, Failure> {
+        joined(reader, BASELINE, 0).await
+    }
+
+    pub(crate) async fn save(&self, writer: &dyn RecordWriter) -> Result<(), Failure> {
+        writer.put(&compressed_parts(BASELINE, self)?).await
+    }
+}
+
+impl CatalogTables {
+    pub(crate) async fn load(reader: &dyn RecordReader) -> Result<Option<Self>, Failure> {
+        joined(reader, CATALOG, 0).await
+    }
+
+    pub(crate) async fn save(&self, writer: &dyn RecordWriter) -> Result<(), Failure> {
+        writer.put(&compressed_parts(CATALOG, self)?).await
+    }
 }
 
 /// Reads and writes them under a claim.
@@ -186,30 +277,47 @@ impl Archive {
         Self { reader, writer }
     }
 
-    /// What was saved last.
-    pub(super) async fn load(&self) -> Result<Option<Snapshot>, Failure> {
-        let Some(version) = joined::<serde_json::Value>(&*self.reader, DEFINITIONS, 0).await? else {
+    /// The history after its last statement.
+    pub(super) async fn load(&self) -> Result<Option<Followed>, Failure> {
+        let Some(snapshot) = joined::<Snapshot>(&*self.reader, DEFINITIONS, 0).await? else {
             return Ok(None);
         };
-        if version.get("version").and_then(serde_json::Value::as_u64) != Some(u64::from(VERSION)) {
+        if snapshot.version != VERSION {
             return Err(damaged("the definitions were written by another version"));
         }
-        serde_json::from_value(version)
-            .map(Some)
-            .map_err(|e| damaged(format!("{DEFINITIONS}: {e}")))
+        // With the last statement that is in them: the log may begin before it, and it is known by its place.
+        let entries = History::new(self.reader.clone())
+            .entries(snapshot.number, usize::MAX)
+            .await?;
+        let mut state = Followed::new(snapshot);
+        for entry in entries {
+            state.advance(entry)?;
+        }
+        Ok(Some(state))
     }
 
     /// Saves the definitions in one transaction.
     pub(super) async fn save(&self, snapshot: &Snapshot) -> Result<(), Failure> {
-        self.writer.put(&parts(DEFINITIONS, 0, snapshot)?).await?;
-        let below = snapshot.number.saturating_sub(KEPT).saturating_mul(PARTS);
-        self.writer.remove_below(HISTORY, below).await
+        // Older nodes read the definitions of DDL replication, and only its statements are listed.
+        let (records, kept) = match snapshot.manual {
+            true => (compressed_parts(DEFINITIONS, snapshot)?, SAVE_AFTER),
+            false => (parts(DEFINITIONS, 0, snapshot)?, KEPT),
+        };
+        self.writer.put(&records).await?;
+        match snapshot.number.saturating_sub(kept).saturating_mul(PARTS) {
+            0 => Ok(()),
+            below => self.writer.remove_below(HISTORY, below).await,
+        }
     }
 
-    /// The statements behind a number.
-    pub(super) async fn behind(&self, number: u64) -> Result<Vec<DdlEntry>, Failure> {
-        let history = History::new(self.reader.clone());
-        history.entries(number + 1, usize::MAX).await
+    /// Removes an earlier history, or the statements that an interrupted removal has left of it.
+    pub(super) async fn clear(&self) -> Result<(), Failure> {
+        for list in [DEFINITIONS, HISTORY] {
+            if !self.reader.read(list, 0, 1).await?.is_empty() {
+                self.writer.remove_below(list, i64::MAX.unsigned_abs()).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Writes a statement, in place of what was written of it before.

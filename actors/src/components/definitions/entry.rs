@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use oms_core::{Position, TableName};
+use oms_core::{LoggedDdl, Position, TableName, Watermark};
 use oms_schema::{DdlFact, DdlSession, DdlStep, Flavor, StatementContext};
 use serde::{Deserialize, Serialize};
 
@@ -160,9 +160,59 @@ pub struct DdlEntry {
     pub started_at_ms: i64,
     /// When it was closed; 0: it is not.
     pub ended_at_ms: i64,
+    /// The checkpoint before it.
+    #[serde(default)]
+    pub checkpoint: Option<Watermark>,
+    /// Set where it was not replicated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) manual: Option<ManualEntry>,
+}
+
+/// The part of an entry that only `incremental.ddl: stop` has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ManualEntry {
+    /// How often it had been confirmed when it stopped the project. Those times do not count: the destination was restored since.
+    pub(super) confirmations: usize,
+    /// The tracker can apply it.
+    pub(super) tracked: bool,
+    /// Tables whose definition from the catalog ends here.
+    pub(super) redefined: Vec<TableName>,
 }
 
 impl DdlEntry {
+    /// A statement that was just reached.
+    pub(super) fn new(
+        number: u64,
+        ddl: &LoggedDdl,
+        context: StatementContext,
+        checkpoint: &Watermark,
+        now_ms: i64,
+    ) -> Self {
+        Self {
+            number,
+            position: ddl.position.clone(),
+            in_transaction: ddl.context.in_transaction,
+            source_time_us: ddl.source_time_us,
+            database: ddl.database.clone(),
+            statement: ddl.statement.clone(),
+            context,
+            state: EntryState::Waiting,
+            outcome: String::new(),
+            error_code: String::new(),
+            notes: Vec::new(),
+            steps: Vec::new(),
+            done: 0,
+            begun: false,
+            forgotten: Vec::new(),
+            left_out: Vec::new(),
+            decided_at_ms: 0,
+            started_at_ms: now_ms,
+            ended_at_ms: 0,
+            checkpoint: Some(checkpoint.clone()),
+            manual: None,
+        }
+    }
+
     /// Where another statement of the log lies, seen from this one; `None` if the positions do not compare.
     pub(super) fn compare(&self, position: &Position, in_transaction: bool) -> Option<Ordering> {
         let order = self.position.partial_cmp(position)?;

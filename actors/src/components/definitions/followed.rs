@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use oms_core::{Failure, LoggedDdl, Position, TableName, TableSchema, codes};
+use oms_core::{Failure, LoggedDdl, Position, TableName, TableSchema, Watermark, codes};
 use oms_schema::{DdlSelection as _, DdlStatement, SchemaTracker};
 
 use super::{
@@ -87,6 +87,9 @@ impl Followed {
         if entry.state.is_closed() && entry.number > self.snapshot.number {
             self.take(&entry)?;
             self.snapshot.number = entry.number;
+            if entry.state != EntryState::Passed {
+                self.snapshot.valid_from.clone_from(&entry.checkpoint);
+            }
         }
         self.last = Some(entry);
         Ok(())
@@ -94,7 +97,11 @@ impl Followed {
 
     fn take(&mut self, entry: &DdlEntry) -> Result<(), Failure> {
         let mut tracker = self.snapshot.tracker.clone();
-        if entry.forgotten.is_empty() {
+        if entry
+            .manual
+            .as_ref()
+            .map_or(entry.forgotten.is_empty(), |manual| manual.tracked)
+        {
             let follow = || {
                 let statement = DdlStatement::parse(without_phase(&entry.statement), &entry.context)?;
                 let revived = revived(&statement);
@@ -116,6 +123,16 @@ impl Followed {
         for name in &entry.forgotten {
             tracker.forget(name);
         }
+        match &entry.manual {
+            Some(manual) => self
+                .snapshot
+                .catalog
+                .retain(|name, _| !manual.redefined.contains(name)),
+            None if entry.state == EntryState::Done => {
+                self.snapshot.unknown.extend(entry.forgotten.iter().cloned())
+            }
+            None => {}
+        }
         for (table, columns) in &entry.left_out {
             if columns.is_empty() {
                 self.snapshot.left_out_tables.insert(table.clone());
@@ -129,6 +146,20 @@ impl Followed {
         }
         self.snapshot.tracker = tracker;
         Ok(())
+    }
+
+    /// Whether the checkpoint has gone back without the history, to rows of earlier definitions.
+    pub(super) fn is_ahead_of(&self, checkpoint: &Watermark) -> bool {
+        let open = self.last.as_ref().filter(|last| !last.state.is_closed());
+        let bound = open
+            .and_then(|open| open.checkpoint.as_ref())
+            .or(self.snapshot.valid_from.as_ref());
+        bound.is_some_and(|bound| checkpoint.applied < bound.applied && checkpoint.position < bound.position)
+    }
+
+    /// Whether the definitions are those after the statement at this position.
+    pub(super) fn has_closed(&self, position: &Position, in_transaction: bool) -> bool {
+        matches!(self.place(position, in_transaction), Ok(Place::Closed))
     }
 
     /// Where a statement lies.
@@ -172,9 +203,13 @@ impl Followed {
     ///
     /// # Errors
     /// `OMS-APPLY-0009`.
-    pub(super) fn stand_at(&mut self, at: &Position, selection: &FollowedSelection) -> Result<(), Failure> {
+    pub(super) fn stand_at(
+        &mut self,
+        at: &Position,
+        joined: &BTreeMap<TableName, Position>,
+    ) -> Result<(), Failure> {
         let mut waiting = BTreeMap::new();
-        for (table, joins) in &selection.joined {
+        for (table, joins) in joined {
             let order = at.partial_cmp(joins).ok_or_else(|| {
                 Failure::new(
                     codes::apply::POSITION_NOT_COMPARABLE,
@@ -190,9 +225,9 @@ impl Followed {
     }
 
     /// Tables that have joined and are not taken up yet.
-    pub(super) fn to_take_up(&self, selection: &FollowedSelection) -> BTreeMap<TableName, Position> {
-        let joined = selection.joined.iter();
+    pub(super) fn to_take_up(&self, joined: &BTreeMap<TableName, Position>) -> BTreeMap<TableName, Position> {
         joined
+            .iter()
             .filter(|(table, _)| !self.waiting.contains_key(*table))
             .filter(|(table, at)| self.snapshot.joined.get(*table) != Some(*at))
             .map(|(table, at)| (table.clone(), at.clone()))
@@ -202,6 +237,7 @@ impl Followed {
     /// Takes tables up: what statements left out of them earlier was before they joined.
     pub(super) fn take_up(&mut self, tables: BTreeMap<TableName, Position>) {
         for table in tables.keys() {
+            self.snapshot.catalog.remove(table);
             self.snapshot.left_out_tables.remove(table);
             self.snapshot.left_out_columns.retain(|(other, _)| other != table);
         }

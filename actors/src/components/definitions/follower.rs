@@ -1,5 +1,6 @@
 //! Carries DDL statements over to the destination, each once.
 
+mod reading;
 mod steps;
 
 use std::{
@@ -11,24 +12,22 @@ use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler, EventSource};
 use oms_connector::DdlPorts;
 use oms_core::{
-    Claim, Failure, LogEvent, LoggedDdl, Position, RecordReader, Sink, TableName, TablePair, TableSchema,
-    Watermark, codes,
+    Claim, Failure, LoggedDdl, Position, RecordReader, Sink, TableName, TablePair, TableSchema, Watermark,
+    codes,
 };
 use oms_schema::{DdlStatement, Flavor, StatementContext};
 use parking_lot::Mutex;
 
 use super::{
-    archive::{Archive, Snapshot},
+    archive::{Archive, SAVE_AFTER},
+    baseline::refreshed,
     destination_tables::DestinationTables,
     entry::{DdlDecision, DdlEntry, EntryState, EntryStep},
-    followed::{Followed, Place, is_before, is_under_way, without_phase},
+    followed::{Followed, Place, is_under_way, without_phase},
     selection::FollowedSelection,
     verdict::{DdlVerdict, Judge, Verdict, is_about, shortened, unusable_key},
 };
 use crate::{Clock, ComponentLog, components::plural::counted};
-
-/// Statements behind the saved definitions after which they are saved anew.
-const SAVE_AFTER: u64 = 64;
 
 /// How a source shows a table of a definition that did not come from it.
 pub(crate) type Seen = Arc<dyn Fn(TableSchema) -> Result<TableSchema, Failure> + Send + Sync>;
@@ -64,7 +63,7 @@ pub(crate) struct Follower {
 impl Follower {
     /// Finds out where the definitions stand, and finishes what an earlier owner left under way.
     ///
-    /// Where nothing is recorded yet, definitions are read from the source now, and `log` is read from `from` up to the
+    /// Where nothing is recorded yet, definitions are read from the source now, and `log` is read from the checkpoint up to the
     /// place at which they were read: a statement about a selected table in between stops.
     ///
     /// # Errors
@@ -73,41 +72,55 @@ impl Follower {
         parts: Parts,
         claim: Arc<dyn Claim>,
         log: &dyn EventSource,
-        from: &Position,
+        checkpoint: &Watermark,
     ) -> Result<Self, Failure> {
-        let destination = parts.ports.destination().await?;
+        let from = &checkpoint.position;
+        let archive = Archive::new(parts.records.clone(), claim.record_writer()?);
+        let stored = archive.load().await?;
+        if stored.as_ref().is_some_and(|state| state.is_ahead_of(checkpoint)) {
+            let words = format!("they hold DDL after the destination's checkpoint, {from}");
+            return Err(Failure::new(codes::apply::DDL_STATE_DAMAGED, words));
+        }
+        let known = stored.as_ref().map(|state| &state.snapshot);
+        let destination = refreshed(
+            known.and_then(|s| s.queue_traits.clone()),
+            parts.ports.destination(),
+        )
+        .await?;
         let mut options = parts.ports.options();
         options.renames.lower_case = destination.lower_case_names;
         let judge = Judge {
-            facts: parts.ports.facts().await?,
+            facts: refreshed(known.and_then(|s| s.facts.clone()), parts.ports.facts()).await?,
             destination,
             options,
             selection: parts.selection.clone(),
             announces: parts.sink.announces(),
         };
-        let archive = Archive::new(parts.records.clone(), claim.record_writer()?);
-        let snapshot = match archive.load().await? {
-            Some(snapshot) => snapshot,
+        let mut state = match stored {
+            Some(state) => state,
             None => {
-                let snapshot = first(&parts, &judge, log, from).await?;
-                archive.save(&snapshot).await?;
+                let snapshot = reading::first(&parts, &judge, log, from).await?;
+                archive.clear().await?;
                 parts.log.info(format!(
                     "DDL of {} is replicated from {from}",
                     counted(snapshot.tracker.tables().count(), "table")
                 ));
-                snapshot
+                Followed::new(snapshot)
             }
         };
-        let mut state = Followed::new(snapshot);
-        // With the last statement that is in them: the log may begin in front of it, and it is known by its place.
-        for entry in archive.behind(state.snapshot.number.saturating_sub(1)).await? {
-            state.advance(entry)?;
+        let (facts, traits) = (
+            Some(judge.facts.clone()),
+            judge.announces.then(|| judge.destination.clone()),
+        );
+        if state.snapshot.facts != facts || state.snapshot.queue_traits != traits {
+            (state.snapshot.facts, state.snapshot.queue_traits) = (facts, traits);
+            archive.save(&state.snapshot).await?;
         }
         // A statement that is under way was judged where it stands.
         let open = state.last.clone().filter(is_under_way);
         state.stand_at(
             open.as_ref().map_or(from, |entry| &entry.position),
-            &parts.selection,
+            &parts.selection.joined,
         )?;
         let follower = Self {
             parts,
@@ -145,34 +158,28 @@ impl Follower {
     /// [`Follower::tables`] before.
     ///
     /// # Errors
-    /// `OMS-SCHEMA-0004` for a table that joined and whose definition is not known; those of both servers.
-    pub(crate) async fn stand_at(&self, at: &Position) -> Result<Option<Position>, Failure> {
-        let (new, unknown) = {
+    /// Those of reading the definitions that the history lacks, from the source and from `log`, which is applied up to `from`.
+    pub(crate) async fn stand_at(
+        &self,
+        at: &Position,
+        log: &dyn EventSource,
+        from: &Position,
+    ) -> Result<Option<Position>, Failure> {
+        let (new, mut unknown) = {
             let mut state = self.state.lock();
-            state.stand_at(at, &self.parts.selection)?;
-            let new = state.to_take_up(&self.parts.selection);
-            let unknown = new.keys().filter(|name| state.tracker().table(name).is_none());
-            let unknown: Vec<TableName> = unknown.cloned().collect();
-            (new, unknown)
+            state.stand_at(at, &self.parts.selection.joined)?;
+            (
+                state.to_take_up(&self.parts.selection.joined),
+                state.snapshot.unknown.clone(),
+            )
         };
-        for name in &unknown {
-            // Dropped meanwhile, or it could not be read when definitions were read first.
-            if self.parts.ports.is_at_source(name).await? {
-                return Err(Failure::new(
-                    codes::schema::STATEMENT_NOT_UNDERSTOOD,
-                    format!(
-                        "{name} joined the project, which does not know its definition; remove it from the project"
-                    ),
-                ));
-            }
-        }
-        if !new.is_empty() {
-            let snapshot = {
-                let mut state = self.state.lock();
-                state.take_up(new);
-                state.snapshot.clone()
-            };
-            self.archive()?.save(&snapshot).await?;
+        if !new.is_empty() || !unknown.is_empty() {
+            let mut state = self.state.lock().clone();
+            unknown.extend(new.keys().cloned());
+            state.take_up(new);
+            reading::complete(&self.parts, &mut state, unknown, log, from).await?;
+            self.archive()?.save(&state.snapshot).await?;
+            *self.state.lock() = state;
         }
         let state = self.state.lock();
         let mut next: Option<&Position> = None;
@@ -186,7 +193,18 @@ impl Follower {
 
     /// Selected tables that are not followed yet.
     pub(crate) fn waiting(&self) -> BTreeSet<TableName> {
-        self.state.lock().waiting.keys().cloned().collect()
+        let state = self.state.lock();
+        state
+            .waiting
+            .keys()
+            .chain(&state.snapshot.unknown)
+            .cloned()
+            .collect()
+    }
+
+    /// As [`oms_core::Source::logs_cascades`].
+    pub(crate) fn logs_cascades(&self) -> bool {
+        self.judge.facts.logs_cascades
     }
 
     /// Works under a later claim from now on.
@@ -446,30 +464,6 @@ impl Follower {
         }
         Ok(context)
     }
-
-    fn entry(&self, number: u64, ddl: &LoggedDdl, context: StatementContext) -> DdlEntry {
-        DdlEntry {
-            number,
-            position: ddl.position.clone(),
-            in_transaction: ddl.context.in_transaction,
-            source_time_us: ddl.source_time_us,
-            database: ddl.database.clone(),
-            statement: ddl.statement.clone(),
-            context,
-            state: EntryState::Waiting,
-            outcome: String::new(),
-            error_code: String::new(),
-            notes: Vec::new(),
-            steps: Vec::new(),
-            done: 0,
-            begun: false,
-            forgotten: Vec::new(),
-            left_out: Vec::new(),
-            decided_at_ms: 0,
-            started_at_ms: self.parts.clock.now_ms(),
-            ended_at_ms: 0,
-        }
-    }
 }
 
 /// A table as messages have it: with what the source computes.
@@ -520,81 +514,18 @@ fn left_out_words(entry: &DdlEntry) -> String {
     words.join("; ")
 }
 
-/// Reads the definitions for the first time.
-async fn first(
-    parts: &Parts,
-    judge: &Judge,
-    log: &dyn EventSource,
-    from: &Position,
-) -> Result<Snapshot, Failure> {
-    let databases: Vec<String> = parts.selection.databases.keys().cloned().collect();
-    let mut read = parts.ports.read_source(&databases).await?;
-    let mut born = BTreeSet::new();
-    let mut feed = log.open(from).await?;
-    'log: loop {
-        let Some(events) = feed.next(1 << 20).await? else {
-            break;
-        };
-        for event in events {
-            let reached = match event {
-                LogEvent::Ddl(ddl) => {
-                    if !is_before(&ddl.position, ddl.context.in_transaction, &read.read_at)? {
-                        break 'log;
-                    }
-                    if judge.concerns(&read.tracker, &ddl) {
-                        judge.before_reading(&read.tracker, &ddl, &mut born)?;
-                    }
-                    continue;
-                }
-                LogEvent::Commit { position, .. } | LogEvent::Heartbeat { position, .. } => position,
-                LogEvent::Begin { .. } | LogEvent::Row(_) | LogEvent::Abort => continue,
-            };
-            if !is_before(&reached, true, &read.read_at)? {
-                break 'log;
-            }
-        }
-    }
-    for name in &born {
-        read.tracker.forget(name);
-    }
-    if let Some((name, reason)) = read
-        .unreadable
-        .iter()
-        .find(|(name, _)| parts.selection.named.contains_key(name) && !parts.selection.removed.contains(name))
-    {
-        return Err(Failure::new(
-            codes::schema::STATEMENT_NOT_UNDERSTOOD,
-            format!("{name}: {reason}"),
-        ));
-    }
-    let unselected = |name: &TableName| !parts.selection.named.contains_key(name);
-    let excluded = read
-        .tracker
-        .tables()
-        .map(|(name, _)| name)
-        .chain(read.unreadable.iter().map(|(name, _)| name.clone()))
-        .filter(unselected)
-        .collect();
-    Ok(Snapshot {
-        version: Snapshot::VERSION,
-        number: 0,
-        tracker: read.tracker,
-        read_at: read.read_at,
-        born,
-        excluded,
-        left_out_columns: Vec::new(),
-        left_out_tables: BTreeSet::new(),
-        joined: BTreeMap::new(),
-    })
-}
-
 #[async_trait]
 impl DdlHandler for Follower {
     fn concerns(&self, ddl: &LoggedDdl) -> bool {
-        self.judge.concerns(self.state.lock().tracker(), ddl)
+        let state = self.state.lock();
+        // It may have stopped the project before DDL replication was turned on.
+        matches!(
+            state.place(&ddl.position, ddl.context.in_transaction),
+            Ok(Place::Open)
+        ) || self.judge.concerns(state.tracker(), ddl)
     }
 
-    async fn on_ddl(&self, ddl: &LoggedDdl, _behind: &Watermark) -> Result<AfterDdl, Failure> {
+    async fn on_ddl(&self, ddl: &LoggedDdl, checkpoint: &Watermark) -> Result<AfterDdl, Failure> {
         let (place, early, before) = {
             let state = self.state.lock();
             let place = state.place(&ddl.position, ddl.context.in_transaction)?;
@@ -610,11 +541,19 @@ impl DdlHandler for Follower {
             _ if skipped => return Ok(AfterDdl::Continue),
             (Place::Open, Some(open)) => DdlEntry {
                 context: self.with_time_zone(ddl, context).await?,
+                forgotten: Vec::new(),
+                manual: None,
                 ..open
             },
             (Place::Open | Place::New, _) => {
                 let context = self.with_time_zone(ddl, context).await?;
-                self.entry(before.next_number(), ddl, context)
+                DdlEntry::new(
+                    before.next_number(),
+                    ddl,
+                    context,
+                    checkpoint,
+                    self.parts.clock.now_ms(),
+                )
             }
         };
         let truncates = matches!(

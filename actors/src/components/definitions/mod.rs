@@ -1,10 +1,15 @@
-//! Following the definitions of the source through its log (`node/docs/design/ddl-synchronization.md`).
+//! The schema history (`node/docs/design/schema-history.md`) and DDL replication (`ddl-synchronization.md`).
 
 mod archive;
+mod backlog;
+mod baseline;
 mod destination_tables;
 mod entry;
 mod followed;
 mod follower;
+mod history_source;
+mod manual_history;
+mod parsed_ddl;
 mod selection;
 mod table_list;
 #[cfg(test)]
@@ -12,9 +17,11 @@ mod tests;
 mod verdict;
 
 pub use archive::History;
-pub(crate) use archive::{forget_definitions, has_definitions};
+pub(crate) use archive::forget_definitions;
+pub(crate) use baseline::{Baseline, BaselineReader, CatalogTables};
 pub use entry::{DdlDecision, DdlEntry, EntryState, EntryStep};
-pub(crate) use followed::is_before;
 pub(crate) use follower::{Follower, Parts};
+pub(crate) use history_source::HistorySource;
+pub(crate) use manual_history::{HistorySettings, ManualHistory, ManualParts};
 pub use selection::{FollowedSelection, NewTables};
 pub(crate) use table_list::TableList;

@@ -8,7 +8,7 @@ use std::{
 
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler as _, EventFeed, EventSource};
-use oms_connector::{DdlPorts, SourceDefinitions, SourceFacts, ZoneFacts};
+use oms_connector::{DdlPorts, SchemaReader, SourceDefinitions, SourceFacts, ZoneFacts};
 use oms_core::{
     Applier, ApplyCheckpoint, BinlogPosition, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken,
     ComponentId, DdlContext, Definer, Failure, GtidState, LaneId, LaneState, LogEvent, LoggedDdl, Position,
@@ -27,7 +27,7 @@ use crate::{ComponentLog, SystemClock};
 
 const VERSION: u32 = 101_106;
 
-fn at(offset: u64) -> Position {
+pub(super) fn at(offset: u64) -> Position {
     Position::from(BinlogPosition {
         server: "s".into(),
         file: "b.000001".into(),
@@ -41,7 +41,7 @@ fn collations() -> BTreeMap<String, String> {
     BTreeMap::from([("utf8mb4".to_owned(), "utf8mb4_general_ci".to_owned())])
 }
 
-fn database(name: &str, tables: &[&str]) -> SchemaTracker {
+pub(super) fn database(name: &str, tables: &[&str]) -> SchemaTracker {
     let mut tracker = SchemaTracker::new(TrackerRules::new(Flavor::MariaDb, VERSION, collations()));
     let shown = format!("CREATE DATABASE `{name}` /*!40100 DEFAULT CHARACTER SET utf8mb4 */");
     tracker.load_database(&DatabaseDefinition::parse(&shown).unwrap());
@@ -141,8 +141,12 @@ impl World {
             clock: Arc::new(SystemClock),
             log: Arc::new(ComponentLog::new(component(), Arc::new(SystemClock))),
         };
-        let follower = Follower::open(parts, claim, &FakeLog(self.clone()), &at(0)).await?;
-        follower.stand_at(&at(0)).await?;
+        let start = Watermark {
+            applied: 0,
+            position: at(0),
+        };
+        let follower = Follower::open(parts, claim, &FakeLog(self.clone()), &start).await?;
+        follower.stand_at(&at(0), &FakeLog(self.clone()), &at(0)).await?;
         self.assert_pairs(&follower).await?;
         Ok(follower)
     }
@@ -161,10 +165,10 @@ impl World {
     /// Reads the log from its beginning, as after a restart at the first checkpoint, until all is carried over.
     async fn follow(self: &Arc<Self>) -> Result<(), Failure> {
         let follower = self.open().await?;
-        let mut joins = follower.stand_at(&at(0)).await?;
+        let mut joins = follower.stand_at(&at(0), &FakeLog(self.clone()), &at(0)).await?;
         for (offset, statement) in &self.log {
             while let Some(place) = joins.take_if(|place| at(*offset) > *place) {
-                joins = follower.stand_at(&place).await?;
+                joins = follower.stand_at(&place, &FakeLog(self.clone()), &place).await?;
                 self.assert_pairs(&follower).await?;
             }
             let ddl = LoggedDdl {
@@ -211,7 +215,7 @@ impl World {
     }
 }
 
-fn schema(table: &TableDefinition, name: &TableName) -> Result<TableSchema, Failure> {
+pub(super) fn schema(table: &TableDefinition, name: &TableName) -> Result<TableSchema, Failure> {
     table.to_schema(name.clone(), &|_: &str| "utf8mb4_general_ci".to_owned())
 }
 
@@ -232,7 +236,7 @@ fn interrupted() -> Failure {
 struct FakePorts(Arc<World>);
 
 #[async_trait]
-impl DdlPorts for FakePorts {
+impl SchemaReader for FakePorts {
     async fn facts(&self) -> Result<SourceFacts, Failure> {
         Ok(SourceFacts {
             flavor: Flavor::MariaDb,
@@ -247,17 +251,25 @@ impl DdlPorts for FakePorts {
             system_zone: "UTC".to_owned(),
             system_offset_s: Some(0),
             lower_case_names: false,
+            logs_cascades: false,
         })
     }
 
-    async fn read_source(&self, _: &[String]) -> Result<SourceDefinitions, Failure> {
+    async fn read_source(
+        &self,
+        _: &[String],
+        _: Option<&BTreeSet<TableName>>,
+    ) -> Result<SourceDefinitions, Failure> {
         Ok(SourceDefinitions {
             tracker: self.0.source.lock().clone(),
             unreadable: Vec::new(),
             read_at: at(self.0.read_at),
         })
     }
+}
 
+#[async_trait]
+impl DdlPorts for FakePorts {
     async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure> {
         Ok(self.0.source.lock().table(table).is_some())
     }
@@ -704,4 +716,26 @@ async fn a_table_is_only_replaced_by_a_copy_of_its_rows() {
     let failure = log(elsewhere).follow_through().await.unwrap_err();
     assert_eq!(failure.code(), codes::apply::DDL_UNDECIDED);
     assert!(failure.text().contains("no tool was seen"), "{failure}");
+}
+
+#[tokio::test]
+async fn the_table_of_an_edited_statement_that_cannot_be_parsed_is_read_again() {
+    let world = World::new(vec![(20, "ALTER TABLE b NO SUCH CLAUSE")]);
+    assert_eq!(
+        world.follow().await.unwrap_err().code(),
+        codes::apply::DDL_UNDECIDED
+    );
+    *world.source.lock() = database("d", &["CREATE TABLE b (x INT, id INT PRIMARY KEY)"]);
+    world.decisions.lock().push(DdlDecision {
+        number: 1,
+        decided_at_ms: 1,
+        statements: vec!["ALTER TABLE d.b ADD x INT FIRST".into()],
+    });
+    world.follow().await.unwrap();
+    let pairs = world.open().await.unwrap().pairs().await.unwrap();
+    let first_columns: Vec<_> = pairs
+        .iter()
+        .map(|pair| pair.source.columns[0].name.as_str())
+        .collect();
+    assert_eq!(first_columns, ["id", "x"]);
 }

@@ -6,7 +6,7 @@ use oms_connector::{ColumnChange, ColumnChanges, ColumnPlan};
 use oms_core::{Claim, Definer, Failure, Mapping, Record, codes};
 
 use super::IncrSync;
-use crate::Context;
+use crate::{Context, components::definitions::forget_definitions};
 
 /// The list of records with one for each dropped column: a column that the user creates under its name afterwards must stay.
 const DROPPED: &str = "dropped-columns";
@@ -24,6 +24,8 @@ impl IncrSync {
         let tables: Vec<_> = plan.changes.iter().map(|change| change.table.clone()).collect();
         self.sink.drop_lookup_indexes(&tables).await?;
         let claim = self.claim(context, Arc::default()).await?.claim;
+        // The stored definitions must not be used on a table that is changed in part.
+        forget_definitions(&*claim.record_writer()?).await?;
         let mut definer = claim.definer(&plan.settings).await?;
         let databases: Vec<&str> = plan
             .changes

@@ -3,6 +3,7 @@
 mod columns;
 mod numbering;
 mod rounds;
+mod tables;
 
 use std::{
     collections::BTreeMap,
@@ -18,15 +19,16 @@ use oms_apply::{
 use oms_connector::{ColumnChanges, DdlPorts};
 use oms_core::{
     AppliedSet, ApplyCheckpoint, Claim, ClaimToken, ConflictRule, Counters, Failure, Mapping, Position, Sink,
-    SinkOptions, Source, SqlDialect, TableMap, TableName, TablePair, codes,
+    SinkOptions, Source, SqlDialect, TableMap, TableName, TablePair,
 };
 use oms_proto::v1::TableCounts;
 use oms_transform::LeftOut;
 use oms_types::ProjectId;
 use tokio::sync::watch;
 
+use self::tables::Definitions;
 use super::{
-    definitions::{DdlDecision, FollowedSelection, Follower, Parts, TableList},
+    definitions::{DdlDecision, FollowedSelection, HistorySettings, TableList},
     followed_log::LogLink,
     log_feed::{LogEventSource, Marks},
     log_registry::LogRegistry,
@@ -90,9 +92,7 @@ pub struct Interventions {
     pub skipped: Vec<u64>,
     /// Statements that were applied by hand.
     pub applied_ddl: Vec<DdlPosition>,
-    /// Tables that were copied again, with the position up to which nothing of them is read: neither rows nor DDL.
-    pub recopied: Vec<(TableName, Position)>,
-    /// DDL replication was turned on after the start: it begins once the backlog is applied.
+    /// DDL replication was turned on after the start.
     pub follows_late: bool,
 }
 
@@ -116,6 +116,7 @@ pub struct IncrSync {
     sink: Arc<dyn Sink>,
     log_registry: Arc<LogRegistry>,
     settings: IncrSyncSettings,
+    history: Option<Arc<HistorySettings>>,
     follow: Option<FollowSettings>,
     columns: Option<Arc<dyn ColumnChanges>>,
     follows_columns: bool,
@@ -148,6 +149,7 @@ impl IncrSync {
             sink,
             log_registry,
             settings,
+            history: None,
             follow: None,
             columns: None,
             follows_columns: false,
@@ -171,9 +173,16 @@ impl IncrSync {
         self
     }
 
+    /// The same with a schema history, on whose source its own must be built. Without one, definitions must not change.
+    #[must_use]
+    pub(crate) fn with_history(mut self, history: HistorySettings) -> Self {
+        self.history = Some(Arc::new(history));
+        self
+    }
+
     /// The same with DDL statements carried over. Without that they stop it.
     #[must_use]
-    pub fn following(mut self, follow: FollowSettings) -> Self {
+    pub(crate) fn following(mut self, follow: FollowSettings) -> Self {
         self.follow = Some(follow);
         self
     }
@@ -496,10 +505,14 @@ impl IncrSync {
         context: &Context,
         synchronizer: &Synchronizer,
         round: Round,
-        list: Option<&TableList>,
+        definitions: &Definitions,
         caught_up: &mut bool,
     ) -> Result<Option<SyncEnd>, Failure> {
-        let tables = table_map(&round.pairs, list.is_some());
+        let list = match definitions {
+            Definitions::Replicated(_, list) => Some(&**list),
+            Definitions::Catalog | Definitions::Manual(_) => None,
+        };
+        let tables = table_map(&round.pairs, definitions.tracks_ddl());
         let marks = Arc::new(Marks::default());
         let link = Arc::new(LogLink::default());
         let log = self.feed(context, tables.clone(), Arc::default(), Arc::default());
@@ -544,48 +557,27 @@ impl IncrSync {
             failed = note => failed.map(|()| None),
         }
     }
-
-    /// Opens what follows definitions, under a claim without tables.
-    /// Gives it with the place where it stands.
-    async fn follower(
-        &self,
-        context: &Context,
-        follow: &FollowSettings,
-    ) -> Result<(Arc<Follower>, Position), Failure> {
-        let round = self.claim(context, Arc::default()).await?;
-        let records = self.sink.records(&context.id).ok_or_else(|| {
-            Failure::new(
-                codes::apply::INTERNAL,
-                "this destination keeps no records, which DDL replication needs",
-            )
-        })?;
-        let parts = Parts {
-            ports: follow.ports.clone(),
-            seen: {
-                let source = self.source.clone();
-                Arc::new(move |table| source.seen(table))
-            },
-            sink: self.sink.clone(),
-            records,
-            selection: follow.selection.clone(),
-            decisions: follow.decisions.clone(),
-            clock: context.clock.clone(),
-            log: context.log.clone(),
-        };
-        let nothing = Arc::new(TableMap::default().following_definitions());
-        let log = self.feed(context, nothing, Arc::default(), Arc::default());
-        let from = round.checkpoint.watermark.position.clone();
-        let opening = Follower::open(parts, round.claim, &log, &from);
-        tokio::select! {
-            follower = opening => Ok((Arc::new(follower?), from.clone())),
-            () = context.cancel.cancelled() => Err(Failure::new(codes::dst::TRANSIENT, "stopped")),
-        }
-    }
 }
 
 #[async_trait]
 impl Behavior for IncrSync {
     async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+        // A history that began in memory is stored as soon as the cluster is upgraded.
+        if let Some(history) = self
+            .history
+            .as_ref()
+            .filter(|h| h.reader.is_some() && self.follow.is_none() && !h.is_stored.now())
+        {
+            let upgraded = async {
+                while !history.is_stored.now() {
+                    tokio::time::sleep(TICK).await;
+                }
+            };
+            tokio::select! {
+                end = Box::pin(self.synchronize(context)) => return end,
+                () = upgraded => {}
+            }
+        }
         self.synchronize(context).await
     }
 

@@ -22,7 +22,8 @@ pub(super) async fn check(
     else {
         return Ok(());
     };
-    if matches!(source.current_position().await?, Position::Binlog(now) if now.server == from.server) {
+    // Without an answer from the source, the log tells.
+    if matches!(source.current_position().await, Ok(Position::Binlog(now)) if now.server == from.server) {
         return Ok(());
     }
     let (mut number, mut before) = (watermark.applied, from.clone());

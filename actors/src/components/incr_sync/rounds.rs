@@ -3,137 +3,47 @@
 use std::{sync::Arc, time::Duration};
 
 use oms_apply::{DdlHandler, SyncEnd, SyncPlan, Synchronizer};
-use oms_core::{Failure, Mapping, Position, TablePair, codes};
+use oms_core::{Failure, codes};
 use oms_plan::server_charsets;
 
-use super::{IncrSync, Round, table_map};
+use super::{
+    IncrSync, Round, table_map,
+    tables::{Definitions, RunStart, RunTables},
+};
 use crate::{
     Completion, Context, Facts,
     components::{
-        definitions::{Follower, TableList, has_definitions},
         failed_change::{Diagnosis, is_about_a_row},
-        manual_ddl::{ManualDdl, check_definitions},
-        pairs::{load_pairs, with_reproduced_keys},
+        manual_ddl::ManualDdl,
+        pairs::with_reproduced_keys,
     },
 };
 
 /// Between two looks at the end of the source's log while settling.
 const SETTLE: Duration = Duration::from_millis(100);
 
-/// DDL replication, once it has begun.
-struct Replication {
-    follower: Arc<Follower>,
-    list: Arc<TableList>,
-}
-
-/// The earliest of positions of one log.
-fn earliest(positions: impl IntoIterator<Item = Position>) -> Option<Position> {
-    positions.into_iter().reduce(|a, b| if b < a { b } else { a })
-}
-
 impl IncrSync {
-    /// Begins DDL replication if it is wanted and can begin here, and gives the position of the checkpoint with it.
-    ///
-    /// Where it was turned on late, it cannot while a statement is ahead in the log: the definitions before it are not known.
-    async fn replicate_ddl(
-        &self,
-        context: &Context,
-        backlog_applied: bool,
-    ) -> Result<Option<(Replication, Position)>, Failure> {
-        let Some(follow) = &self.follow else {
-            return Ok(None);
-        };
-        let waits = match self.sink.records(&context.id) {
-            Some(records) if self.interventions.follows_late => !has_definitions(&*records).await?,
-            _ => false,
-        };
-        if waits && !backlog_applied {
-            return Ok(None);
-        }
-        let (follower, at) = match self.follower(context, follow).await {
-            Err(failure) if waits && failure.code() == codes::apply::DDL_TOO_EARLY => return Ok(None),
-            opened => opened?,
-        };
-        let list = Arc::new(TableList::new(
-            follower.clone(),
-            context.reporter.clone(),
-            &self.settings.tables,
-        ));
-        Ok(Some((Replication { follower, list }, at)))
-    }
-
-    /// The tables of a run from `at` without DDL replication, and the position at which they change next.
-    async fn fixed_tables(
-        &self,
-        context: &Context,
-        at: Option<&Position>,
-    ) -> Result<(Arc<Vec<TablePair>>, Option<Position>), Failure> {
-        let at = at.unwrap_or(&self.settings.start);
-        let later = || self.interventions.recopied.iter().filter(|(_, joins)| at < joins);
-        let is_present = |m: &&Mapping| !later().any(|(table, _)| *table == m.source);
-        let tables: Vec<Mapping> = self.settings.tables.iter().filter(is_present).cloned().collect();
-        // Columns are compared after the definitions are read: of a later change, the log tells.
-        let mut pairs = load_pairs(&*self.source, &*self.sink, &tables).await;
-        while Box::pin(self.follow_columns(context)).await? {
-            pairs = load_pairs(&*self.source, &*self.sink, &tables).await;
-        }
-        let pairs = match pairs {
-            Ok(pairs) => pairs,
-            Err(failure) => return Err(Box::pin(self.cause_of(failure, &tables)).await),
-        };
-        let follows_from = match self.follow {
-            Some(_) => Some(self.source.current_position().await?),
-            None => None,
-        };
-        Ok((
-            pairs,
-            earliest(later().map(|(_, joins)| joins.clone()).chain(follows_from)),
-        ))
-    }
-
-    /// What deals with the statements of a run, under its claim.
+    /// The handler of a run's statements, under its claim.
     fn ddl_handler(
         &self,
         round: &Round,
-        replication: Option<&Replication>,
+        definitions: &Definitions,
         manual: &Arc<ManualDdl>,
     ) -> Arc<dyn DdlHandler> {
-        match (replication, &self.truncation) {
-            (Some(Replication { follower, list }), _) => {
+        match (definitions, &self.truncation) {
+            (Definitions::Replicated(follower, list), _) => {
                 follower.renew(round.claim.clone());
                 list.clone()
             }
-            (None, Some(truncation)) => {
+            (Definitions::Manual(history), _) => {
+                history.renew(round.claim.clone());
+                history.clone()
+            }
+            (Definitions::Catalog, Some(truncation)) => {
                 Arc::new(truncation.under(round.claim.clone(), round.pairs.clone(), manual.clone()))
             }
-            (None, None) => manual.clone(),
+            (Definitions::Catalog, None) => manual.clone(),
         }
-    }
-
-    /// Refuses to pass DDL that was applied by hand if rows after it would be read with a later definition.
-    async fn check_manual_ddl(
-        &self,
-        context: &Context,
-        manual: &ManualDdl,
-        round: &Round,
-    ) -> Result<(), Failure> {
-        let from = &round.checkpoint.watermark.position;
-        if !manual.passes_any(from) {
-            return Ok(());
-        }
-        let read_at = self.source.current_position().await?;
-        let log = self.feed(
-            context,
-            table_map(&round.pairs, false),
-            Arc::default(),
-            Arc::default(),
-        );
-        let checking = check_definitions(context, &log, &round.pairs, (from, &read_at));
-        context
-            .cancel
-            .run_until_cancelled(checking)
-            .await
-            .unwrap_or(Ok(()))
     }
 
     /// The failure of a run, with the transaction that caused it where that can be found.
@@ -142,7 +52,7 @@ impl IncrSync {
         context: &Context,
         (failure, failed): (Failure, &Synchronizer),
         mut plan: SyncPlan,
-        (manual, replication): (&Arc<ManualDdl>, Option<&Replication>),
+        (manual, definitions): (&Arc<ManualDdl>, &Definitions),
     ) -> Failure {
         let Some(dialect) = self.dialect.as_deref().filter(|_| is_about_a_row(&failure)) else {
             return failure;
@@ -155,11 +65,11 @@ impl IncrSync {
             .map_or(0, |w| w.applied);
         let diagnosing = async {
             let round = self.claim(context, plan.tables.clone()).await?;
-            let ddl = self.ddl_handler(&round, replication, manual);
+            let ddl = self.ddl_handler(&round, definitions, manual);
             if plan.stop_at.is_none() {
                 plan.stop_at = Some(self.source.current_position().await?);
             }
-            let tables = table_map(&round.pairs, replication.is_some());
+            let tables = table_map(&round.pairs, definitions.tracks_ddl());
             let diagnosis = Diagnosis {
                 plan,
                 config: &self.settings.config,
@@ -195,34 +105,36 @@ impl IncrSync {
             applied: self.interventions.applied_ddl.clone(),
             reporter: context.reporter.clone(),
         });
-        // Up to `at` everything is applied; it is needed only where tables come and go.
-        let (mut replication, mut at) = self.replicate_ddl(context, false).await?.unzip();
-        if at.is_none() && !self.interventions.recopied.is_empty() {
-            at = self
-                .sink
-                .applied(&context.id)
-                .await?
-                .map(|c| c.watermark.position);
-        }
+        // Both may wait for the log.
+        let opening = Box::pin(self.open_definitions(context, &manual));
+        let Some(opened) = context.cancel.run_until_cancelled(opening).await else {
+            return Ok(Completion::Stopped);
+        };
+        let (mut definitions, mut start) = opened?;
         let mut synchronizer: Option<Synchronizer> = None;
         let mut caught_up = false;
         loop {
-            // Where tables join: up to there the run goes without them.
-            let (pairs, joins) = match (&replication, &at) {
-                (Some(replication), Some(at)) => {
-                    let joins = replication.follower.stand_at(at).await?;
-                    (replication.follower.pairs().await?, joins)
-                }
-                _ => self.fixed_tables(context, at.as_ref()).await?,
+            let reading = Box::pin(self.run_tables(context, &mut definitions, &start));
+            let Some(tables) = context.cancel.run_until_cancelled(reading).await else {
+                return Ok(Completion::Stopped);
             };
+            let RunTables {
+                pairs,
+                until,
+                unsaved,
+            } = tables?;
             let pairs = with_reproduced_keys(pairs, &*self.source, self.cascades.as_ref()).await?;
             let round = self.claim(context, pairs.clone()).await?;
-            let ddl = self.ddl_handler(&round, replication.as_ref(), &manual);
-            match &replication {
-                Some(replication) => replication.list.report().await?,
-                // A log that has only TRUNCATE describes its own rows.
-                None if self.truncation.is_some() => {}
-                None => self.check_manual_ddl(context, &manual, &round).await?,
+            if round.checkpoint.watermark.applied < start.checkpoint.applied {
+                let words = "the checkpoint went back while the definitions were read";
+                return Err(Failure::new(codes::dst::TRANSIENT, words));
+            }
+            if let Some(tables) = unsaved {
+                tables.save(&*round.claim.record_writer()?).await?;
+            }
+            let ddl = self.ddl_handler(&round, &definitions, &manual);
+            if let Definitions::Replicated(_, list) = &definitions {
+                list.report().await?;
             }
             let stop_at = match &settings.settle {
                 None => None,
@@ -239,7 +151,7 @@ impl IncrSync {
                     Some(self.source.current_position().await?)
                 }
             };
-            let plan = self.plan(pairs, joins.clone().or(stop_at));
+            let plan = self.plan(pairs, until.clone().or(stop_at));
             let next = match synchronizer.take() {
                 Some(before) => before.succeeded_by(plan.clone()),
                 None => {
@@ -247,11 +159,16 @@ impl IncrSync {
                 }
             };
             let next = next.following(ddl).remembering(self.failure_memory.clone());
-            let list = replication.as_ref().map(|replication| &*replication.list);
-            let end = match self.round(context, &next, round, list, &mut caught_up).await {
+            let end = match self
+                .round(context, &next, round, &definitions, &mut caught_up)
+                .await
+            {
                 Ok(end) => end,
                 Err(failure) => {
-                    let ddl = (&manual, replication.as_ref());
+                    if let Definitions::Manual(history) = &definitions {
+                        Box::pin(history.forget_misfit(&failure)).await?;
+                    }
+                    let ddl = (&manual, &definitions);
                     return Err(Box::pin(self.diagnose(context, (failure, &next), plan, ddl)).await);
                 }
             };
@@ -261,24 +178,25 @@ impl IncrSync {
                     context
                         .log
                         .info(format!("definitions changed at {}", watermark.position));
-                    at = Some(watermark.position);
+                    start = RunStart {
+                        at: watermark.position.clone(),
+                        checkpoint: watermark,
+                    };
                 }
                 None | Some(SyncEnd::Cancelled) => return Ok(Completion::Stopped),
-                Some(SyncEnd::Reached(watermark)) if joins.is_some() => {
+                Some(SyncEnd::Reached(watermark)) if until.is_some() => {
                     context
                         .log
                         .info(format!("the tables are read again at {}", watermark.position));
-                    at = joins;
-                    if replication.is_none()
-                        && let Some((begun, from)) = self.replicate_ddl(context, true).await?
-                    {
-                        (replication, at) = (Some(begun), Some(from));
-                    }
+                    start = RunStart {
+                        at: until.unwrap_or(start.at),
+                        checkpoint: watermark,
+                    };
                 }
                 // The next claim tells whether this is where it settles.
-                Some(SyncEnd::Reached(_)) if settings.settle.is_some() => tokio::select! {
+                Some(SyncEnd::Reached(watermark)) if settings.settle.is_some() => tokio::select! {
                     () = context.cancel.cancelled() => return Ok(Completion::Stopped),
-                    () = tokio::time::sleep(SETTLE) => {}
+                    () = tokio::time::sleep(SETTLE) => start.checkpoint = watermark,
                 },
                 Some(SyncEnd::Reached(w) | SyncEnd::FeedEnded(w)) => {
                     return Ok(Completion::Done(format!("applied up to {}", w.position)));

@@ -6,7 +6,8 @@ use async_trait::async_trait;
 use mysql_async::prelude::Queryable as _;
 use oms_connector::{
     Address, Catalog, DataSource, Database, DdlPorts, DdlWait, DestinationDatabase, LinkProbe,
-    PreparedTransactions, Route, SchemaSession, SinkSettings, SourceDatabase, SourceOptions, WriteFreeze,
+    PreparedTransactions, Route, SchemaReader, SchemaSession, SinkSettings, SourceDatabase, SourceOptions,
+    WriteFreeze,
 };
 use oms_core::{
     Capabilities, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Secret, Sink, Source,
@@ -214,6 +215,14 @@ impl SourceDatabase for FamilyDatabase {
         })
     }
 
+    fn schema_reader(&self, log: Arc<dyn Source>) -> Option<Arc<dyn SchemaReader>> {
+        Some(crate::schema_reader(
+            self.endpoint.clone(),
+            log,
+            std::convert::identity,
+        ))
+    }
+
     fn ddl_ports(
         &self,
         destination: &DataSource,
@@ -229,6 +238,7 @@ impl SourceDatabase for FamilyDatabase {
             destination,
             log,
             options,
+            translate: std::convert::identity,
         }))
     }
 }

@@ -25,6 +25,7 @@ mod write_freeze;
 
 pub use column_changes::ColumnHistory;
 pub use database::open;
+pub use ddl::schema_reader;
 pub use family_destination::{FamilyDestination, ForeignSource};
 pub use grants::grants;
 pub use member::{FamilyMember, is_system_database};

@@ -386,13 +386,6 @@ impl BinlogDecoder {
                     ),
                 ));
             }
-            if !self.tables.follows_definitions()
-                && let Some(table) = self.names.table_beside(&database, tokens)
-            {
-                tracing::warn!(
-                    "{table} was created at the source: it is not moved, because DDL is not replicated"
-                );
-            }
         }
         let mut context = DdlContext {
             truncated: Vec::new(),
@@ -407,6 +400,7 @@ impl BinlogDecoder {
             now_us: i64::from(header.timestamp) * 1_000_000 + i64::from(event.session.microseconds),
             exact: read.exact,
             in_transaction: false,
+            unrelated: meaning != Meaning::Definition,
         };
         let follows = self.tables.follows_definitions() && meaning == Meaning::Other && defines;
         let begun = self.open.as_ref().is_some_and(|o| o.begun);

@@ -206,23 +206,6 @@ impl ProjectNames {
             && !tokens.iter().take(4).any(|t| t.is("TEMPORARY"))
     }
 
-    /// The table that a statement creates in a database of the project, if it is not the project's.
-    pub(crate) fn table_beside(&self, database: &str, tokens: &[Token]) -> Option<TableName> {
-        if !Self::creates_table(tokens) {
-            return None;
-        }
-        let at = tokens.iter().position(|t| t.is("TABLE"))?;
-        let mut judge = Judge {
-            names: self,
-            database,
-            tokens: tokens.get(at + 1..)?,
-        };
-        judge.skip_if_exists();
-        let (database, table) = judge.qualified()?;
-        let is_beside = self.has_database(&database) && !self.has_table(&database, &table);
-        is_beside.then(|| TableName::new(database, table))
-    }
-
     /// Judges a statement executed with a default database. What is not known to be harmless counts as a
     /// change of a definition.
     pub(crate) fn judge(&self, database: &str, tokens: &[Token]) -> Meaning {

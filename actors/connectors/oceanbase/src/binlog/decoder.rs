@@ -16,6 +16,7 @@ impl LogDecoder for ServiceDecoder {
             ddl.context = DdlContext {
                 exact: ddl.context.exact,
                 in_transaction: ddl.context.in_transaction,
+                unrelated: ddl.context.unrelated,
                 ..unknown_session()
             };
         }

@@ -1,9 +1,11 @@
 //! What a decoder knows of a table.
 
 use oms_core::{TableName, TableSchema};
+use serde::{Deserialize, Serialize};
 
 use crate::{catalog::Table, types::Kind};
 
+#[derive(Serialize, Deserialize)]
 pub(crate) struct DecodedTable {
     pub(super) name: TableName,
     pub(super) columns: Vec<DecodedColumn>,
@@ -11,6 +13,7 @@ pub(crate) struct DecodedTable {
     pub(super) read_at: u64,
 }
 
+#[derive(Serialize, Deserialize)]
 pub(super) struct DecodedColumn {
     pub(super) name: String,
     /// Its type and modifier.
@@ -18,7 +21,17 @@ pub(super) struct DecodedColumn {
     pub(super) kind: Kind,
     pub(super) is_generated: bool,
     /// As [`crate::catalog::Attribute::in_older_rows`].
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "present"
+    )]
     pub(super) in_older_rows: Option<Option<String>>,
+}
+
+/// Keeps `null` apart from a missing field.
+fn present<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(field: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(field).map(Some)
 }
 
 impl DecodedTable {

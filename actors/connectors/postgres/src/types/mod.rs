@@ -8,6 +8,7 @@ mod parse;
 mod print;
 
 use oms_core::ColumnType;
+use serde::{Deserialize, Serialize};
 
 pub(crate) use parse::push;
 pub(crate) use print::to_text;
@@ -21,7 +22,7 @@ const LONGEST_VARCHAR: u32 = 16_383;
 const DECIMAL: (u32, u32) = (65, 30);
 
 /// How the values of a type are read. Domains have the kind of their base type.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Kind {
     Boolean,
     /// With its bytes.
@@ -63,7 +64,7 @@ pub(crate) enum Kind {
 }
 
 /// What the elements of an array are in JSON.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Element {
     Boolean,
     Integer,

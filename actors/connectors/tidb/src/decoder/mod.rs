@@ -36,6 +36,8 @@ pub(crate) struct EntryDecoder {
     /// By their names in lower case.
     tables: HashMap<TableName, Table>,
     builder: RowBuilder,
+    /// DDL of other tables is given, too.
+    all_ddl: bool,
 }
 
 impl EntryDecoder {
@@ -53,6 +55,7 @@ impl EntryDecoder {
         Self {
             tables: (0..).zip(tables.iter()).map(table).collect(),
             builder: RowBuilder::new(),
+            all_ddl: tables.follows_definitions(),
         }
     }
 
@@ -77,16 +80,17 @@ impl EntryDecoder {
 
     /// The statements of one commit time count as one.
     fn statements(&self, mut entries: Fields<'_>, record: &CapturedRecord) -> Result<LogEvent, Failure> {
-        let (mut database, mut statements) = ("", Vec::new());
+        let (mut database, mut statements, mut unrelated) = ("", Vec::new(), true);
         while !entries.is_empty() {
             let (_, mut fields) = split(entries.bytes()?)?;
             let (of, table, statement) = (fields.text()?, fields.text()?, fields.text()?);
             let named = folded(&TableName::new(of, table));
-            if self
+            let concerns = self
                 .tables
                 .keys()
-                .any(|ours| ddl::concerns(&named, statement, ours))
-            {
+                .any(|ours| ddl::concerns(&named, statement, ours));
+            unrelated &= !concerns;
+            if concerns || self.all_ddl {
                 database = of;
                 statements.push(statement);
             }
@@ -105,6 +109,7 @@ impl EntryDecoder {
                 source_time_us,
                 context: DdlContext {
                     exact: true,
+                    unrelated,
                     ..DdlContext::default()
                 },
             })),

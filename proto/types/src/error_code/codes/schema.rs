@@ -28,4 +28,7 @@ area! {
     CHARACTERS_NOT_READABLE = "OMS-SCHEMA-0009", StopAndAsk, "characters of a definition cannot be read",
         "The server shows `?` for characters beyond U+FFFF in ENUM and SET members and in defaults, and no query gave the real ones.",
         "Grant what the message names and retry the object, or exclude the table.";
+    DEFINITION_UNKNOWN = "OMS-SCHEMA-0010", StopAndAsk, "the definition under which rows were logged is not known",
+        "The schema history lacks the table at this position, because the history began later or a statement could not be parsed, and DDL has changed the table since. None of these rows was applied.",
+        "Drop the table at the destination, then `omsnode project recopy PROJECT --table DB.TABLE` (from TiDB: `--all`). Where tables cannot be copied again, take it out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume; `project objects add` brings it back.";
 }

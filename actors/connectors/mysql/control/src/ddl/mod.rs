@@ -3,11 +3,14 @@
 mod outline;
 mod time_zone;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use async_trait::async_trait;
 use mysql_async::{Conn, prelude::Queryable as _};
-use oms_connector::{DdlPorts, SourceDefinitions, SourceFacts, ZoneFacts};
+use oms_connector::{DdlPorts, SchemaReader, SourceDefinitions, SourceFacts, ZoneFacts};
 use oms_core::{Failure, Source, TableName, codes};
 use oms_mysql::{
     catalog::{Catalog, ObjectType, outline},
@@ -27,6 +30,23 @@ pub(crate) struct Definitions {
     /// The log's end is asked of it.
     pub(crate) log: Arc<dyn Source>,
     pub(crate) options: ConvertOptions,
+    /// Turns the output of `SHOW CREATE` into MySQL's SQL.
+    pub(crate) translate: fn(String) -> String,
+}
+
+/// Reads a server's definitions for the schema history. `translate` turns the output of `SHOW CREATE` into MySQL's SQL.
+pub fn schema_reader(
+    source: Endpoint,
+    log: Arc<dyn Source>,
+    translate: fn(String) -> String,
+) -> Arc<dyn SchemaReader> {
+    Arc::new(Definitions {
+        source,
+        destination: None,
+        log,
+        options: ConvertOptions::default(),
+        translate,
+    })
 }
 
 /// A version as versioned comments say it: 5.6.51 is 50651, 10.11.6 is 101106.
@@ -71,7 +91,7 @@ impl Definitions {
 }
 
 #[async_trait]
-impl DdlPorts for Definitions {
+impl SchemaReader for Definitions {
     async fn facts(&self) -> Result<SourceFacts, Failure> {
         let (mut conn, info) = self.at_source().await?;
         let traits = source_traits(&mut conn, &info).await?;
@@ -113,30 +133,35 @@ impl DdlPorts for Definitions {
                 .filter(|(least, most)| least == most)
                 .and_then(|(offset, _)| offset),
             lower_case_names: info.lower_case_table_names == 1,
+            logs_cascades: self.log.logs_cascades().await?,
         })
     }
 
-    async fn read_source(&self, databases: &[String]) -> Result<SourceDefinitions, Failure> {
+    async fn read_source(
+        &self,
+        databases: &[String],
+        only: Option<&BTreeSet<TableName>>,
+    ) -> Result<SourceDefinitions, Failure> {
         let (mut conn, info) = self.at_source().await?;
         let rules = self.rules(&mut conn, &info).await?;
         let mut tracker = SchemaTracker::new(rules);
         let mut unreadable = Vec::new();
         let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
         for database in databases {
-            let shown = catalog.create_database(database).await?;
+            let shown = catalog.create_database(database).await.map(self.translate)?;
             let definition = DatabaseDefinition::parse(&shown).map_err(|e| e.into_failure(database))?;
             tracker.load_database(&definition);
             for object in catalog.objects(database).await? {
                 match object.object_type {
-                    ObjectType::Table => {}
+                    ObjectType::Table if only.is_none_or(|only| only.contains(&object.name)) => {}
                     ObjectType::View => {
                         tracker.load_view(&object.name);
                         continue;
                     }
-                    ObjectType::Other(_) => continue,
+                    ObjectType::Table | ObjectType::Other(_) => continue,
                 }
                 let shown = match catalog.create_table(&object.name).await {
-                    Ok(shown) => shown,
+                    Ok(shown) => (self.translate)(shown),
                     Err(failure) if failure.is_transient() => return Err(failure),
                     // Dropped meanwhile: the log says so. Or it cannot be shown.
                     Err(failure) => {
@@ -157,7 +182,10 @@ impl DdlPorts for Definitions {
             read_at: self.log.current_position().await?,
         })
     }
+}
 
+#[async_trait]
+impl DdlPorts for Definitions {
     async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure> {
         let (mut conn, info) = self.at_source().await?;
         let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);

@@ -63,26 +63,6 @@ fn what_may_define_tables() {
 }
 
 #[test]
-fn tables_that_come_beside_those_of_the_project() {
-    let beside = |database, statement| {
-        let name = names().table_beside(database, &tokens(statement));
-        name.map(|name| name.to_string())
-    };
-    let told = beside("x", "CREATE TABLE IF NOT EXISTS `d`.`new` (a int)");
-    assert_eq!(told.as_deref(), Some("`d`.`new`"));
-    assert!(beside("d", "create or replace table new like t").is_some());
-    for statement in [
-        "CREATE TABLE t (a int)",
-        "CREATE TABLE x.new (a int)",
-        "CREATE TEMPORARY TABLE new (a int)",
-        "CREATE VIEW new AS TABLE t",
-        "DROP TABLE new",
-    ] {
-        assert_eq!(beside("d", statement), None, "{statement}");
-    }
-}
-
-#[test]
 fn definitions_of_project_tables() {
     for statement in [
         "alter table t add column x int",

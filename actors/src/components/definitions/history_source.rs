@@ -1,0 +1,158 @@
+//! A source whose table definitions are those of the schema history.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use oms_core::{
+    Capture, CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, Position, SnapshotReader, Source,
+    TableMap, TableName, TableSchema, codes,
+};
+use oms_types::ErrorCode;
+use parking_lot::Mutex;
+
+/// Why no row of a table may be decoded at this position.
+#[derive(Clone, Debug)]
+pub(super) struct Refusal {
+    pub(super) code: ErrorCode,
+    pub(super) detail: String,
+}
+
+/// The definition with which a run pairs and decodes a table.
+#[derive(Clone, Debug)]
+pub(super) struct RunTable {
+    pub(super) schema: Arc<TableSchema>,
+    /// Set if it is that of a later position: the run may reach the table's next DDL, and fails at a row before that.
+    pub(super) refusal: Option<Refusal>,
+}
+
+/// Answers [`Source::load_tables`] from the schema history. Filters, merged tables and topics are built on it, so all of them see
+/// the definitions of the position that is applied, and none needs the server.
+#[derive(Debug)]
+pub(crate) struct HistorySource {
+    pub(super) server: Arc<dyn Source>,
+    tables: Mutex<BTreeMap<TableName, RunTable>>,
+    logs_cascades: Mutex<Option<bool>>,
+}
+
+impl HistorySource {
+    pub(crate) fn new(server: Arc<dyn Source>) -> Self {
+        Self {
+            server,
+            tables: Mutex::default(),
+            logs_cascades: Mutex::default(),
+        }
+    }
+
+    /// Sets the definitions of the next run.
+    pub(super) fn set_tables(&self, tables: BTreeMap<TableName, RunTable>) {
+        *self.tables.lock() = tables;
+    }
+
+    pub(crate) fn set_logs_cascades(&self, logs: bool) {
+        *self.logs_cascades.lock() = Some(logs);
+    }
+}
+
+#[async_trait]
+impl Source for HistorySource {
+    async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
+        let tables = self.tables.lock();
+        let schema = |name: &TableName| match tables.get(name) {
+            Some(table) => Ok(TableSchema::clone(&table.schema)),
+            None => Err(Failure::new(codes::schema::DEFINITION_UNKNOWN, name.to_string())),
+        };
+        names.iter().map(schema).collect()
+    }
+
+    fn seen(&self, table: TableSchema) -> Result<TableSchema, Failure> {
+        self.server.seen(table)
+    }
+
+    async fn logs_cascades(&self) -> Result<bool, Failure> {
+        let known = *self.logs_cascades.lock();
+        match known {
+            Some(logs) => Ok(logs),
+            None => self.server.logs_cascades().await,
+        }
+    }
+
+    async fn current_position(&self) -> Result<Position, Failure> {
+        self.server.current_position().await
+    }
+
+    async fn start_position(&self) -> Result<Position, Failure> {
+        self.server.start_position().await
+    }
+
+    async fn check_position(&self, position: &Position) -> Result<(), Failure> {
+        self.server.check_position(position).await
+    }
+
+    async fn check_continuity(&self, position: &Position) -> Result<(), Failure> {
+        self.server.check_continuity(position).await
+    }
+
+    async fn kept_for(&self, position: &Position) -> Result<Option<Duration>, Failure> {
+        self.server.kept_for(position).await
+    }
+
+    async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
+        self.server.open_capture(from).await
+    }
+
+    fn decoder(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
+        let refused = |table: &RunTable| {
+            let (refusal, name) = (table.refusal.clone()?, &table.schema.name);
+            Some((tables.find(name)?, (name.to_string(), refusal)))
+        };
+        let refused: BTreeMap<_, _> = self.tables.lock().values().filter_map(refused).collect();
+        let inner = self.server.decoder(tables, from)?;
+        Ok(match refused.is_empty() {
+            true => inner,
+            false => Box::new(RefusingDecoder { inner, refused }),
+        })
+    }
+
+    async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
+        self.server.open_snapshot().await
+    }
+}
+
+/// Fails at the first row of some tables.
+struct RefusingDecoder {
+    inner: Box<dyn LogDecoder>,
+    /// By the table's number, with its quoted name.
+    refused: BTreeMap<u32, (String, Refusal)>,
+}
+
+impl LogDecoder for RefusingDecoder {
+    fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
+        while self.decode_part(record, out, usize::MAX)? == DecodeProgress::More {}
+        Ok(())
+    }
+
+    fn decode_part(
+        &mut self,
+        record: &CapturedRecord,
+        out: &mut Vec<LogEvent>,
+        max_bytes: usize,
+    ) -> Result<DecodeProgress, Failure> {
+        let known = out.len();
+        let decoded = self.inner.decode_part(record, out, max_bytes);
+        let refused = match &decoded {
+            Ok(_) => out.iter().skip(known).find_map(|event| match event {
+                LogEvent::Row(change) => self.refused.get(&change.table),
+                _ => None,
+            }),
+            Err(failure) if failure.code() == codes::schema::DEFINITION_DIFFERS => self
+                .refused
+                .values()
+                .find(|(name, _)| failure.detail().contains(name)),
+            Err(_) => None,
+        };
+        match refused {
+            Some((_, refusal)) => Err(Failure::new(refusal.code, refusal.detail.clone())),
+            None => decoded,
+        }
+    }
+}

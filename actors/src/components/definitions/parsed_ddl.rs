@@ -1,0 +1,314 @@
+//! The effect of a logged statement on table definitions. Pure.
+
+use oms_connector::SourceFacts;
+use oms_core::{ColumnType, LoggedDdl, TableName, TableSchema};
+use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext, TableOption};
+
+use super::followed::{only_announces, without_phase};
+
+/// A statement of the log.
+#[derive(Clone, Debug)]
+pub(super) struct ParsedDdl {
+    pub(super) logged: LoggedDdl,
+    pub(super) context: StatementContext,
+    /// `None`: it cannot be parsed exactly, or only announces another.
+    pub(super) statement: Option<DdlStatement>,
+}
+
+impl ParsedDdl {
+    /// Without the source's settings nothing is parsed.
+    pub(super) fn new(logged: LoggedDdl, facts: Option<&SourceFacts>) -> Self {
+        match facts {
+            Some(facts) => {
+                let context = facts.context(&logged.database, &logged.context);
+                Self::in_context(logged, context)
+            }
+            None => Self {
+                logged,
+                context: StatementContext::new(Flavor::MySql, 0),
+                statement: None,
+            },
+        }
+    }
+
+    fn in_context(logged: LoggedDdl, context: StatementContext) -> Self {
+        let counts = logged.context.exact && !only_announces(&logged.statement);
+        let statement = DdlStatement::parse(without_phase(&logged.statement), &context)
+            .ok()
+            .filter(|_| counts);
+        Self {
+            logged,
+            context,
+            statement,
+        }
+    }
+
+    /// The table that it creates, and whether it says IF NOT EXISTS.
+    pub(super) fn created(&self) -> Option<(&TableName, bool)> {
+        match self.statement.as_ref()? {
+            DdlStatement::CreateTable(c) if !c.temporary => Some((&c.table, c.if_not_exists)),
+            DdlStatement::CreateTableLike(c) if !c.temporary => Some((&c.table, c.if_not_exists)),
+            _ => None,
+        }
+    }
+
+    /// Whether it creates a table whose name is not known.
+    pub(super) fn is_unparsed_create(&self) -> bool {
+        let has = |word: &str| {
+            self.logged
+                .statement
+                .split_whitespace()
+                .take(4)
+                .any(|w| w.eq_ignore_ascii_case(word))
+        };
+        self.statement.is_none() && has("CREATE") && has("TABLE")
+    }
+
+    /// Whether it may be about something in this database.
+    pub(super) fn may_name_database(&self, name: &str) -> bool {
+        self.logged.database.to_lowercase() == name.to_lowercase() || mentions(&self.logged.statement, name)
+    }
+
+    /// Whether an existing table may have another definition after it. Errs towards yes, and ignores case as some servers do.
+    pub(super) fn may_redefine(&self, table: &TableName) -> bool {
+        let same = |a: &str, b: &str| a.to_lowercase() == b.to_lowercase();
+        let text = &self.logged.statement;
+        match &self.statement {
+            Some(DdlStatement::TruncateTable { .. }) => false,
+            Some(_) if matches!(self.created(), Some((_, true))) => false,
+            Some(
+                DdlStatement::DropDatabase { name, .. }
+                | DdlStatement::CreateDatabase {
+                    name,
+                    or_replace: true,
+                    ..
+                },
+            ) => same(name, &table.database),
+            Some(statement) => statement
+                .objects()
+                .iter()
+                .any(|name| same(&name.table, &table.table) && same(&name.database, &table.database)),
+            None => {
+                !only_announces(text)
+                    && mentions(text, &table.table)
+                    && self.may_name_database(&table.database)
+            }
+        }
+    }
+
+    /// The definition before it, from the one after it; `None` unless the statement alone tells that.
+    pub(super) fn undo(&self, mut table: TableSchema) -> Option<TableSchema> {
+        use AlterClause as C;
+        let clauses = match self.statement.as_ref()? {
+            DdlStatement::CreateIndex {
+                index,
+                or_replace: false,
+                ..
+            } if !index.is_unique() => return Some(table),
+            DdlStatement::AlterTable(alter) if alter.table == table.name => &alter.clauses,
+            _ => return None,
+        };
+        for clause in clauses {
+            match clause {
+                C::AddColumn {
+                    spec,
+                    if_not_exists: false,
+                    ..
+                } if spec.key.is_none() && spec.references.is_none() => {
+                    let added = table.column_index(&spec.column.name)?;
+                    table.columns.remove(added);
+                    let parts = table.keys.iter_mut().flat_map(|key| &mut key.parts);
+                    for column in parts.filter_map(|part| part.column.as_mut()) {
+                        if *column == added {
+                            return None;
+                        }
+                        *column -= usize::from(*column > added);
+                    }
+                }
+                C::AddIndex { index, .. } if !index.is_unique() => {}
+                C::Option(
+                    TableOption::AutoIncrement(_) | TableOption::Comment(_) | TableOption::Storage(..),
+                )
+                | C::SetDefault { .. }
+                | C::AddCheck { .. }
+                | C::DropCheck { .. }
+                | C::IndexVisibility { .. }
+                | C::Keys { .. }
+                | C::Algorithm(_)
+                | C::Lock(_)
+                | C::AddPartitions { .. }
+                | C::DropPartitions { .. }
+                | C::TruncatePartitions(_)
+                | C::ReorganizePartitions { .. }
+                | C::PartitionMaintenance { .. } => {}
+                _ => return None,
+            }
+        }
+        Some(table)
+    }
+}
+
+/// Whether a statement may hold the identifier. Errs towards yes: a column of that name counts, too.
+fn mentions(statement: &str, name: &str) -> bool {
+    if name.contains(['`', '"']) || !name.is_ascii() && statement.contains(char::REPLACEMENT_CHARACTER) {
+        return true;
+    }
+    let (text, name) = (statement.to_lowercase(), name.to_lowercase());
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    if !name.chars().all(is_word) {
+        return text.contains(&name);
+    }
+    // Digits before it may be the version of a comment.
+    text.split(|c| !is_word(c))
+        .filter_map(|word| word.strip_suffix(&name))
+        .any(|prefix| prefix.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// A column whose stored values mean something else after a change: a query gives ENUM and SET as numbers, and text as bytes.
+pub(super) fn recoded_column<'t>(before: &'t TableSchema, after: &TableSchema) -> Option<&'t str> {
+    use ColumnType::{Enum, Set};
+    fn encoding(ty: &ColumnType) -> Option<&str> {
+        ty.charset()
+            .map(|name| if name.starts_with("utf8") { "utf8" } else { name })
+    }
+    before.columns.iter().find_map(|old| {
+        let new = after.columns.get(after.column_index(&old.name)?)?;
+        let recoded = match (&old.ty, &new.ty) {
+            (Enum { members: old, .. }, Enum { members: new, .. })
+            | (Set { members: old, .. }, Set { members: new, .. }) => {
+                old.iter().zip(new).any(|(old, new)| old != new)
+            }
+            (Enum { .. } | Set { .. }, _) => true,
+            (old, new) => encoding(old)
+                .zip(encoding(new))
+                .is_some_and(|(old, new)| old != new),
+        };
+        recoded.then_some(old.name.as_str())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_core::DdlContext;
+
+    use super::{
+        super::tests::{at, database, schema},
+        *,
+    };
+
+    fn parsed(statement: &str) -> ParsedDdl {
+        let logged = LoggedDdl {
+            database: "d".into(),
+            statement: statement.into(),
+            position: at(1),
+            source_time_us: 0,
+            context: DdlContext {
+                exact: true,
+                ..DdlContext::default()
+            },
+        };
+        ParsedDdl::in_context(
+            logged,
+            StatementContext::new(Flavor::MariaDb, 101_106).in_database("d"),
+        )
+    }
+
+    fn table_after(statements: &[&str]) -> TableSchema {
+        let create = ["CREATE TABLE t (id INT PRIMARY KEY, v VARCHAR(9), e ENUM('a','b'))"];
+        let name = TableName::new("d", "t");
+        schema(
+            database("d", &[&create, statements].concat())
+                .table(&name)
+                .unwrap(),
+            &name,
+        )
+        .unwrap()
+    }
+
+    #[test]
+    fn a_name_is_found_however_it_is_written() {
+        assert!(mentions("alter table `d`.`Orders` add x int", "orders"));
+        assert!(mentions("RENAME TABLE a TO b,orders TO c", "ORDERS"));
+        assert!(mentions("ALTER TABLE `a``b` FORCE", "a`b"));
+        assert!(mentions("ALTER TABLE /*!50100t*/ FORCE", "t"));
+        assert!(!mentions("ALTER TABLE orders_2024 ADD x INT", "orders"));
+    }
+
+    #[test]
+    fn statements_that_may_redefine_a_table() {
+        for (statement, wanted) in [
+            ("ALTER TABLE D.T ADD x INT", true),
+            ("RENAME TABLE u TO t", true),
+            ("DROP DATABASE d", true),
+            ("ALTER TABLE t NO SUCH CLAUSE", true),
+            ("ALTER TABLE u NO SUCH CLAUSE", false),
+            ("ALTER TABLE u ADD t INT", false),
+            ("CREATE TABLE IF NOT EXISTS t (x INT)", false),
+            ("TRUNCATE t", false),
+            ("START ALTER 3 ALTER TABLE t ADD x INT", false),
+        ] {
+            assert_eq!(
+                parsed(statement).may_redefine(&TableName::new("d", "t")),
+                wanted,
+                "{statement}"
+            );
+        }
+    }
+
+    #[test]
+    fn tables_that_come_beside_those_of_the_project() {
+        let created = |statement| {
+            parsed(statement)
+                .created()
+                .map(|(name, maybe)| (name.clone(), maybe))
+        };
+        assert_eq!(
+            created("CREATE TABLE IF NOT EXISTS `x`.`new` (a int)"),
+            Some((TableName::new("x", "new"), true))
+        );
+        assert_eq!(
+            created("create or replace table new like t"),
+            Some((TableName::new("d", "new"), false))
+        );
+        assert_eq!(created("CREATE TEMPORARY TABLE new (a int)"), None);
+        assert!(parsed("CREATE TABLE new (a NO_SUCH_TYPE)").is_unparsed_create());
+        assert!(!parsed("ALTER TABLE t NO SUCH CLAUSE").is_unparsed_create());
+    }
+
+    #[test]
+    fn only_exact_inverses_are_used() {
+        for (statement, known) in [
+            (
+                "ALTER TABLE t ADD x INT FIRST, ADD y INT AFTER v, ADD KEY (x)",
+                true,
+            ),
+            ("CREATE INDEX k ON t (v)", true),
+            ("CREATE UNIQUE INDEX k ON t (v)", false),
+            ("ALTER TABLE t ADD IF NOT EXISTS v INT", false),
+            ("ALTER TABLE t ADD x INT, MODIFY v VARCHAR(9) FIRST", false),
+            ("ALTER TABLE t DROP v", false),
+        ] {
+            let before = parsed(statement).undo(table_after(&[statement]));
+            assert_eq!(before, known.then(|| table_after(&[])), "{statement}");
+        }
+    }
+
+    #[test]
+    fn changes_that_a_running_import_would_misread() {
+        for (statement, wanted) in [
+            ("ALTER TABLE t MODIFY e ENUM('b','a')", Some("e")),
+            ("ALTER TABLE t MODIFY e TEXT", Some("e")),
+            ("ALTER TABLE t MODIFY v VARCHAR(9) CHARSET latin1", Some("v")),
+            (
+                "ALTER TABLE t MODIFY e ENUM('a','b','c') FIRST, MODIFY v TEXT",
+                None,
+            ),
+        ] {
+            assert_eq!(
+                recoded_column(&table_after(&[]), &table_after(&[statement])),
+                wanted,
+                "{statement}"
+            );
+        }
+    }
+}

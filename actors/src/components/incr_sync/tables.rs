@@ -1,0 +1,338 @@
+//! The tables of each run, with the definitions of its position.
+
+use std::sync::Arc;
+
+use oms_apply::EventSource as _;
+use oms_core::{
+    Claim, Failure, LogEvent, Mapping, Position, RecordReader, TableMap, TableName, TablePair, Watermark,
+    codes,
+};
+
+use super::{FollowSettings, IncrSync, table_map};
+use crate::{
+    Context,
+    components::{
+        definitions::{
+            CatalogTables, Follower, HistorySettings, ManualHistory, ManualParts, Parts, TableList,
+        },
+        log_feed::LogEventSource,
+        manual_ddl::ManualDdl,
+        pairs::load_pairs,
+    },
+};
+
+/// Bytes of rows that are read at a time.
+const BATCH: usize = 1 << 20;
+
+/// The origin of table definitions.
+pub(super) enum Definitions {
+    /// The source's catalog: its log has no DDL, and describes its rows itself.
+    Catalog,
+    /// The schema history under `incremental.ddl: stop`.
+    Manual(Arc<ManualHistory>),
+    /// The schema history under `incremental.ddl: follow`.
+    Replicated(Arc<Follower>, Arc<TableList>),
+}
+
+impl Definitions {
+    /// Whether decoders must give the DDL of all tables.
+    pub(super) fn tracks_ddl(&self) -> bool {
+        !matches!(self, Self::Catalog)
+    }
+}
+
+/// The start of the next run.
+pub(super) struct RunStart {
+    /// All rows up to here are applied. Only heartbeats lie between the checkpoint and this.
+    pub(super) at: Position,
+    pub(super) checkpoint: Watermark,
+}
+
+/// The tables of a run.
+pub(super) struct RunTables {
+    pub(super) pairs: Arc<Vec<TablePair>>,
+    /// The position at which they change without DDL.
+    pub(super) until: Option<Position>,
+    /// Definitions to store once the run has claimed.
+    pub(super) unsaved: Option<CatalogTables>,
+}
+
+/// The earliest of positions of one log.
+fn earliest(positions: impl IntoIterator<Item = Position>) -> Option<Position> {
+    positions.into_iter().reduce(|a, b| if b < a { b } else { a })
+}
+
+impl IncrSync {
+    fn records(&self, context: &Context) -> Result<Arc<dyn RecordReader>, Failure> {
+        let words = "this destination keeps no records, which the schema history needs";
+        self.sink
+            .records(&context.id)
+            .ok_or_else(|| Failure::new(codes::apply::INTERNAL, words))
+    }
+
+    /// The log with all DDL and no rows.
+    fn ddl_log(&self, context: &Context) -> LogEventSource {
+        let nothing = Arc::new(TableMap::default().following_definitions());
+        self.feed(context, nothing, Arc::default(), Arc::default())
+    }
+
+    /// Opens the schema history under a claim without tables, so that no earlier owner adds to it or to the checkpoint.
+    pub(super) async fn open_definitions(
+        &self,
+        context: &Context,
+        stops: &Arc<ManualDdl>,
+    ) -> Result<(Definitions, RunStart), Failure> {
+        let start = |checkpoint: Watermark| RunStart {
+            at: checkpoint.position.clone(),
+            checkpoint,
+        };
+        let Some((settings, reader)) = self
+            .history
+            .as_ref()
+            .and_then(|h| Some((h.clone(), h.reader.clone()?)))
+        else {
+            let first = || Watermark {
+                applied: 0,
+                position: self.settings.start.clone(),
+            };
+            let applied = self.sink.applied(&context.id).await?;
+            return Ok((
+                Definitions::Catalog,
+                start(applied.map_or_else(first, |c| c.watermark)),
+            ));
+        };
+        let round = self.claim(context, Arc::default()).await?;
+        let checkpoint = round.checkpoint.watermark;
+        let parts = ManualParts {
+            settings,
+            reader,
+            sink: self.sink.clone(),
+            records: self.records(context)?,
+            stops: stops.clone(),
+            context: context.clone(),
+        };
+        let follows = self.follow.is_some();
+        let manual = match follows && !self.interventions.follows_late {
+            true => None,
+            false => ManualHistory::open(parts, round.claim.clone(), &checkpoint, follows).await?,
+        };
+        let definitions = match (manual, &self.follow) {
+            (Some(history), _) => Definitions::Manual(Arc::new(history)),
+            (None, Some(follow)) => self.replicate(context, follow, round.claim, &checkpoint).await?,
+            (None, None) => return Err(Failure::new(codes::apply::INTERNAL, "there is no schema history")),
+        };
+        Ok((definitions, start(checkpoint)))
+    }
+
+    async fn replicate(
+        &self,
+        context: &Context,
+        follow: &FollowSettings,
+        claim: Arc<dyn Claim>,
+        checkpoint: &Watermark,
+    ) -> Result<Definitions, Failure> {
+        let source = self.source.clone();
+        let parts = Parts {
+            ports: follow.ports.clone(),
+            seen: Arc::new(move |table| source.seen(table)),
+            sink: self.sink.clone(),
+            records: self.records(context)?,
+            selection: follow.selection.clone(),
+            decisions: follow.decisions.clone(),
+            clock: context.clock.clone(),
+            log: context.log.clone(),
+        };
+        let follower =
+            Arc::new(Box::pin(Follower::open(parts, claim, &self.ddl_log(context), checkpoint)).await?);
+        if let Some(history) = &self.history {
+            history.source.set_logs_cascades(follower.logs_cascades());
+        }
+        let list = TableList::new(follower.clone(), context.reporter.clone(), &self.settings.tables);
+        Ok(Definitions::Replicated(follower, Arc::new(list)))
+    }
+
+    /// The tables of the next run. DDL replication that was turned on late begins here as soon as it can.
+    pub(super) async fn run_tables(
+        &self,
+        context: &Context,
+        definitions: &mut Definitions,
+        start: &RunStart,
+    ) -> Result<RunTables, Failure> {
+        let (log, from) = (self.ddl_log(context), &start.checkpoint.position);
+        if let Definitions::Manual(history) = definitions {
+            let waiting = history.stand_at(&start.at, &log, &start.checkpoint).await?;
+            let mut tables = self.settings.tables.clone();
+            tables.retain(|table| !waiting.contains_key(&table.source));
+            let pairs = self.pair_recorded(history, &tables).await?;
+            match &self.follow {
+                Some(follow) if history.hand_over(follow, &log, from).await? => {
+                    let claim = self.claim(context, Arc::default()).await?.claim;
+                    *definitions = self.replicate(context, follow, claim, &start.checkpoint).await?;
+                }
+                _ => {
+                    return Ok(RunTables {
+                        pairs,
+                        until: earliest(waiting.into_values()),
+                        unsaved: None,
+                    });
+                }
+            }
+        }
+        let (until, pairs) = match (&*definitions, &self.history) {
+            (Definitions::Replicated(follower, _), _) => (
+                follower.stand_at(&start.at, &log, from).await?,
+                follower.pairs().await?,
+            ),
+            (_, Some(history)) => return Box::pin(self.catalog_tables(context, history, start)).await,
+            (_, None) => (None, self.pair(&self.settings.tables).await?),
+        };
+        Ok(RunTables {
+            pairs,
+            until,
+            unsaved: None,
+        })
+    }
+
+    async fn pair(&self, tables: &[Mapping]) -> Result<Arc<Vec<TablePair>>, Failure> {
+        load_pairs(&*self.source, &*self.sink, tables).await
+    }
+
+    /// Pairs the history's definitions. The user may have applied later statements already, or some merged tables may not have
+    /// their statement yet: that does no harm unless such a table has rows before it.
+    async fn pair_recorded(
+        &self,
+        history: &ManualHistory,
+        tables: &[Mapping],
+    ) -> Result<Arc<Vec<TablePair>>, Failure> {
+        let failure = match self.pair(tables).await {
+            Err(failure) if !failure.is_transient() => failure,
+            paired => return paired,
+        };
+        let Ok(changed) = history.changed_since().await else {
+            return Err(failure);
+        };
+        let members = self
+            .history
+            .as_ref()
+            .map(|history| history.tables.as_slice())
+            .unwrap_or_default();
+        for member in members {
+            if let Some(present) = changed.get(&member.source)
+                && let Some(table) = tables
+                    .iter()
+                    .find(|table| table.destination == member.destination)
+                && let Err(misfit) = self.pair(std::slice::from_ref(table)).await
+            {
+                history.refuse_rows(&member.source, present.clone(), &misfit);
+            }
+        }
+        self.pair(tables)
+            .await
+            .map_err(|other| if other.is_transient() { other } else { failure })
+    }
+
+    /// The tables of a log that names or checksums the columns of its rows, so that a decoder notices a wrong definition. The
+    /// stored definitions serve while the source is unreachable, and for rows with a column that was dropped since.
+    async fn catalog_tables(
+        &self,
+        context: &Context,
+        history: &HistorySettings,
+        start: &RunStart,
+    ) -> Result<RunTables, Failure> {
+        let mut waiting = history.joined.clone();
+        waiting.retain(|_, joins| start.at < *joins);
+        let is_present = |table: &&Mapping| !waiting.contains_key(&table.source);
+        let tables: Vec<Mapping> = self.settings.tables.iter().filter(is_present).cloned().collect();
+        let names: Vec<TableName> = history
+            .tables
+            .iter()
+            .filter(is_present)
+            .map(|table| table.source.clone())
+            .collect();
+        let until = earliest(waiting.into_values());
+
+        let mut stored = CatalogTables::load(&*self.records(context)?).await?;
+        let mut present = CatalogTables::read(&history.source, &names).await;
+        let is_needed = |stored: &&CatalogTables| match &present {
+            Ok(present) => present.lacks_columns_of(stored),
+            Err(failure) => failure.is_transient(),
+        };
+        if let Some(stored) = stored.as_ref().filter(is_needed) {
+            stored.install(&history.source);
+            match (self.pair(&tables).await, &present) {
+                (Ok(pairs), Err(failure)) => {
+                    context
+                        .log
+                        .warn(format!("going on with the stored definitions: {failure}"));
+                    return Ok(RunTables {
+                        pairs,
+                        until,
+                        unsaved: None,
+                    });
+                }
+                (Ok(pairs), Ok(_)) => {
+                    if let Some(end) = self
+                        .last_fitting(context, &pairs, &start.checkpoint.position)
+                        .await?
+                    {
+                        return Ok(RunTables {
+                            pairs,
+                            until: earliest(until.into_iter().chain([end])),
+                            unsaved: None,
+                        });
+                    }
+                }
+                (Err(failure), _) if failure.is_transient() => return Err(failure),
+                (Err(_), _) => {}
+            }
+        }
+        // Columns are compared after the definitions are read: of a later change, the log tells.
+        while Box::pin(self.follow_columns(context)).await? {
+            (stored, present) = (None, CatalogTables::read(&history.source, &names).await);
+        }
+        let pairing = async {
+            let present = present?;
+            present.install(&history.source);
+            Ok(RunTables {
+                pairs: self.pair(&tables).await?,
+                until,
+                unsaved: stored
+                    .is_none_or(|stored| !stored.has_schemas_of(&present))
+                    .then_some(present),
+            })
+        };
+        match pairing.await {
+            Err(failure) => Err(Box::pin(self.cause_of(failure, &tables)).await),
+            paired => paired,
+        }
+    }
+
+    /// The end of the last transaction after `from` that these definitions can decode.
+    async fn last_fitting(
+        &self,
+        context: &Context,
+        pairs: &[TablePair],
+        from: &Position,
+    ) -> Result<Option<Position>, Failure> {
+        let (end, mut last) = (self.source.current_position().await?, None);
+        let log = self.feed(context, table_map(pairs, false), Arc::default(), Arc::default());
+        // Any other failure is met again by the run.
+        let Ok(mut feed) = log.open(from).await else {
+            return Ok(None);
+        };
+        while let Ok(Some(events)) = feed.next(BATCH).await {
+            for event in events {
+                match event {
+                    LogEvent::Commit { position, .. } if position <= end => last = Some(position),
+                    LogEvent::Commit { position, .. } | LogEvent::Heartbeat { position, .. }
+                        if position >= end =>
+                    {
+                        return Ok(last);
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Ok(last)
+    }
+}

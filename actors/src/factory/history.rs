@@ -1,0 +1,111 @@
+//! The schema history of a project.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use oms_core::{ComponentKind, Failure, Position, Source, TableName};
+use oms_plan::{all_mappings, facts, merged, position, steps_include, table_name};
+use oms_proto::{meta::ProjectRecord, v1::StepKind};
+
+use super::Assignment;
+use crate::{
+    Live,
+    components::{BaselineReader, HistorySettings, HistorySource},
+};
+
+/// From this feature level on, every owner of incremental synchronization records DDL.
+const STORES_HISTORY: u32 = 8;
+
+impl Assignment<'_> {
+    /// `server` is the source without filters and merged tables.
+    pub(super) fn history(&self, server: &Arc<dyn Source>) -> Result<HistorySettings, Failure> {
+        let project = self.project;
+        let import = facts(project, ComponentKind::FullImport).unwrap_or_default();
+        let imported = imported_tables(project).into_iter().collect();
+        Ok(HistorySettings {
+            source: Arc::new(HistorySource::new(server.clone())),
+            reader: self.baseline_reader(server)?,
+            tables: all_mappings(project),
+            joined: joined_tables(project)?,
+            imported: position(Some(&import.safe_until))?.map(|end| (imported, end)),
+            is_stored: self.stores_history(),
+        })
+    }
+
+    /// The baseline that full import stores; `None` if nothing will use it.
+    pub(super) fn import_baseline(
+        &self,
+        server: &Arc<dyn Source>,
+    ) -> Result<Option<(BaselineReader, Vec<TableName>)>, Failure> {
+        let is_used = steps_include(self.project, StepKind::IncrTransfer)
+            && !self.spec.replicates_ddl()
+            && self.stores_history().now();
+        Ok(self
+            .baseline_reader(server)?
+            .filter(|_| is_used)
+            .map(|reader| (reader, imported_tables(self.project))))
+    }
+
+    /// `None` if the captured log has no DDL that changes definitions.
+    fn baseline_reader(&self, server: &Arc<dyn Source>) -> Result<Option<BaselineReader>, Failure> {
+        let source = self.source.capabilities();
+        let logs_ddl =
+            self.spec.replicates_ddl() || !(source.net_changes || source.cells || source.logs_truncate);
+        let schema = self.source.as_source()?.schema_reader(server.clone());
+        Ok(logs_ddl.then(|| BaselineReader {
+            server: server.clone(),
+            schema,
+        }))
+    }
+
+    fn stores_history(&self) -> Live<bool> {
+        let metadata = self.metadata();
+        Live::new(move || {
+            metadata
+                .state()
+                .is_ok_and(|state| state.feature_level() >= STORES_HISTORY)
+        })
+    }
+}
+
+/// A table with all that are merged into it.
+fn with_members(tables: &oms_transform::MergedTables, name: TableName) -> Vec<TableName> {
+    tables
+        .members(&name)
+        .map_or_else(|| vec![name.clone()], <[_]>::to_vec)
+}
+
+/// The tables that the last full import read.
+fn imported_tables(project: &ProjectRecord) -> Vec<TableName> {
+    let mut all: Vec<TableName> = all_mappings(project)
+        .into_iter()
+        .map(|table| table.source)
+        .collect();
+    if let Some(recopy) = project.recopy.as_ref().filter(|recopy| recopy.partial) {
+        let (merged, named) = (merged(project), recopy.emptied.iter().chain(&recopy.repaired));
+        let named: Vec<TableName> = named
+            .flat_map(|name| with_members(&merged, table_name(name)))
+            .collect();
+        all.retain(|name| named.contains(name));
+    }
+    all
+}
+
+/// The tables that were added or copied again, with the position at which they join.
+pub(super) fn joined_tables(project: &ProjectRecord) -> Result<BTreeMap<TableName, Position>, Failure> {
+    let (merged, mut all) = (merged(project), BTreeMap::new());
+    for joined in &project.joined {
+        let table = joined
+            .table
+            .as_ref()
+            .map(table_name)
+            .filter(|table| !merged.is_hidden(table));
+        if let (Some(table), Some(at)) = (table, position(Some(&joined.position))?) {
+            all.extend(
+                with_members(&merged, table)
+                    .into_iter()
+                    .map(|name| (name, at.clone())),
+            );
+        }
+    }
+    Ok(all)
+}

@@ -83,6 +83,7 @@ mod retrying;
 mod reverse;
 mod rocketmq_sync;
 mod schema;
+mod schema_history;
 mod schema_kinds;
 mod selection;
 mod servers;

@@ -255,3 +255,36 @@ async fn a_run_that_begins_after_a_renaming_names_it() {
 async fn release_10_stops_at_truncate() {
     stops_at(10, &[("TRUNCATE @", "truncated or rewritten")]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_definitions_serve_a_dropped_column_and_a_dead_source() {
+    use crate::schema_history::{until_captured, until_found};
+    let mut bed = Bed::usual("CREATE TABLE t (id int PRIMARY KEY, old text, v text)").await;
+    bed.migrate("").await;
+    bed.project.pause(&bed.node).await.unwrap().unwrap();
+    bed.run("INSERT INTO t VALUES (1, 'written before', 'a')").await;
+    until_captured(&bed.node, "written before").await;
+    bed.run("ALTER TABLE t DROP old; INSERT INTO t VALUES (2, 'b')")
+        .await;
+    bed.resume().await;
+    bed.caught_up().await;
+    assert_eq!(
+        bed.at_destination("SELECT CONCAT_WS(' ', old, v) FROM shop.t ORDER BY id")
+            .await,
+        [["written before a"], ["b"]]
+    );
+
+    bed.project.pause(&bed.node).await.unwrap().unwrap();
+    bed.run("INSERT INTO t VALUES (3, 'the last row')").await;
+    until_captured(&bed.node, "the last row").await;
+    bed.source.stop().await.unwrap();
+    bed.node.kill().unwrap();
+    bed.node.restart().await.unwrap();
+    bed.resume().await;
+    until_found(
+        &bed.destination,
+        &bed.node,
+        "SELECT COUNT(*) FROM shop.t WHERE v = 'the last row'",
+    )
+    .await;
+}

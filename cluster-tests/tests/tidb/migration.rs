@@ -280,19 +280,33 @@ async fn canal_json_to_mysql_and_kafka_and_back() {
     assert_eq!(sent.len(), 11);
     messages.pause(&bed.node).await.unwrap().unwrap();
 
-    // DDL stops the project until the user has applied it.
-    let alter = "ALTER TABLE seats ADD `note` int(11) DEFAULT NULL";
-    let lines = [&SEATS[..3], &["`note` int(11) DEFAULT NULL"], &SEATS[3..]].concat();
-    bed.tidb.define("seats", alter, &table("seats", &lines, "")).await;
-    bed.tidb.commit(&["UPDATE seats SET note = id"]).await;
-    bed.assert_stops("OMS-APPLY-0003", "ALTER TABLE seats").await;
-    there.run_all(&["USE shop", alter]).await.unwrap();
-    bed.omsnode("project resume test --ddl-applied").unwrap();
+    // DDL stops the project until the user has applied it. TiCDC gives an ENUM by its number, which the second statement changes.
+    let mut alters = Vec::new();
+    for (verb, members, id) in [
+        ("ADD", "'a','b'", "id % 2 = 0"),
+        ("MODIFY", "'b','a'", "id % 2 = 1"),
+    ] {
+        let column = format!("`note` enum({members}) DEFAULT NULL");
+        let alter = format!("ALTER TABLE seats {verb} {column}");
+        let lines = [&SEATS[..3], &[column.as_str()], &SEATS[3..]].concat();
+        bed.tidb
+            .define("seats", &alter, &table("seats", &lines, ""))
+            .await;
+        bed.tidb
+            .commit(&[&format!("UPDATE seats SET note = 'b' WHERE {id}")])
+            .await;
+        alters.push(alter);
+    }
+    for alter in &alters {
+        bed.assert_stops("OMS-APPLY-0003", alter).await;
+        there.run_all(&["USE shop", alter]).await.unwrap();
+        bed.omsnode("project resume test --ddl-applied").unwrap();
+    }
     bed.assert_caught_up(&TABLES).await;
     switch_over_and_write(&bed).await;
 
     let forward = switch_over(&bed, "test (reverse)").await;
-    bed.tidb.commit(&["UPDATE seats SET note = -1"]).await;
+    bed.tidb.commit(&["UPDATE seats SET note = 'a'"]).await;
     forward.wait_caught_up(&bed.node).await.unwrap();
     assert_equal(&bed.tidb, &bed.destination, &TABLES).await;
 }

@@ -6,6 +6,7 @@ mod failed_change;
 mod followed_log;
 mod full_import;
 mod full_verification;
+mod idle_log;
 mod incr_sync;
 mod log_feed;
 mod log_registry;

@@ -19,6 +19,7 @@ use tokio::{
 
 use super::{
     continuity::AppliedCheck,
+    idle_log::IdleLog,
     log_registry::{LogRegistry, OpenLog},
     primary_watch::PrimaryWatch,
     recopy::StoppedSync,
@@ -114,6 +115,7 @@ pub struct Store {
     source: Arc<dyn Source>,
     log_registry: Arc<LogRegistry>,
     settings: StoreSettings,
+    idle: IdleLog,
     /// Found once: later runs must not report a later position as the start.
     start: OnceLock<Position>,
     recreates_log: Option<Live<bool>>,
@@ -133,6 +135,7 @@ impl Store {
             source,
             log_registry,
             settings,
+            idle: IdleLog::default(),
             start: OnceLock::new(),
             recreates_log: None,
             starts_at_present: false,
@@ -428,9 +431,24 @@ pub(crate) fn failure_of(error: ChangeLogError) -> Failure {
     Failure::new(error.code(), error.to_string())
 }
 
-#[async_trait]
-impl Behavior for Store {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+impl Store {
+    /// The positions after which readers need every change.
+    fn needed(&self) -> Result<Vec<Position>, Failure> {
+        let settings = &self.settings;
+        let start = settings.start.as_ref().or(self.start.get());
+        // A slot may have been advanced to what was noted since this Store was built.
+        let applied = self
+            .applied
+            .as_ref()
+            .and_then(Live::now)
+            .or_else(|| settings.applied.clone());
+        Ok(match &settings.readers {
+            Some(readers) => readers.now().positions()?,
+            None => applied.as_ref().or(start).cloned().into_iter().collect(),
+        })
+    }
+
+    async fn open_and_capture(&self, context: &Context) -> Result<Completion, Failure> {
         if let Some(watch) = &self.primary {
             watch.look().await?;
         }
@@ -455,17 +473,8 @@ impl Behavior for Store {
             }
             self.start.get_or_init(|| present);
         }
-        let start = settings.start.as_ref().or(self.start.get());
-        // A slot may have been advanced to what was noted since this Store was built.
-        let applied = self
-            .applied
-            .as_ref()
-            .and_then(Live::now)
-            .or_else(|| settings.applied.clone());
-        let needed = match &settings.readers {
-            Some(readers) => readers.now().positions()?,
-            None => applied.as_ref().or(start).cloned().into_iter().collect(),
-        };
+        let needed = self.needed()?;
+        self.idle.close().await;
         let (mut log, mut log_id) = store_log::open(settings, &needed, &*self.source, &context.log).await?;
         if self.recreates_log() {
             let resume = log.resume_position().map_err(failure_of)?;
@@ -518,8 +527,28 @@ impl Behavior for Store {
             ))
         }
     }
+}
+
+#[async_trait]
+impl Behavior for Store {
+    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+        let ended = self.open_and_capture(context).await;
+        match &ended {
+            Err(failure) if failure.is_transient() && failure.code().as_str().starts_with("OMS-SRC-") => {
+                let (needed, store) = (self.needed()?, (&self.settings, &*self.source));
+                if let Err(other) =
+                    Box::pin(self.idle.open(context, &self.log_registry, store, &needed)).await
+                {
+                    tracing::debug!(component = %context.id, "the change log stays closed: {other}");
+                }
+            }
+            _ => self.idle.close().await,
+        }
+        ended
+    }
 
     async fn remove(&self, _: &Context) -> Result<(), Failure> {
+        self.idle.close().await;
         store_log::remove_all(&self.settings.dir).await?;
         match self.keeps_slot() {
             true => Ok(()),

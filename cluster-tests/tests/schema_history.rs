@@ -14,7 +14,7 @@ use crate::{
 const COLUMNS: &str = "(id INT PRIMARY KEY, price INT, cost INT, state ENUM('new','paid'))";
 const COST_FIRST: &str = "ALTER TABLE d.t MODIFY cost INT AFTER id";
 const PRICE_FIRST: &str = "ALTER TABLE d.t MODIFY price INT AFTER id";
-const NEW_MEMBER: &str = "ALTER TABLE d.t MODIFY state ENUM('new','void','paid')";
+const NEW_MEMBER: &str = "ALTER TABLE d.t MODIFY state ENUM('paid','void','new')";
 const PATIENCE: Duration = Duration::from_secs(120);
 
 async fn prices(source: ServerKind) -> Scenario {
@@ -245,19 +245,12 @@ async fn ddl_during_the_import_and_a_dead_source() {
     s.node.freeze().unwrap();
     sql(&s.source, &[&row(1), COST_FIRST, &row(2), NEW_MEMBER]).await;
     s.node.thaw().unwrap();
+    // The import notices the new numbers, and reads the definition again when it is resumed.
+    stop(&s, "OMS-SCHEMA-0005");
+    ends(0, &s, "project resume p");
     confirm(&s, COST_FIRST, &[COST_FIRST]).await;
     stop(&s, "OMS-APPLY-0012");
-    let logged = "SELECT COUNT(*) FROM d.t WHERE id < 3 AND price = 100 AND state = 'paid'";
-    assert_eq!(
-        s.destination
-            .client()
-            .await
-            .unwrap()
-            .query_count(logged)
-            .await
-            .unwrap(),
-        2
-    );
+    assert_rows(&s, 1002).await;
     sql(&s.destination, &["DROP TABLE d.t"]).await;
     follow_advice(&s, "OMS-APPLY-0012", "t");
 

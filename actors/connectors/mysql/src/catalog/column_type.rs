@@ -131,7 +131,7 @@ fn in_parentheses(full: &str) -> Option<Digits> {
 /// MySQL and MariaDB double quotes and escape backslash, NUL, newline and carriage return with a
 /// backslash. OceanBase escapes nothing, so there the members are what stands between `','`; a member
 /// that itself contains those three characters cannot be told apart there.
-fn members(column_type: &str, flavor: Flavor) -> Option<Vec<String>> {
+pub(super) fn members(column_type: &str, flavor: Flavor) -> Option<Vec<String>> {
     let open = column_type.find('(')?;
     let close = column_type.rfind(')')?;
     let list = column_type.get(open + 1..close)?;

@@ -4,6 +4,7 @@
 mod cascades;
 mod column_type;
 mod definitions;
+mod members;
 mod objects;
 mod outline;
 mod programs;

@@ -224,6 +224,7 @@ impl MysqlSnapshotReader {
         sized: bool,
     ) -> Result<(), Failure> {
         self.stop_reading().await?;
+        self.check_members(&table).await?;
         let name = table.name.clone();
         self.reading = Some(Reading {
             table,
@@ -236,6 +237,18 @@ impl MysqlSnapshotReader {
         // The first statement is run at once: the rows are those of now, not of the first batch.
         self.run_next().await.map_err(|e| e.context(name))?;
         Ok(())
+    }
+
+    /// A full import, whose readers share a room, must not write ENUM and SET values under the members of before an ALTER. The
+    /// connection must be free.
+    async fn check_members(&mut self, table: &TableSchema) -> Result<(), Failure> {
+        if self.room.is_none() {
+            return Ok(());
+        }
+        self.conn().await?;
+        let (flavor, side) = (self.flavor, self.side);
+        let mut catalog = crate::catalog::Catalog::new(self.conn().await?, flavor, side);
+        Box::pin(catalog.check_members(table)).await
     }
 
     /// Runs the next waiting statement. `false`: there is none.
@@ -731,6 +744,12 @@ impl SnapshotReader for MysqlSnapshotReader {
 
     async fn next_batch(&mut self, max_bytes: usize) -> Result<Option<RowBatch>, Failure> {
         let mut batch = self.read_batch(max_bytes).await?;
+        // The query may have waited for an ALTER. Its chunk is not committed yet.
+        if batch.is_none()
+            && let Some(table) = self.reading.as_ref().map(|reading| reading.table.clone())
+        {
+            self.check_members(&table).await?;
+        }
         let view = self.view();
         if let (Some(types), Some(reading), Some(batch)) = (&mut self.json_types, &self.reading, &mut batch) {
             let marked = types.mark(&reading.table, view, &mut batch.rows).await;

@@ -43,6 +43,11 @@ async fn a_switchover_outlasts_every_backup() {
         run(&s.node, command);
         assert_stops(&s.node, ENDED).await;
     }
+    assert!(
+        s.node
+            .client(&["project", "restart-capture", "p", "--yes"])
+            .is_err()
+    );
     run(&s.node, "project release p --force --watch");
     assert_untouched(&s).await;
 }
@@ -52,15 +57,25 @@ async fn a_recopy_and_a_forced_release_outlast_a_backup() {
     let mut s = importing(ServerKind::MariaDb).await;
     let folder = tempfile::tempdir().unwrap();
     let backup = folder.path().join("backup");
+    // This one has no incr-sync, and the destination will have seen its second epoch.
+    let early = folder.path().join("early");
+    back_up(&s.node, &early);
     finish_import(&s);
+    run(
+        &s.node,
+        "project repair p --table d.t --until verified --timeout 2m",
+    );
+    restore(&mut s.node, &early).await;
+    run(&s.node, "project watch p --until verified --timeout 2m");
     back_up(&s.node, &backup);
 
-    run(&s.node, "project tune p --full-rows-per-second 20");
+    // The backup has brought the slow rate back.
     run(&s.node, "project recopy p --table d.t");
     until(&s.destination, "SELECT COUNT(*) < 2000 FROM d.t").await;
     restore(&mut s.node, &backup).await;
     assert_stops(&s.node, REWOUND).await;
-    run(&s.node, "project recopy p --all --until verified --timeout 2m");
+    run(&s.node, "project recopy p --all");
+    finish_import(&s);
 
     // As after a release by an earlier version, the destination does not know of the end until a node tells it.
     run(&s.node, "project pause p");

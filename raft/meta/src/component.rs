@@ -17,6 +17,7 @@ use crate::{
     node::is_removed,
     project::{bump, touch},
     recopy,
+    recovery::EPOCHS,
     state::{MetaState, Outcome, refuse},
     switchover::{CANCELS_IN_ANY_STATE, forward_stopped, is_cancelling},
     verification::verifies_failed,
@@ -35,6 +36,7 @@ impl MetaState {
         if c.raise_epoch {
             self.takes_components(c.node)?;
         }
+        let raises_first = self.feature_level() >= destination::TRACKS_DESTINATION;
         let may_undo = self.feature_level() >= CANCELS_IN_ANY_STATE
             && c.kind == ComponentKind::Switchover.as_str()
             && c.desired() == Desired::Run;
@@ -99,7 +101,10 @@ impl MetaState {
             component.waiting.clear();
             component.node = c.node;
             component.step = c.step;
-            component.epoch = current.saturating_add(1);
+            // The cluster before a restore may have assigned a component that the backup does not have.
+            let highest = record.components.iter().map(|k| k.epoch).max();
+            let highest = highest.filter(|_| raises_first && current == 0).unwrap_or(0);
+            component.epoch = current.max(highest / EPOCHS * EPOCHS).saturating_add(1);
             component.set_state(ComponentState::Assigned);
             component.error = None;
             component.removed = false;

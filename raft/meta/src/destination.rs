@@ -2,7 +2,7 @@
 
 use oms_proto::{
     meta::{DestinationState, ProjectRecord, RestoredEpochs},
-    v1::{ComponentState, ProjectState},
+    v1::{ComponentState, Project, ProjectState},
 };
 use oms_types::{ComponentKind, codes};
 
@@ -18,6 +18,18 @@ pub const TRACKS_DESTINATION: u32 = 8;
 /// Whether a switchover has ended the project's capture and apply. The switchover itself may still run.
 pub fn direction_ended(record: &ProjectRecord) -> bool {
     record.public.as_ref().is_some_and(forward_stopped)
+}
+
+/// Whether the project has failed because its destination shows, or may show, that it has ended.
+pub(crate) fn failed_as_ended(project: &Project) -> bool {
+    let ended = [
+        codes::apply::DIRECTION_ENDED,
+        codes::apply::DIRECTION_MAY_HAVE_ENDED,
+    ];
+    project
+        .error
+        .as_ref()
+        .is_some_and(|e| ended.iter().any(|code| code.as_str() == e.code))
 }
 
 /// Merges a component's report. Users see nothing of it, so the project keeps its version.
@@ -117,10 +129,7 @@ pub fn may_have_ended(record: &ProjectRecord, fence: impl Fn(ComponentKind) -> u
 
 #[cfg(test)]
 mod tests {
-    use oms_proto::{
-        meta::ComponentRecord,
-        v1::{ErrorInfo, Project},
-    };
+    use oms_proto::{meta::ComponentRecord, v1::ErrorInfo};
 
     use super::*;
 

@@ -109,6 +109,9 @@ impl MetaState {
             "the project has switched over: the destination has rows that the source lacks".to_owned()
         } else if under_way(project).is_some() {
             "the project switches over; cancel that first (`omsnode project switchover cancel`)".to_owned()
+        } else if wanted.capture_only && crate::destination::failed_as_ended(project) {
+            // The Store would claim without a look at the fence.
+            "the project may have ended; follow the advice of its error".to_owned()
         } else if wanted.capture_only {
             if project.state() != S::Failed || state_of(project, StepKind::IncrTransfer).is_none() {
                 "only a project with incremental synchronization that has failed may leave out changes"

@@ -41,7 +41,7 @@ impl Shell {
         std::fs::write(self.home.path().join(name), text).unwrap();
     }
 
-    fn run(&self, line: &str) -> Output {
+    pub(crate) fn run(&self, line: &str) -> Output {
         let mut command = Command::new(OmsNode::binary().unwrap());
         command
             .args(["--server", &self.server, "--yes"])

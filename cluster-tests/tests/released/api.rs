@@ -6,7 +6,7 @@ use oms_testbed::OmsNode;
 use prost::Message;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 
-use super::{assert_kept, fixture};
+use super::{RELEASES, assert_kept};
 
 /// A line for every field, enum value and method, with all that programs rely on.
 pub(super) fn listing(descriptors: &[u8]) -> BTreeSet<String> {
@@ -75,6 +75,28 @@ fn every_error_code_is_there() {
     );
 }
 
+/// A line for the constant of every error code, read from the source of `oms-types`.
+pub(super) fn constants() -> BTreeSet<String> {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../proto/types/src/error_code/codes");
+    let mut lines = BTreeSet::new();
+    for file in std::fs::read_dir(folder).unwrap() {
+        let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
+        let declarations = text.lines().filter(|line| line.contains(" = \"OMS-"));
+        lines.extend(declarations.map(|line| line.trim().split(',').next().unwrap().to_owned()));
+    }
+    lines
+}
+
+#[test]
+fn every_constant_of_an_error_code_is_there() {
+    let mut now = constants();
+    now.insert(format!(
+        "NO_WAY_BACK = \"{}\"",
+        oms_types::codes::switchover::NO_WAY_BACK
+    ));
+    assert_kept("constants.txt", &now);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn every_public_method_is_served() {
     let folder = tempfile::tempdir().unwrap();
@@ -91,9 +113,10 @@ async fn every_public_method_is_served() {
             .is_err_and(|status| status.code() == tonic::Code::Unimplemented)
     };
     assert!(!is_served("/oms.v1.ProjectService/NoSuchMethod").await);
-    let released = std::fs::read_to_string(fixture("protobuf.txt")).unwrap();
-    let methods: Vec<_> = released
-        .lines()
+    let released = RELEASES.map(|release| release.lines("protobuf.txt"));
+    let methods: BTreeSet<_> = released
+        .iter()
+        .flatten()
         .filter(|line| line.starts_with("rpc /oms.v1."))
         .collect();
     assert!(methods.len() > 40);

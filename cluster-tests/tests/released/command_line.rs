@@ -7,6 +7,7 @@ use oms_testbed::OmsNode;
 use serde_json::Value;
 
 use super::assert_kept;
+use crate::operations::shell::Shell;
 
 /// A line for every command, alias, argument, flag, value of a flag, default and variable, read from `--help`.
 pub(super) fn flags() -> BTreeSet<String> {
@@ -88,7 +89,7 @@ fn every_command_and_flag_is_there() {
 }
 
 /// Commands whose output is compared when the projects of the fixture have carried on. They run in this order.
-const COMMANDS: &[&str] = &[
+pub(super) const COMMANDS: &[&str] = &[
     "version",
     "explain OMS-SRC-0001",
     "datasource list",
@@ -121,13 +122,35 @@ const COMMANDS: &[&str] = &[
     "token list",
 ];
 
-/// A line for every key in the output of [`COMMANDS`], with the type of its value, and for their exit codes.
-pub(super) fn json_shapes(node: &OmsNode) -> BTreeSet<String> {
+/// The same for the fixture of [`super::routes`].
+pub(super) const LEVEL_7_COMMANDS: &[&str] = &[
+    "grants source --kind postgres --user oms --database shop",
+    "datasource list",
+    "datasource test postgres",
+    "ocp list",
+    "project switchover show switched",
+    "project objects changes added",
+    "project export kafka",
+    "project export rocketmq",
+    "project wait postgres",
+    "user whoami",
+    "user create carl --role root_viewer",
+    "user list",
+    "user delete carl",
+    "department list",
+    "api-key create",
+    "api-key list",
+    "alert channel list",
+    "parameter list",
+    "ticket list",
+    "audit",
+];
+
+/// A line for every key in the output of the commands, with the type of its value, and for their exit codes.
+pub(super) fn json_shapes(shell: &Shell, commands: &[&str]) -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
-    for command in COMMANDS {
-        let mut run = Command::new(OmsNode::binary().unwrap());
-        run.args(["--server", node.advertised(), "--output", "json", "--yes"]);
-        let output = run.args(command.split(' ')).output().unwrap();
+    for command in commands {
+        let output = shell.run(&format!("--output json {command}"));
         lines.insert(format!("{command}: exit {}", output.status.code().unwrap()));
         for value in serde_json::Deserializer::from_slice(&output.stdout).into_iter() {
             shape(&format!("{command}: "), &value.unwrap(), &mut lines);
@@ -136,7 +159,7 @@ pub(super) fn json_shapes(node: &OmsNode) -> BTreeSet<String> {
     lines
 }
 
-fn shape(path: &str, value: &Value, lines: &mut BTreeSet<String>) {
+pub(super) fn shape(path: &str, value: &Value, lines: &mut BTreeSet<String>) {
     let kind = match value {
         Value::Null => return,
         Value::Bool(_) => "bool",

@@ -1,13 +1,16 @@
 //! The source and the destination that the fixture's node knows.
 
 use std::fs::File;
+use std::path::Path;
 
 use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-/// Where the data sources `src` and `dst` point, and their account. The ports are below those that the testbed leases.
-pub(super) const PORTS: [u16; 2] = [20_981, 20_982];
+use super::Release;
+use super::stored::{client_program, run};
+
+/// The account of the data sources, and its password.
 pub(super) const ACCOUNT: &str = "released";
 
 /// The projects, by the step that they are in. Each moves one database, `at_` and its name.
@@ -20,15 +23,45 @@ pub(super) const TABLES: [&str; 3] = ["items", "keyless", "last"];
 pub(super) struct Databases {
     pub(super) source: Server,
     pub(super) destination: Server,
+    ports: FixedPorts,
+}
+
+/// Consecutive ports that stored data sources point to.
+pub(super) struct FixedPorts {
+    pub(super) first: u16,
     forwarding: JoinSet<()>,
-    /// Held by the one test that uses the ports.
     _lock: File,
 }
 
-impl Databases {
-    pub(super) async fn start() -> Self {
-        let lock = File::create(std::env::temp_dir().join("omsnode-testbed-released.lock")).unwrap();
+impl FixedPorts {
+    /// Waits until no other test uses them.
+    pub(super) fn lock(first: u16) -> Self {
+        let lock = File::create(std::env::temp_dir().join(format!("omsnode-testbed-released-{first}.lock")))
+            .unwrap();
         lock.lock().unwrap();
+        Self {
+            first,
+            forwarding: JoinSet::new(),
+            _lock: lock,
+        }
+    }
+
+    /// Forwards them, in order, to the ports of servers.
+    pub(super) async fn forward(&mut self, targets: &[u16]) {
+        for (target, port) in targets.iter().zip(self.first..) {
+            let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
+            self.forwarding.spawn(forward(listener, *target));
+        }
+    }
+
+    pub(super) async fn release(mut self) {
+        self.forwarding.shutdown().await;
+    }
+}
+
+impl Databases {
+    pub(super) async fn start(release: Release) -> Self {
+        let mut ports = FixedPorts::lock(release.first_port);
         // A release that `deploy/servers` pins: the same statements give the same GTIDs and offsets.
         let mut source = Server::start(ServerKind::Mysql57, ServerOptions::source())
             .await
@@ -40,16 +73,14 @@ impl Databases {
         let destination = Server::start(ServerKind::MariaDb, ServerOptions::destination())
             .await
             .unwrap();
-        let mut forwarding = JoinSet::new();
-        for (server, port) in [&source, &destination].into_iter().zip(PORTS) {
+        ports.forward(&[source.port(), destination.port()]).await;
+        for server in [&source, &destination] {
             let statements = [
                 "SET sql_log_bin = 0".to_owned(),
                 format!("CREATE USER {ACCOUNT} IDENTIFIED BY '{ACCOUNT}'"),
                 format!("GRANT ALL ON *.* TO {ACCOUNT}"),
             ];
             server.client().await.unwrap().run_all(&statements).await.unwrap();
-            let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
-            forwarding.spawn(forward(listener, server.port()));
         }
         let mut client = source.client().await.unwrap();
         client.query_drop("RESET MASTER").await.unwrap();
@@ -59,14 +90,13 @@ impl Databases {
         Self {
             source,
             destination,
-            forwarding,
-            _lock: lock,
+            ports,
         }
     }
 
     /// Gives the ports back.
-    pub(super) async fn stop(mut self) {
-        self.forwarding.shutdown().await;
+    pub(super) async fn stop(self) {
+        self.ports.release().await;
     }
 
     /// Changes rows of every database, writing `word`, which has four letters.
@@ -87,6 +117,23 @@ impl Databases {
             client.run_all(&statements).await.unwrap();
         }
     }
+}
+
+/// Dumps all databases but those of the system.
+pub(super) async fn dump(server: &Server, file: &Path) {
+    let mut there = server.client().await.unwrap();
+    let moved = "SELECT schema_name FROM information_schema.schemata WHERE schema_name NOT IN ('mysql', 'sys') AND schema_name NOT LIKE '%n\\_schema' AND schema_name <> 'performance_schema'";
+    let moved = there.query_strings(moved).await.unwrap().concat();
+    let mut dump = client_program("mariadb-dump", server);
+    dump.args([
+        "--hex-blob",
+        "--skip-comments",
+        "--skip-add-locks",
+        "--skip-disable-keys",
+        "--skip-add-drop-table",
+        "--databases",
+    ]);
+    run(dump.args(moved).stdout(File::create(file).unwrap()));
 }
 
 async fn fill(client: &mut Client, project: &str) {

@@ -1,31 +1,68 @@
-//! The promises to users of the last release: what it stored opens and carries on, and what it served is still served.
+//! The promises to users of each release: its stored data opens and carries on, and its interfaces are still served.
 //!
-//! `fixtures/5e7202d` is what that commit's binary wrote and printed; [`record`] made it. It is never changed: a new release gets a
+//! `fixtures/COMMIT` holds what that commit's binary wrote and printed; [`record`] made it. It is never changed: a new release gets a
 //! folder of its own.
 
 mod api;
 mod command_line;
 mod databases;
+mod http;
 mod record;
+mod routes;
+mod servers;
 mod stored;
+mod topics;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/released/fixtures/5e7202d")
-        .join(name)
+/// A released commit.
+#[derive(Clone, Copy)]
+struct Release {
+    commit: &'static str,
+    /// The first of the ten ports that its stored data sources point to. They are below those that the testbed leases.
+    first_port: u16,
 }
 
-/// Fails with the lines of a fixture that are not among `now`.
+const LEVEL_6: Release = Release {
+    commit: "5e7202d",
+    first_port: 20_981,
+};
+const LEVEL_7: Release = Release {
+    commit: "1d0a36c",
+    first_port: 20_971,
+};
+const RELEASES: [Release; 2] = [LEVEL_6, LEVEL_7];
+
+impl Release {
+    fn fixture(self, name: &str) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("tests/released/fixtures")
+            .join(self.commit)
+            .join(name)
+    }
+
+    fn lines(self, name: &str) -> BTreeSet<String> {
+        let text = std::fs::read_to_string(self.fixture(name)).unwrap();
+        assert!(text.lines().count() > 50, "{name} is nearly empty");
+        text.lines().map(str::to_owned).collect()
+    }
+
+    /// Fails with the lines of a fixture that are not among `now`.
+    fn assert_kept(self, name: &str, now: &BTreeSet<String>) {
+        let lost: Vec<_> = self.lines(name).difference(now).cloned().collect();
+        assert!(
+            lost.is_empty(),
+            "release {} had, and this version lacks:\n{}",
+            self.commit,
+            lost.join("\n")
+        );
+    }
+}
+
+/// [`Release::assert_kept`] of every release.
 fn assert_kept(name: &str, now: &BTreeSet<String>) {
-    let released = std::fs::read_to_string(fixture(name)).unwrap();
-    assert!(released.lines().count() > 50, "{name} is nearly empty");
-    let lost: Vec<_> = released.lines().filter(|line| !now.contains(*line)).collect();
-    assert!(
-        lost.is_empty(),
-        "the release had, and this version lacks:\n{}",
-        lost.join("\n")
-    );
+    for release in RELEASES {
+        release.assert_kept(name, now);
+    }
 }

@@ -1,12 +1,13 @@
-//! Writes the fixtures with a released binary. For a new release, name a new folder in `fixture` and run, in its checkout:
+//! Writes the fixtures with a released binary. For a new release, set `RELEASE` and run, in its checkout:
 //!
 //! `cargo build -p oms-cli && cargo test -p oms-cluster-tests --test it -- --ignored released::record`
 //!
-//! For an older one, `OMSNODE_BIN` names its binary, `RELEASED_DESCRIPTORS` the `descriptors.bin` of its build, and `codes.txt` is
-//! taken from its source.
+//! For an older one, `OMSNODE_BIN` names its binary, `RELEASED_DESCRIPTORS` the `descriptors.bin` of its build, and `codes.txt` and
+//! `constants.txt` are taken from its source.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
@@ -16,9 +17,15 @@ use oms_proto::v1::{
 };
 use oms_testbed::{Client, OmsNode, Server};
 
-use super::databases::{ACCOUNT, Databases, PORTS, PROJECTS};
-use super::stored::{self, WRITTEN, client_program, project, run};
-use super::{api, command_line, fixture};
+use super::databases::{ACCOUNT, Databases, PROJECTS, dump};
+use super::stored::{self, WRITTEN, project, run};
+use super::{LEVEL_7, Release, api, command_line, routes};
+
+const RELEASE: Release = LEVEL_7;
+
+fn fixture(name: &str) -> PathBuf {
+    RELEASE.fixture(name)
+}
 
 fn save(name: &str, lines: BTreeSet<String>) {
     fs::write(
@@ -43,6 +50,7 @@ async fn write_fixtures() {
                 "codes.txt",
                 oms_types::catalogue().map(|code| code.to_string()).collect(),
             );
+            save("constants.txt", api::constants());
             oms_proto::DESCRIPTORS.to_vec()
         }
     };
@@ -50,7 +58,24 @@ async fn write_fixtures() {
     save("flags.txt", command_line::flags());
     Box::pin(stop_in_every_step()).await;
     // The release itself must be able to carry on.
-    save("json.txt", stored::open_folder().await);
+    save("json.txt", stored::open_folder(RELEASE).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "writes the fixtures"]
+async fn write_fixtures_of_routes() {
+    assert!(
+        !fixture("routes.txt").exists(),
+        "the fixtures of a release are never changed"
+    );
+    fs::create_dir_all(fixture("")).unwrap();
+    if !fixture("routes.tar.xz").exists() {
+        Box::pin(routes::record(RELEASE)).await;
+    }
+    save(
+        "routes.txt",
+        Box::pin(routes::open_folder(RELEASE, &BTreeSet::new())).await,
+    );
 }
 
 fn spec(name: &str) -> ProjectSpec {
@@ -114,9 +139,12 @@ async fn stop_in_every_step() {
     use StepKind as K;
     use StepState::{Finished, Running};
     let folder = tempfile::tempdir().unwrap();
-    let mut databases = Databases::start().await;
+    let mut databases = Databases::start(RELEASE).await;
     let mut node = OmsNode::start(&folder.path().join("node")).await.unwrap();
-    for ((name, kind), port) in [("src", "mysql"), ("dst", "mariadb")].into_iter().zip(PORTS) {
+    for ((name, kind), port) in [("src", "mysql"), ("dst", "mariadb")]
+        .into_iter()
+        .zip(RELEASE.first_port..)
+    {
         let words = format!(
             "datasource create {name} --kind {kind} --host 127.0.0.1 --port {port} --user {ACCOUNT} --password {ACCOUNT}"
         );
@@ -221,21 +249,7 @@ async fn stop_in_every_step() {
     databases.destination.kill().unwrap();
     databases.destination.restart().await.unwrap();
 
-    let mut there = databases.destination.client().await.unwrap();
-    let moved = "SELECT schema_name FROM information_schema.schemata WHERE schema_name NOT IN ('mysql', 'sys') AND schema_name NOT LIKE '%n\\_schema' AND schema_name <> 'performance_schema'";
-    let moved = there.query_strings(moved).await.unwrap().concat();
-    let mut dump = client_program("mariadb-dump", &databases.destination);
-    dump.args([
-        "--hex-blob",
-        "--skip-comments",
-        "--skip-add-locks",
-        "--skip-disable-keys",
-        "--skip-add-drop-table",
-        "--databases",
-    ]);
-    run(dump
-        .args(moved)
-        .stdout(File::create(fixture("destination.sql")).unwrap()));
+    dump(&databases.destination, &fixture("destination.sql")).await;
     let mut pack = Command::new("tar");
     pack.args(["--owner=0", "--group=0", "--numeric-owner", "--sparse", "-czf"])
         .arg(fixture("node.tar.gz"));

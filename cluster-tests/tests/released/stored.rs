@@ -9,7 +9,8 @@ use oms_proto::v1::{ProjectState, StepKind, StepState, SwitchStepKind, SwitchSte
 use oms_testbed::{OmsNode, ProjectClient, Server, compare_tables};
 
 use super::databases::{Databases, PROJECTS, TABLES};
-use super::{assert_kept, command_line, fixture};
+use super::{LEVEL_6, LEVEL_7, Release, command_line};
+use crate::operations::shell::Shell;
 
 /// The projects whose source was written to before the node was killed.
 pub(super) const WRITTEN: [&str; 3] = ["full", "index", "incr"];
@@ -25,6 +26,15 @@ pub(super) fn project(name: &str) -> ProjectClient {
 
 pub(super) fn run(command: &mut Command) {
     assert!(command.status().unwrap().success(), "{:?}", command.get_program());
+}
+
+/// Unpacks an archive. Its files get the present time, so that no retention depends on the day.
+pub(super) fn unpack(archive: &Path, folder: &Path) {
+    run(Command::new("tar")
+        .args(["--no-same-owner", "--touch", "-xf"])
+        .arg(archive)
+        .arg("-C")
+        .arg(folder));
 }
 
 /// One of MariaDB's client programs, signed in to a server.
@@ -44,8 +54,8 @@ pub(super) fn client_program(name: &str, server: &Server) -> Command {
 
 /// Both databases as they were, and the node's folder unpacked to `node` in `folder`. With `falsified_log` the source's log has
 /// other values than its tables for the changes that the node had captured and not applied: only its change log has the right ones.
-pub(super) async fn restore(folder: &Path, falsified_log: bool) -> Databases {
-    let databases = Databases::start().await;
+pub(super) async fn restore(release: Release, folder: &Path, falsified_log: bool) -> Databases {
+    let databases = Databases::start(release).await;
     databases
         .source
         .client()
@@ -70,14 +80,9 @@ pub(super) async fn restore(folder: &Path, falsified_log: bool) -> Databases {
         .run_all(&unlogged)
         .await
         .unwrap();
-    let dump = File::open(fixture("destination.sql")).unwrap();
+    let dump = File::open(release.fixture("destination.sql")).unwrap();
     run(client_program("mariadb", &databases.destination).stdin(dump));
-    run(Command::new("tar")
-        .arg("--no-same-owner")
-        .arg("-xzf")
-        .arg(fixture("node.tar.gz"))
-        .arg("-C")
-        .arg(folder));
+    unpack(&release.fixture("node.tar.gz"), folder);
     databases
 }
 
@@ -157,32 +162,40 @@ pub(super) async fn wait_for_confirmation(node: &OmsNode) {
 }
 
 /// Starts the fixture's folder, lets it carry on, and gives the shapes of the JSON output at the end.
-pub(super) async fn open_folder() -> BTreeSet<String> {
+pub(super) async fn open_folder(release: Release) -> BTreeSet<String> {
     let folder = tempfile::tempdir().unwrap();
-    let databases = restore(folder.path(), true).await;
+    let databases = restore(release, folder.path(), true).await;
     let node = OmsNode::start(&folder.path().join("node")).await.unwrap();
     carry_on(&databases, &node).await;
     assert_eq!(
         project("differs").differences(&node, true).await.unwrap().len(),
         1
     );
-    let shapes = command_line::json_shapes(&node);
+    let shapes = command_line::json_shapes(&Shell::at(&node), command_line::COMMANDS);
     databases.stop().await;
     shapes
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_data_folder_carries_on_and_json_output_keeps_its_keys() {
-    assert_kept("json.txt", &open_folder().await);
+async fn level_6_carries_on_and_json_output_keeps_its_keys() {
+    LEVEL_6.assert_kept("json.txt", &open_folder(LEVEL_6).await);
+    open_backup(LEVEL_6).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_backup_carries_on() {
+async fn level_7_carries_on_and_json_output_keeps_its_keys() {
+    LEVEL_7.assert_kept("json.txt", &open_folder(LEVEL_7).await);
+    open_backup(LEVEL_7).await;
+}
+
+async fn open_backup(release: Release) {
     let folder = tempfile::tempdir().unwrap();
-    let databases = restore(folder.path(), false).await;
+    let databases = restore(release, folder.path(), false).await;
     let data = folder.path().join("restored");
     let mut command = Command::new(OmsNode::binary().unwrap());
-    command.args(["admin", "restore", "--yes"]).arg(fixture("backup"));
+    command
+        .args(["admin", "restore", "--yes"])
+        .arg(release.fixture("backup"));
     command.arg("--key").arg(folder.path().join("node/secret.key"));
     run(command.arg("--data-dir").arg(&data));
     let node = OmsNode::start(&data).await.unwrap();

@@ -10,6 +10,7 @@ mod examples;
 #[allow(dead_code)]
 mod fake;
 mod preview;
+mod quoted_commands;
 mod reference;
 mod spec_fuzz;
 mod watching;

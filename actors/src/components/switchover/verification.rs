@@ -164,7 +164,7 @@ impl Following<'_> {
                 .take(10)
                 .map(|(table, rows)| format!("{table} ({})", counted(*rows, "row")));
             let words = format!(
-                "rows that changed during the verification differ: {}; after `retry`, `omsnode project differences` lists them",
+                "rows that changed during the verification differ: {}; after `retry`, `omsnode project diff` lists them",
                 named.collect::<Vec<_>>().join(", ")
             );
             return Err(Failure::new(codes::switchover::DIFFERENT, words));

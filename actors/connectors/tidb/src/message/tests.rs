@@ -1,22 +1,18 @@
 //! Against messages that others wrote. They are not part of the repository: `OMSNODE_TICDC_SAMPLES` names their directory, by
-//! default `../shared/samples` beside it. Without them these tests say so and check nothing.
+//! default `../shared/samples` beside it. Without them these tests fail, and `deploy/test` reports them as skipped.
 
 use std::path::{Path, PathBuf};
 
 use super::*;
 
-fn samples() -> Option<PathBuf> {
-    if let Some(named) = std::env::var_os("OMSNODE_TICDC_SAMPLES") {
-        return Some(named.into());
-    }
+fn samples() -> PathBuf {
     let usual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../../shared/samples");
-    if !usual.is_dir() {
-        eprintln!(
-            "SKIPPED: there are no samples of TiCDC in {}; set OMSNODE_TICDC_SAMPLES",
-            usual.display()
-        );
-    }
-    usual.is_dir().then_some(usual)
+    let samples = std::env::var_os("OMSNODE_TICDC_SAMPLES").map_or(usual, PathBuf::from);
+    assert!(
+        samples.is_dir(),
+        "no samples of TiCDC in {samples:?}: set OMSNODE_TICDC_SAMPLES"
+    );
+    samples
 }
 
 fn text<'i>(image: &'i Option<Image>, column: &str) -> Option<&'i [u8]> {
@@ -25,7 +21,7 @@ fn text<'i>(image: &'i Option<Image>, column: &str) -> Option<&'i [u8]> {
 
 #[test]
 fn samples_of_the_makers_pin_the_framing() {
-    let Some(samples) = samples() else { return };
+    let samples = samples();
     let message = |kind: &str, number: u8| {
         let read =
             |part| std::fs::read(samples.join(format!("tiflow-open-protocol/{part}/{kind}_{part}_{number}")));
@@ -70,7 +66,7 @@ fn samples_of_the_makers_pin_the_framing() {
 
 #[test]
 fn samples_of_tibigdata_pin_the_type_codes() {
-    let Some(samples) = samples() else { return };
+    let samples = samples();
     let value = std::fs::read(samples.join("tibigdata/row.json")).unwrap();
     let row = open::row(
         TableName::new("d", "t"),
@@ -102,7 +98,7 @@ fn samples_of_tibigdata_pin_the_type_codes() {
 
 #[test]
 fn samples_of_canal_json_need_the_extension_and_are_read_with_it() {
-    let Some(samples) = samples() else { return };
+    let samples = samples();
     let read = |name: &str| {
         let plain =
             std::fs::read_to_string(samples.join(format!("cdcfresh-canal-json/{name}.json"))).unwrap();

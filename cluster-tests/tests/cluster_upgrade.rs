@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::ensure;
 use oms_proto::error_of;
 use oms_proto::v1::{
-    CreateProjectRequest, FullOptions, ObjectKind, ProjectRequest, ProjectSpec, ProjectState,
-    PutTemplateRequest, StepKind, StepState,
+    CreateProjectRequest, ObjectKind, ProjectRequest, ProjectSpec, ProjectState, PutTemplateRequest,
+    ResumeProjectRequest, StepKind, StepState,
 };
 use oms_testbed::{
     Auditor, Bank, BankOptions, Deployment, DeploymentOptions, OmsNode, Place, ProjectClient, compare_tables,
@@ -120,22 +120,20 @@ async fn template(
     }
 }
 
-/// Options that came with this version's feature level.
-fn newest_spec() -> ProjectSpec {
-    ProjectSpec {
-        full: Some(FullOptions {
-            lock_keyless_tables: true,
-            ..Default::default()
-        }),
+/// The code with which a node refuses a command of this version's feature level that does not fit a running project.
+async fn refusal_of_newest(d: &Deployment, through: u8) -> String {
+    let request = ResumeProjectRequest {
+        project: d.project.name.clone(),
+        accept_destination: true,
         ..Default::default()
-    }
+    };
+    let mut client = d.cluster.node(through).projects().await.unwrap();
+    error_of(&client.resume_project(request).await.unwrap_err()).code
 }
 
 /// While an old node is there, nothing that it would not understand is let in, whoever is asked, and everything else is.
 async fn mixed(d: &Deployment, bank: &Bank, (new, old): (u8, u8), level: u32, when: &str) {
-    let newest = template(d, new, "newest", newest_spec()).await;
-    let (code, words) = newest.unwrap_err();
-    assert_eq!(code, "OMS-CLUSTER-0020", "{when}: {words}");
+    assert_eq!(refusal_of_newest(d, new).await, "OMS-CLUSTER-0020", "{when}");
     for through in [new, old] {
         let name = format!("{when} {new} {through}").replace(' ', "_");
         let said = template(d, through, &name, ProjectSpec::default()).await;
@@ -293,9 +291,7 @@ async fn an_older_version_is_upgraded_node_by_node() {
     restart(&mut d, &bank, leader, "upgraded").await;
     assert_eq!(d.cluster.cluster(leader).await.unwrap().feature_level, LEVEL);
     for number in d.cluster.numbers() {
-        template(&d, number, &format!("all{number}"), newest_spec())
-            .await
-            .unwrap();
+        assert_eq!(refusal_of_newest(&d, number).await, "OMS-API-0004");
     }
 
     // From now on the older version stays outside, as a newcomer and as a member that goes back.

@@ -251,6 +251,7 @@ fn main() {
             position: position(0),
         },
         above: AppliedSet::default(),
+        newest: Proof::default(),
     };
     let source = Generator {
         changes: Arc::new(changes),

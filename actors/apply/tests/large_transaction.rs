@@ -269,6 +269,7 @@ fn run(end: fn() -> LogEvent, stop_at: Option<Position>, large_rows: usize) -> O
             position: position(0),
         },
         above: AppliedSet::default(),
+        newest: Proof::default(),
     };
     let claim = CountingClaim(counting.clone());
     let config = SyncConfig {

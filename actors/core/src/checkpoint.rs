@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Position;
+use crate::{Position, Proof};
 
 /// Every transaction up to and including number `applied` is at the destination.
 ///
@@ -97,6 +97,9 @@ pub struct LaneState {
     pub watermark: Watermark,
     /// Numbers above the watermark that this lane has applied, this batch included.
     pub above: AppliedSet,
+    /// Number and end of the latest transaction of `above`, if known. A source that went back has others under these numbers.
+    #[serde(default, skip_serializing_if = "Proof::is_none")]
+    pub newest: Proof<(u64, Position)>,
 }
 
 /// What a destination knows of a component: the union of its lanes' states.
@@ -106,6 +109,9 @@ pub struct ApplyCheckpoint {
     pub watermark: Watermark,
     /// Everything above it that some lane has applied.
     pub above: AppliedSet,
+    /// Number and end of the latest transaction of `above`, if known. A source that went back has others under these numbers.
+    #[serde(default, skip_serializing_if = "Proof::is_none")]
+    pub newest: Proof<(u64, Position)>,
 }
 
 impl ApplyCheckpoint {
@@ -115,7 +121,12 @@ impl ApplyCheckpoint {
     pub fn from_lanes(lanes: impl IntoIterator<Item = LaneState>) -> Option<Self> {
         let mut best: Option<Watermark> = None;
         let mut above = AppliedSet::default();
+        let mut newest: Option<(u64, Position)> = None;
         for lane in lanes {
+            newest = newest
+                .into_iter()
+                .chain(lane.newest.0)
+                .max_by_key(|(number, _)| *number);
             above.merge(&lane.above);
             // DDL and heartbeats move the position without a number.
             let mark = &lane.watermark;
@@ -128,7 +139,12 @@ impl ApplyCheckpoint {
         }
         best.map(|watermark| {
             above.remove_through(watermark.applied);
-            Self { watermark, above }
+            let newest = Proof(newest.filter(|(number, _)| *number > watermark.applied));
+            Self {
+                watermark,
+                above,
+                newest,
+            }
         })
     }
 
@@ -190,6 +206,7 @@ mod tests {
     #[test]
     fn of_equal_numbers_the_later_position_counts() {
         let lane = |offset| LaneState {
+            newest: crate::Proof::default(),
             watermark: Watermark {
                 applied: 3,
                 ..mark(offset)
@@ -210,6 +227,7 @@ mod tests {
             LaneState {
                 watermark: mark(w),
                 above: set,
+                newest: Proof::default(),
             }
         };
         let joined = ApplyCheckpoint::from_lanes([lane(3, &[5, 9]), lane(6, &[8])]).unwrap();

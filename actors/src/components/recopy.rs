@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use async_trait::async_trait;
 use oms_core::{
     AppliedSet, ApplyMode, Claim, ClaimToken, ComponentId, ComponentKind, Epoch, Failure, LaneId, LaneState,
-    Mapping, Position, RowOp, Sink, SinkOptions, Source, TablePair, Watermark, codes,
+    Mapping, Position, Proof, RowOp, Sink, SinkOptions, Source, TablePair, Watermark, codes,
 };
 use oms_meta::MetaCommand;
 use oms_plan::server_charsets;
@@ -62,6 +62,7 @@ fn lane_state(applied: u64, position: Position) -> LaneState {
     LaneState {
         watermark: Watermark { applied, position },
         above: AppliedSet::default(),
+        newest: Proof::default(),
     }
 }
 

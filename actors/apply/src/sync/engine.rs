@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use oms_core::{AppliedSet, ApplyCheckpoint, Claim, Counters, Failure, LaneState, Position, Watermark};
+use oms_core::{
+    AppliedSet, ApplyCheckpoint, Claim, Counters, Failure, LaneState, Position, Proof, Watermark,
+};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -25,11 +27,13 @@ pub async fn resume_or_initialize(claim: &dyn Claim, start: &Position) -> Result
     let state = LaneState {
         watermark,
         above: AppliedSet::default(),
+        newest: Proof::default(),
     };
     claim.initialize(&state).await?;
     Ok(ApplyCheckpoint {
         watermark: state.watermark,
         above: state.above,
+        newest: Proof::default(),
     })
 }
 
@@ -150,7 +154,7 @@ impl Synchronizer {
         checkpoint: ApplyCheckpoint,
         cancel: &CancellationToken,
     ) -> Result<SyncEnd, Failure> {
-        let ApplyCheckpoint { watermark, above } = checkpoint;
+        let ApplyCheckpoint { watermark, above, .. } = checkpoint;
         let environment = Environment {
             plan: &self.plan,
             config: &self.config,

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use oms_core::{AppliedSet, Applier, Failure, LaneState, Position, RowOp, TRACES, Watermark};
+use oms_core::{AppliedSet, Applier, Failure, LaneState, Position, Proof, RowOp, TRACES, Watermark};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, timeout},
@@ -59,8 +59,8 @@ pub(super) struct Mark {
 pub(super) enum StreamPart {
     /// More rows and their bytes.
     Rows(Vec<RowOp>, usize),
-    /// That was all.
-    Commit,
+    /// That was all; it ends at this position.
+    Commit(Position),
     /// It did not happen.
     Abort,
 }
@@ -114,6 +114,8 @@ pub(super) struct Lane {
     pub(super) mark: watch::Receiver<Mark>,
     /// What the lane's row of the fence table must go on naming.
     pub(super) above: AppliedSet,
+    /// Number and end of the latest transaction that the lane has taken.
+    pub(super) newest: Option<(u64, Position)>,
     /// Closed by the first failure and when the run ends: nothing new is begun behind it.
     pub(super) halt: CancellationToken,
     /// Where the first failure is kept.
@@ -424,13 +426,19 @@ impl Lane {
                 Err(_) => break,
             }
         }
-        let what = match end {
-            Some((last, position)) if last == first => format!("transaction {first}, ending at {position}"),
+        let what = match &end {
+            Some((last, position)) if *last == first => format!("transaction {first}, ending at {position}"),
             Some((last, position)) => {
                 format!("transactions {first} to {last} of the lane, the last ending at {position}")
             }
             None => String::new(),
         };
+        self.newest = self
+            .newest
+            .take()
+            .into_iter()
+            .chain(end)
+            .max_by_key(|(number, _)| *number);
         (ops, bytes, what)
     }
 
@@ -466,7 +474,8 @@ impl Lane {
                     self.gauge.remove(bytes);
                     written.map_err(|leave| leave.explained(format!("large transaction {number}")))?;
                 }
-                Some(StreamPart::Commit) => {
+                Some(StreamPart::Commit(end)) => {
+                    self.newest = Some((number, end));
                     let watermark = self.commit(&[number]).await?;
                     self.report(watermark, vec![number], rows, total, None).await;
                     return Ok(());
@@ -502,7 +511,12 @@ impl Lane {
             above.insert(*number);
         }
         above.remove_through(watermark.applied);
-        LaneState { watermark, above }
+        let newest = Proof(self.newest.clone().filter(|(number, _)| above.contains(*number)));
+        LaneState {
+            watermark,
+            above,
+            newest,
+        }
     }
 
     async fn report(

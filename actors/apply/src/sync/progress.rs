@@ -1,6 +1,6 @@
 //! What a run shows of itself.
 
-use oms_core::{AppliedSet, ApplyCheckpoint, Watermark};
+use oms_core::{AppliedSet, ApplyCheckpoint, Proof, Watermark};
 
 /// How far a run is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,6 +38,10 @@ impl ApplyProgress {
         }
         let watermark = self.durable.clone()?;
         above.remove_through(watermark.applied);
-        Some(ApplyCheckpoint { watermark, above })
+        Some(ApplyCheckpoint {
+            watermark,
+            above,
+            newest: Proof::default(),
+        })
     }
 }

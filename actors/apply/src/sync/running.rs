@@ -210,6 +210,7 @@ impl<'a> Running<'a> {
             reports: self.report.clone(),
             mark: self.mark.subscribe(),
             above: self.above.clone(),
+            newest: None,
             halt: self.halt.clone(),
             reason: self.reason.clone(),
             gauge: self.gauge.clone(),

@@ -86,7 +86,8 @@ impl Streaming {
     pub(super) async fn commit(mut self, running: &mut Running<'_>, number: u64) -> Result<(), Halt> {
         self.flush(running).await?;
         running.note_streamed(number);
-        self.send(running, StreamPart::Commit).await?;
+        let end = running.tracker.last_position().clone();
+        self.send(running, StreamPart::Commit(end)).await?;
         running.drain().await?;
         running.streaming = false;
         Ok(())

@@ -41,6 +41,7 @@ pub(crate) fn state(applied: u64) -> LaneState {
     LaneState {
         watermark: Watermark { applied, position },
         above: AppliedSet::default(),
+        newest: Proof::default(),
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use oms_core::{
-    Applier, Claim, LaneId, LaneState, Row, RowOp, TableName, Watermark, codes,
+    Applier, Claim, LaneId, LaneState, Proof, Row, RowOp, TableName, Watermark, codes,
     testing::{TableShape, numbered_position, sink::SinkBed},
 };
 use oms_mysql::{connection::Endpoint, sink::MysqlSink};
@@ -41,6 +41,7 @@ fn state(applied: u64) -> LaneState {
     LaneState {
         watermark: Watermark { applied, position },
         above: Default::default(),
+        newest: Proof::default(),
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use oms_core::{
-    AppliedSet, Applier, ApplyMode, ClaimToken, Epoch, LaneId, LaneState, RowOp, Sink, SinkOptions,
+    AppliedSet, Applier, ApplyMode, ClaimToken, Epoch, LaneId, LaneState, Proof, RowOp, Sink, SinkOptions,
     TableName, TablePair, Watermark,
     testing::{
         TableShape, numbered_position,
@@ -45,6 +45,7 @@ fn state(applied: u64) -> LaneState {
             position: numbered_position(applied),
         },
         above: AppliedSet::default(),
+        newest: Proof::default(),
     }
 }
 

@@ -38,6 +38,7 @@ fn state(applied: u64) -> LaneState {
     LaneState {
         watermark: Watermark { applied, position },
         above: AppliedSet::default(),
+        newest: Proof::default(),
     }
 }
 

@@ -167,6 +167,7 @@ fn state(watermark: u64, above: &[u64]) -> LaneState {
             position: numbered_position(watermark),
         },
         above: set,
+        newest: crate::Proof::default(),
     }
 }
 

@@ -1,22 +1,29 @@
-//! Whether the numbers of a checkpoint still name the same transactions after the source's primary was replaced.
+//! Whether the numbers of a checkpoint still name the same transactions after the source was restored or its primary replaced.
+
+use std::time::Duration;
 
 use oms_apply::EventSource;
 use oms_core::{ApplyCheckpoint, BinlogPosition, Failure, GtidState, LogEvent, Position, Source, codes};
 
 /// Bytes of rows that are read at a time.
 const BATCH: usize = 1 << 20;
+/// Between two questions to the source while the change log ends before the checkpoint.
+const PAUSE: Duration = Duration::from_secs(2);
 
 /// Transactions above the watermark are known only by their numbers in the log of its server. If the change log has lost them and
 /// was captured again from a promoted replica, it must have that server's next transactions there, in their order. This is looked
 /// at before anything is applied, because afterwards the watermark no longer names that server.
 ///
 /// # Errors
-/// `OMS-APPLY-0009` when it has others.
+/// `OMS-APPLY-0009` when it has others; `OMS-SRC-0035` when the same server has.
 pub(super) async fn check(
     checkpoint: &ApplyCheckpoint,
     source: &dyn Source,
     log: &dyn EventSource,
 ) -> Result<(), Failure> {
+    if let Some((_, end @ (Position::Binlog(_) | Position::Lsn(_)))) = &checkpoint.newest.0 {
+        check_newest(end, source, log).await?;
+    }
     let watermark = &checkpoint.watermark;
     let (Position::Binlog(from), Some((_, last))) = (&watermark.position, checkpoint.above.ranges().last())
     else {
@@ -52,6 +59,24 @@ pub(super) async fn check(
         }
     }
     Ok(())
+}
+
+/// Has the change log compare the proof of the latest applied transaction. A source that went back may never get there, so it
+/// is asked meanwhile. Other errors are left to the run.
+async fn check_newest(end: &Position, source: &dyn Source, log: &dyn EventSource) -> Result<(), Failure> {
+    let has_diverged = |failure: &Failure| failure.code() == codes::src::LOG_DIVERGED;
+    let asking = async {
+        loop {
+            tokio::time::sleep(PAUSE).await;
+            if let Some(failure) = source.check_continuity(end).await.err().filter(has_diverged) {
+                return failure;
+            }
+        }
+    };
+    tokio::select! {
+        opened = log.open(end) => opened.err().filter(has_diverged).map_or(Ok(()), Err),
+        failure = asking => Err(failure),
+    }
 }
 
 /// Whether what lies between the positions is the one transaction that the server of this identity made next.

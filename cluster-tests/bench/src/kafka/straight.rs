@@ -189,6 +189,7 @@ fn nowhere() -> LaneState {
             position: start(),
         },
         above: Default::default(),
+        newest: Proof::default(),
     }
 }
 

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use oms_core::{
     ApplyMode, ChunkRange, ChunkReceipt, CivilDate, CivilDateTime, Claim, ClaimToken, Duration, Epoch,
-    ExistingRows, Failure, LaneId, LaneState, Row, RowBuilder, RowOp, SinkOptions, TableName, TablePair,
-    TableSchema, Value, Watermark, testing::TableShape, testing::numbered_position, testing::sink::SinkBed,
+    ExistingRows, Failure, LaneId, LaneState, Proof, Row, RowBuilder, RowOp, SinkOptions, TableName,
+    TablePair, TableSchema, Value, Watermark, testing::TableShape, testing::numbered_position,
+    testing::sink::SinkBed,
 };
 
 use super::Bed;
@@ -296,6 +297,7 @@ pub(crate) async fn apply(claim: &dyn Claim, ops: &[RowOp]) -> Result<(), Failur
         .commit(&LaneState {
             watermark,
             above: Default::default(),
+            newest: Proof::default(),
         })
         .await
 }

@@ -214,12 +214,10 @@ async fn mariadb() {
         .await
         .unwrap();
     ends(1, &scenario, "project restart-capture test --yes");
-    scenario.node.kill().unwrap();
-    for server in [&mut scenario.source, &mut scenario.destination] {
-        server.restart().await.unwrap();
+    // Under connected Stores.
+    for server in [&scenario.source, &scenario.destination] {
         sql(server, &["RESET MASTER"]).await;
     }
-    scenario.node.restart().await.unwrap();
     for project in [&scenario.project, &back] {
         assert_diverged(project, &scenario.node).await;
         let name = &project.name;

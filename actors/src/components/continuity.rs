@@ -1,9 +1,34 @@
 //! Checks that the source still has the history that the destination was given.
 
+use std::time::Duration;
+
 use oms_changelog::ChangeLog;
-use oms_core::{Failure, Position, Source};
+use oms_core::{Failure, Position, Source, codes};
 
 use super::store::failure_of;
+
+/// The first and the longest pause between two checks of a position that stands still.
+const PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
+
+/// Returns when a binary log was reset under the capture: MariaDB's dump then stays in the deleted file, and sends heartbeats.
+pub(super) async fn until_reset(source: &dyn Source, log: &dyn ChangeLog) -> Failure {
+    let (mut before, mut pause) = (log.resume_position().ok(), PAUSES.0);
+    let mut waited = Duration::ZERO;
+    loop {
+        tokio::time::sleep(PAUSES.0).await;
+        waited += PAUSES.0;
+        let now = log.resume_position().ok();
+        if now != before {
+            (before, pause, waited) = (now, PAUSES.0, Duration::ZERO);
+        } else if let Some(at @ Position::Binlog(_)) = now.filter(|_| waited >= pause) {
+            match source.check_continuity(&at).await {
+                Err(failure) if failure.code() == codes::src::LOG_DIVERGED => return failure,
+                // The capture has its own errors.
+                _ => (pause, waited) = ((pause * 2).min(PAUSES.1), Duration::ZERO),
+            }
+        }
+    }
+}
 
 /// Checks the positions that incremental synchronization notes as applied during one capture.
 ///

@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use super::{
-    continuity::AppliedCheck,
+    continuity::{AppliedCheck, until_reset},
     idle_log::IdleLog,
     log_registry::{LogRegistry, OpenLog},
     primary_watch::PrimaryWatch,
@@ -295,9 +295,19 @@ impl Store {
             written = self.write(context, open_log, &mut recorder, &mut receiver) => written,
             read = reading => read,
             failure = self.other_primary() => Err(failure),
+            failure = until_reset(&*self.source, &**log) => Err(failure),
             never = retention::publish(context, &*self.source, &**log) => match never {},
         };
-        ended.and(recorder.finish().await)
+        let ended = ended.and(recorder.finish().await);
+        // To a running dump, a log that is reset may look purged.
+        if ended.as_ref().is_err_and(|f| f.code() == codes::src::LOG_PURGED)
+            && let Ok(at @ Position::Binlog(_)) = log.resume_position()
+            && let Err(failure) = self.source.check_continuity(&at).await
+            && failure.code() == codes::src::LOG_DIVERGED
+        {
+            return Err(failure);
+        }
+        ended
     }
 
     async fn write(

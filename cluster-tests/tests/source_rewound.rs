@@ -196,7 +196,7 @@ async fn binary_log(kind: ServerKind, options: ServerOptions, reset: &str) -> Sc
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb() {
-    let mut scenario = Box::pin(binary_log(
+    let scenario = Box::pin(binary_log(
         ServerKind::MariaDb,
         ServerOptions::source(),
         "RESET MASTER",

@@ -63,4 +63,28 @@ async fn new_tables_arrive_after_a_removal() {
     project.wait_caught_up(node).await.unwrap();
     assert_eq!(scenario.assert_equal("emptied", &["t"]).await.unwrap(), 2);
     assert!(project.verify(node).await.unwrap().consistent);
+
+    // A recopy finds the tables whose CREATE it passes over, and leaves removed ones out.
+    project.pause(node).await.unwrap().unwrap();
+    source
+        .run_all(&["SET sql_log_bin = 0", "INSERT INTO a.u VALUES (77)"])
+        .await
+        .unwrap();
+    source.run_all(&create("a.restored")).await.unwrap();
+    let recopy = "project recopy test --all --yes --until verified --timeout 4m";
+    crate::stop_advice::ends(0, &scenario, recopy);
+    source
+        .run_all(&["SET sql_log_bin = 1", "INSERT INTO a.restored VALUES (2)"])
+        .await
+        .unwrap();
+    project.wait_caught_up(node).await.unwrap();
+    scenario.assert_equal("a", &["restored"]).await.unwrap();
+    let mut destination = scenario.destination.client().await.unwrap();
+    assert_eq!(
+        destination
+            .query_count("SELECT COUNT(*) FROM a.u WHERE id = 77")
+            .await
+            .unwrap(),
+        0
+    );
 }

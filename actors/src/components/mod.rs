@@ -44,7 +44,7 @@ pub use precheck::{precheck_items, refuse_cycles, shared_topics};
 pub use primary_watch::PrimaryWatch;
 pub use reconciled_log::{AsOf, Reconciling};
 pub(crate) use recopy::{Recopy, StoppedSync};
-pub(crate) use schema_migration::{Phase, SchemaMigration};
+pub(crate) use schema_migration::{MissedTables, Phase, SchemaMigration};
 pub use shared_store::SharedStore;
 pub use store::{LogReaders, Store, StoreSettings};
 pub(crate) use switchover::{ContinuousVerification, Switchover, VerificationOf};

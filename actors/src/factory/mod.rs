@@ -25,7 +25,7 @@ use oms_proto::{
 
 use crate::{
     Behavior, LogRegistry, Metadata,
-    components::{Phase, Precheck, SchemaMigration, Switchover, TopicCreation},
+    components::{MissedTables, Phase, Precheck, SchemaMigration, Switchover, TopicCreation},
     destination::{DestinationGuard, Guarded, ProjectDestination},
 };
 
@@ -138,9 +138,20 @@ impl Assignment<'_> {
         }
         let switches = self.component.step() == StepKind::TransferAppSwitch;
         let recopy = self.project.recopy.as_ref().filter(|_| !switches);
+        let route = self.source.route_to(&self.destination)?;
+        let skips_ddl = self.spec.replicates_ddl() && recopy.is_some_and(|r| r.all && !r.prepared);
+        let sync = self
+            .project
+            .components
+            .iter()
+            .find(|c| c.kind == ComponentKind::IncrSync.as_str());
         Ok(Arc::new(SchemaMigration {
             metadata: self.metadata(),
-            route: self.source.route_to(&self.destination)?,
+            missed_tables: skips_ddl.then(|| MissedTables {
+                check: route.schema_check(self.project),
+                sync_epoch: sync.map_or(0, |c| c.epoch),
+            }),
+            route,
             destination: self.destination,
             spec: self.spec,
             selection: self

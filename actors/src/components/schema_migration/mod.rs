@@ -1,6 +1,7 @@
 //! Schema migration: databases, tables, foreign keys, views, and indexes after the rows.
 
 mod decisions;
+mod missed_tables;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,6 +12,7 @@ use std::{
 use async_trait::async_trait;
 use decisions::{Key, begun, is, is_due, is_there, key_of, overlay, plain, stop_at_losses};
 use futures::{StreamExt as _, stream};
+pub(crate) use missed_tables::MissedTables;
 use oms_connector::{CreateError, DataSource, DdlWait, Route, SchemaPlan};
 use oms_core::{Failure, TableName, codes};
 use oms_meta::MetaCommand;
@@ -39,6 +41,7 @@ const RECORDS_CONVERSIONS: u32 = 4;
 /// Each run plans again from the definitions of both sides, so that a run that was cut off needs no
 /// memory of it: what was created is found to be there. What the user decided about an object is
 /// taken from the recorded objects.
+#[derive(Clone)]
 pub(crate) struct SchemaMigration {
     pub(crate) metadata: Metadata,
     pub(crate) route: Arc<dyn Route>,
@@ -47,6 +50,8 @@ pub(crate) struct SchemaMigration {
     pub(crate) selection: Vec<SelectedObject>,
     /// The source tables whose objects are looked at, where not all are: those that are copied again.
     pub(crate) only: Option<BTreeSet<TableName>>,
+    /// Set when a project that replicates DDL copies all tables again.
+    pub(crate) missed_tables: Option<MissedTables>,
     /// What was recorded when the component was assigned.
     pub(crate) recorded: Vec<SchemaObject>,
     /// What it creates: each object has its phase.
@@ -271,6 +276,24 @@ impl SchemaMigration {
 #[async_trait]
 impl Behavior for SchemaMigration {
     async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+        let Some(missed) = &self.missed_tables else {
+            return self.migrate(context).await;
+        };
+        let mut widened = self.clone();
+        widened
+            .selection
+            .extend(missed.add(context, &self.metadata, &self.selection).await?);
+        widened.migrate(context).await
+    }
+
+    async fn remove(&self, _: &Context) -> Result<(), Failure> {
+        // What was created stays: it is the user's.
+        Ok(())
+    }
+}
+
+impl SchemaMigration {
+    async fn migrate(&self, context: &Context) -> Result<Completion, Failure> {
         self.wait_for_ddl(context).await?;
         if context.cancel.is_cancelled() {
             return Ok(Completion::Stopped);
@@ -330,11 +353,6 @@ impl Behavior for SchemaMigration {
             return Ok(Completion::Stopped);
         }
         finish(&objects, self.phase)
-    }
-
-    async fn remove(&self, _: &Context) -> Result<(), Failure> {
-        // What was created stays: it is the user's.
-        Ok(())
     }
 }
 

@@ -332,7 +332,7 @@ impl<'s> Life<'s> {
                 deadline = Deadline::new();
             } else if self.attempt("project wait life --timeout 30s").await?.0 != 0 {
                 deadline.retry("the project to catch up").await?;
-            } else if !Box::pin(self.add_missed_tables()).await? {
+            } else {
                 self.is_copying = false;
                 return Box::pin(self.check_equal("caught up")).await;
             }

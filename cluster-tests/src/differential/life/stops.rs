@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, ensure};
-use oms_proto::v1::{Project, ProjectState};
+use oms_proto::v1::Project;
 use rand::Rng;
 
-use super::project::{Deadline, Life, tables};
+use super::project::{Life, tables};
 
 /// More stops than this in one life mean that a way out leads nowhere.
 const MAX_STOPS: usize = 25;
@@ -129,35 +129,5 @@ impl Life<'_> {
             .await?;
         }
         self.command("project resume life").await
-    }
-
-    /// Adds the tables that were created in the part of the log that `recopy --all` passed over. Returns whether there were any.
-    pub(super) async fn add_missed_tables(&mut self) -> anyhow::Result<bool> {
-        let changes_tables = |ddl: &String| !ddl.starts_with("ALTER") && !ddl.starts_with("TRUNCATE");
-        if !self.is_copying
-            || !self.causes.contains(&Cause::LogSkipped)
-            || !self.source_ddl.iter().any(changes_tables)
-        {
-            return Ok(false);
-        }
-        self.is_copying = false;
-        let (mut missed, copied) = (tables(self.source).await?, tables(self.destination).await?);
-        missed.retain(|table| copied.iter().all(|t| t.name != table.name));
-        if missed.is_empty() {
-            return Ok(false);
-        }
-        let options: Vec<String> = missed
-            .iter()
-            .map(|t| format!("--table life.{}", t.name))
-            .collect();
-        self.command(&format!("project objects add life {}", options.join(" ")))
-            .await?;
-        let deadline = Deadline::new();
-        while [ProjectState::RunningModifying, ProjectState::RunningMerging]
-            .contains(&self.project().await?.state())
-        {
-            deadline.retry("added tables to join").await?;
-        }
-        Ok(true)
     }
 }

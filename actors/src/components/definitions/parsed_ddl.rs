@@ -149,7 +149,7 @@ impl ParsedDdl {
 }
 
 /// Whether a statement may hold the identifier. Errs towards yes: a column of that name counts, too.
-fn mentions(statement: &str, name: &str) -> bool {
+pub(super) fn mentions(statement: &str, name: &str) -> bool {
     if name.contains(['`', '"']) || !name.is_ascii() && statement.contains(char::REPLACEMENT_CHARACTER) {
         return true;
     }

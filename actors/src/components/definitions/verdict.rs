@@ -390,10 +390,9 @@ fn refuse(code: &str, reason: String) -> Verdict {
 
 /// Tables that a text may be about.
 fn named_in(text: &str, tables: &BTreeMap<TableName, TableName>) -> BTreeSet<TableName> {
-    let text = text.to_lowercase();
     let named = tables
         .keys()
-        .filter(|name| text.contains(&name.table.to_lowercase()));
+        .filter(|name| super::parsed_ddl::mentions(text, &name.table));
     named.cloned().collect()
 }
 

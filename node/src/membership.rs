@@ -69,6 +69,18 @@ async fn step(metadata: &Metadata, liveness: &LivenessTable, leadership: &Leader
         };
         return metadata.add_learner(node.id, info).await;
     }
+    // A join that was repeated at another address: without a log the node knows no leader to tell. The next step adds it again.
+    let moved = state.nodes().find(|n| {
+        let is_elsewhere = metrics
+            .members
+            .get(&n.id)
+            .is_some_and(|known| known.address != n.address);
+        n.generation == 0 && is_elsewhere && !metrics.voters.contains(&n.id)
+    });
+    if let Some(node) = moved {
+        tracing::info!(node = node.id, address = %node.address, "a learner has joined again at another address");
+        return metadata.remove_learner(node.id).await;
+    }
     let members = metadata.members();
     let view = liveness.view(metrics.members.keys().copied(), Instant::now());
     match voter_change(&state, &view, &members, metadata.now_ms()) {

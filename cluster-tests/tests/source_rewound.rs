@@ -1,4 +1,5 @@
 //! A source that goes back in time stops its project, which then has a way out.
+#![allow(clippy::print_stderr, reason = "names the scenario that fails")]
 
 use std::{path::PathBuf, process::Command, time::Duration};
 

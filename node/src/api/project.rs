@@ -306,7 +306,7 @@ impl ProjectService for Projects {
     }
 
     async fn copy_project(&self, request: Request<CopyProjectRequest>) -> Result<Response<Project>, Status> {
-        let copied = self.copy(request.into_inner()).await;
+        let copied = Box::pin(self.copy(request.into_inner())).await;
         copied.map(Response::new).map_err(status)
     }
 

@@ -145,7 +145,7 @@ impl World {
             applied: 0,
             position: at(0),
         };
-        let follower = Follower::open(parts, claim, &FakeLog(self.clone()), &start).await?;
+        let follower = Box::pin(Follower::open(parts, claim, &FakeLog(self.clone()), &start)).await?;
         follower.stand_at(&at(0), &FakeLog(self.clone()), &at(0)).await?;
         self.assert_pairs(&follower).await?;
         Ok(follower)
@@ -164,7 +164,7 @@ impl World {
 
     /// Reads the log from its beginning, as after a restart at the first checkpoint, until all is carried over.
     async fn follow(self: &Arc<Self>) -> Result<(), Failure> {
-        let follower = self.open().await?;
+        let follower = Box::pin(self.open()).await?;
         let mut joins = follower.stand_at(&at(0), &FakeLog(self.clone()), &at(0)).await?;
         for (offset, statement) in &self.log {
             while let Some(place) = joins.take_if(|place| at(*offset) > *place) {

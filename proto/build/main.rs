@@ -60,9 +60,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     }
     fs::write(out.join("names.rs"), names)?;
-    let spec = set.file.iter().find(|f| f.name().ends_with("v1/spec.proto"));
-    let levels = levels::feature_levels(spec.ok_or("spec.proto is missing")?)?;
-    fs::write(out.join("levels.rs"), levels)?;
+    fs::write(out.join("levels.rs"), levels::feature_levels(&set)?)?;
     config.compile_fds(set)?;
     Ok(())
 }

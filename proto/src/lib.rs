@@ -36,12 +36,13 @@ pub use oms::raft::v1 as raft;
 /// The public API.
 pub use oms::v1;
 
-/// `feature_level` of the parts of a spec.
+/// `feature_level` of the parts of a spec and of a connection.
 #[allow(clippy::all, reason = "generated")]
 mod levels {
     include!(concat!(env!("OUT_DIR"), "/levels.rs"));
 }
 mod connection;
+mod feature;
 mod names;
 mod nearest;
 mod spec;
@@ -49,6 +50,7 @@ mod status;
 mod timestamp;
 
 pub use connection::ConnectionConventions;
+pub use feature::Feature;
 pub use nearest::{did_you_mean, nearest};
 pub use spec::SHAREPLEX_ZONE;
 pub use status::{error_of, status_of};

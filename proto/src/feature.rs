@@ -1,0 +1,159 @@
+//! The feature level at which each feature becomes available.
+
+/// A command or behaviour that may be used only when all nodes of the cluster support it.
+///
+/// Fields of a spec or a connection state their levels in the `.proto` files; see [`crate::v1::ProjectSpec::feature_level`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Feature {
+    /// Projects on one node, between MySQL, MariaDB and OceanBase.
+    Base,
+    /// Membership changes, join tokens and raised epochs.
+    Membership,
+    /// Components that are frozen, placed by a user, waiting for a node or kept off their former one.
+    Placement,
+    /// Preferred regions of the leader, and elections at its request.
+    LeadershipTransfer,
+    /// Tuning a running project.
+    Tuning,
+    /// A repeated verification fences the previous run.
+    VerificationFencing,
+    /// The Kafka connector.
+    Kafka,
+    /// Adding objects to a project and removing them.
+    ObjectChanges,
+    /// Changing the options of a project.
+    ProjectSettings,
+    /// Project templates.
+    Templates,
+    /// DDL replication.
+    DdlReplication,
+    /// Schema objects are recorded with their conversions and times.
+    ObjectConversions,
+    /// Switchovers.
+    Switchover,
+    /// Reverse projects.
+    ReverseProjects,
+    /// DDL replication to Kafka.
+    DdlToKafka,
+    /// The RocketMQ connector.
+    Rocketmq,
+    /// Mutual TLS between nodes.
+    PeerTls,
+    /// Change logs that several projects read.
+    SharedLog,
+    /// DDL replication with row, column or DML filters.
+    DdlWithFilters,
+    /// Adding and removing objects while DDL is replicated.
+    DdlWithObjectChanges,
+    /// Tables of one name in several projects to one queue.
+    QueueOverlap,
+    /// A project that has switched over no longer conflicts with new ones.
+    OverlapAfterSwitchover,
+    /// A switchover starts reverse replication.
+    SwitchoverReverse,
+    /// The HBase connector.
+    Hbase,
+    /// The PostgreSQL connector.
+    Postgres,
+    /// The TiDB connector.
+    Tidb,
+    /// OceanBase's Binlog Service; the capture method is probed and stored.
+    CaptureMethod,
+    /// Data source records hold their capabilities.
+    StoredCapabilities,
+    /// Users, alerts, audit, tickets and parameters.
+    Operations,
+    /// CASCADE and SET NULL are reproduced at the destination.
+    ForeignKeyActions,
+    /// LIKE in filters and expressions.
+    LikeOperator,
+    /// Temporary indexes on tables without a key, dropped by a switchover or a release.
+    LookupIndexes,
+    /// `schema.indexes_with_tables`.
+    IndexesWithTables,
+    /// Turning on DDL replication in a project that has started.
+    LateDdlReplication,
+    /// Removing objects from a project that selects by rules.
+    RuleObjectRemoval,
+    /// Reverse projects under case-folded names.
+    FoldedReverseNames,
+    /// Resuming in safe mode, after a skipped transaction or after DDL applied by hand.
+    ResumeOptions,
+    /// Copying tables again and repairing them.
+    Recopy,
+    /// Verifying a failed project.
+    VerifyFailedProject,
+    /// A switchover raises counters and moves stored routines and accounts.
+    SwitchoverRoutines,
+    /// A switchover verifies before writes stop.
+    SwitchoverPreparation,
+    /// The schema history is stored under `ddl: stop`.
+    SchemaHistory,
+    /// Projects track markers and topic offsets, and record their end at the destination.
+    DestinationTracking,
+    /// Restarting capture without a copy, or with all rows sent to a queue again.
+    CaptureRestart,
+    /// Verifications expire.
+    VerificationExpiry,
+    /// Confirming the write stop while `prepared` runs.
+    EarlyConfirmation,
+    /// Cancelling the switchover of a paused or failed project.
+    CancelInAnyState,
+    /// A database selected as a whole stays selected, even without tables.
+    WholeDatabaseSelection,
+    /// The state machine refuses replication cycles.
+    CycleCheck,
+}
+
+impl Feature {
+    /// The lowest feature level that has it. Fixed once released: stored Raft logs must replay to the same state.
+    pub const fn level(self) -> u32 {
+        match self {
+            Self::Base => 1,
+            Self::Membership | Self::Placement => 2,
+            Self::LeadershipTransfer | Self::Tuning | Self::VerificationFencing => 3,
+            Self::Kafka
+            | Self::ObjectChanges
+            | Self::ProjectSettings
+            | Self::Templates
+            | Self::DdlReplication
+            | Self::ObjectConversions => 4,
+            Self::Switchover | Self::ReverseProjects | Self::DdlToKafka => 5,
+            Self::Rocketmq
+            | Self::PeerTls
+            | Self::SharedLog
+            | Self::DdlWithFilters
+            | Self::DdlWithObjectChanges
+            | Self::QueueOverlap
+            | Self::OverlapAfterSwitchover
+            | Self::SwitchoverReverse => 6,
+            Self::Hbase
+            | Self::Postgres
+            | Self::Tidb
+            | Self::CaptureMethod
+            | Self::StoredCapabilities
+            | Self::Operations
+            | Self::ForeignKeyActions
+            | Self::LikeOperator
+            | Self::LookupIndexes
+            | Self::IndexesWithTables
+            | Self::LateDdlReplication
+            | Self::RuleObjectRemoval
+            | Self::FoldedReverseNames
+            | Self::ResumeOptions
+            | Self::Recopy
+            | Self::VerifyFailedProject
+            | Self::SwitchoverRoutines
+            | Self::SwitchoverPreparation => 7,
+            Self::SchemaHistory
+            | Self::DestinationTracking
+            | Self::CaptureRestart
+            | Self::VerificationExpiry
+            | Self::EarlyConfirmation
+            | Self::CancelInAnyState
+            | Self::WholeDatabaseSelection
+            | Self::CycleCheck => 8,
+        }
+    }
+}

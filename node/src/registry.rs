@@ -17,8 +17,9 @@ pub const CONNECTORS: Registry = Registry(&[
 #[cfg(test)]
 mod tests {
     use oms_connector::Credentials;
-    use oms_meta::{FEATURE_LEVEL, RECORDS_CAPABILITIES, capabilities_of};
+    use oms_meta::{FEATURE_LEVEL, capabilities_of};
     use oms_proto::{
+        Feature,
         meta::DataSourceRecord,
         v1::{Connection, DataSource, DataSourceKind},
     };
@@ -53,8 +54,9 @@ mod tests {
                 "{name}"
             );
             assert_eq!(opened.write_freeze().is_ok(), capabilities.write_freeze, "{name}");
+            assert_eq!(descriptor.feature_level, kind.feature_level(), "{name}");
             assert!(descriptor.feature_level <= FEATURE_LEVEL, "{name}");
-            if descriptor.feature_level < RECORDS_CAPABILITIES {
+            if descriptor.feature_level < Feature::StoredCapabilities.level() {
                 let old = DataSourceRecord {
                     public: Some(record),
                     ..Default::default()

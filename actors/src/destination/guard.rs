@@ -4,8 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_core::{ApplyCheckpoint, Claim, ComponentKind, Failure, Position, codes};
-use oms_meta::{MetaCommand, MetaState, TRACKS_DESTINATION, direction_ended, switched_over};
+use oms_meta::{MetaCommand, MetaState, direction_ended, switched_over};
 use oms_proto::{
+    Feature,
     meta::{DestinationState, ProjectRecord, ReportComponent},
     v1::{ObjectChangeState, ProjectState},
 };
@@ -159,7 +160,7 @@ impl DestinationGuard {
     }
 
     async fn report(&self, context: &Context, destination: DestinationState) -> Result<(), Failure> {
-        if self.metadata.state()?.feature_level() < TRACKS_DESTINATION {
+        if !self.metadata.state()?.supports(Feature::DestinationTracking) {
             return Ok(());
         }
         let report = ReportComponent {

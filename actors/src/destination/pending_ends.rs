@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use oms_core::{ComponentKind, Failure};
-use oms_meta::{MetaCommand, MetaState, TRACKS_DESTINATION, direction_ended, switched_over};
+use oms_meta::{MetaCommand, MetaState, direction_ended, switched_over};
 use oms_proto::{
+    Feature,
     meta::{Desired, DestinationState, ProjectRecord, ReportComponent},
     v1::ProjectState,
 };
@@ -92,7 +93,7 @@ async fn attempt(metadata: &Metadata, project: &str) -> Result<(), Failure> {
     let Some(component) = record
         .components
         .first()
-        .filter(|_| state.feature_level() >= TRACKS_DESTINATION)
+        .filter(|_| state.supports(Feature::DestinationTracking))
     else {
         return Ok(());
     };

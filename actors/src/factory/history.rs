@@ -4,16 +4,13 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use oms_core::{ComponentKind, Failure, Position, Source, TableName};
 use oms_plan::{all_mappings, facts, merged, position, steps_include, table_name};
-use oms_proto::{meta::ProjectRecord, v1::StepKind};
+use oms_proto::{Feature, meta::ProjectRecord, v1::StepKind};
 
 use super::Assignment;
 use crate::{
     Live,
     components::{BaselineReader, HistorySettings, HistorySource},
 };
-
-/// From this feature level on, every owner of incremental synchronization records DDL.
-const STORES_HISTORY: u32 = 8;
 
 impl Assignment<'_> {
     /// `server` is the source without filters and merged tables.
@@ -62,7 +59,7 @@ impl Assignment<'_> {
         Live::new(move || {
             metadata
                 .state()
-                .is_ok_and(|state| state.feature_level() >= STORES_HISTORY)
+                .is_ok_and(|state| state.supports(Feature::SchemaHistory))
         })
     }
 }

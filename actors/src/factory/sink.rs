@@ -6,15 +6,13 @@ use oms_connector::SinkSettings;
 use oms_core::{ComponentId, ComponentKind, Failure, ProjectId, Sink, Source};
 use oms_plan::{mappings, message_options, publication};
 use oms_proto::{
+    Feature,
     meta::ProjectRecord,
     v1::{DdlSynchronization, ObjectChangeState},
 };
 use oms_publish::TopicSink;
 
 use super::Assignment;
-
-/// From this feature level on, a switchover and a release drop the indexes that appliers add.
-const DROPS_LOOKUP_INDEXES: u32 = 7;
 
 impl Assignment<'_> {
     /// The destination's tables, or the topics for the tables of `source`.
@@ -26,7 +24,7 @@ impl Assignment<'_> {
                 protects_other_rows: spec.is_bidirectional() && self.source.capabilities().net_changes,
                 // An older node would leave the index behind.
                 lookup_indexes: !spec.incremental.is_some_and(|i| i.scan_keyless_tables)
-                    && self.factory.metadata.state()?.feature_level() >= DROPS_LOOKUP_INDEXES,
+                    && self.factory.metadata.state()?.supports(Feature::LookupIndexes),
                 collator: self.source.as_source()?.collator(),
             };
             return Ok(self.destination.as_destination()?.sink(settings));

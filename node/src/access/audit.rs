@@ -2,8 +2,8 @@
 
 use std::{fmt::Write as _, sync::OnceLock, time::Duration};
 
-use oms_meta::{OPERATIONS_LEVEL, RESULT_UNKNOWN, operation};
-use oms_proto::{meta::change_operations::Change, v1::AuditEntry};
+use oms_meta::{RESULT_UNKNOWN, operation};
+use oms_proto::{Feature, meta::change_operations::Change, v1::AuditEntry};
 use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, Value};
 
 use super::Principal;
@@ -78,7 +78,7 @@ impl<'m> Audit<'m> {
             || !self
                 .metadata
                 .state()
-                .is_ok_and(|state| state.feature_level() >= OPERATIONS_LEVEL)
+                .is_ok_and(|state| state.supports(Feature::Operations))
         {
             return;
         }

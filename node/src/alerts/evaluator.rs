@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
-use oms_meta::{MetaState, OPERATIONS_LEVEL, operation};
+use oms_meta::{MetaState, operation};
 use oms_proto::{
+    Feature,
     meta::{AlertRecord, change_operations::Change},
     v1::ComponentState,
 };
@@ -26,7 +27,7 @@ pub(crate) async fn evaluate(backend: Backend, cancel: CancellationToken) {
                 .metadata
                 .state()
                 .ok()
-                .filter(|state| state.feature_level() >= OPERATIONS_LEVEL);
+                .filter(|state| state.supports(Feature::Operations));
             let Some(state) = state.filter(|_| backend.liveness.led(Instant::now()).is_some()) else {
                 since.clear();
                 continue;

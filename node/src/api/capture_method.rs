@@ -3,12 +3,12 @@
 use oms_connector::Credentials;
 use oms_core::Failure;
 use oms_meta::MetaState;
-use oms_proto::v1::{CaptureMethod, Connection, DataSource};
+use oms_proto::{
+    Feature,
+    v1::{CaptureMethod, Connection, DataSource},
+};
 
 use crate::CONNECTORS;
-
-/// From this feature level on, the way to capture is probed and stored.
-const CHOOSES: u32 = 7;
 
 /// Gives a connection that names no way to capture the best one, and refuses one that the server lacks.
 pub(super) async fn choose(
@@ -17,7 +17,7 @@ pub(super) async fn choose(
     credentials: &Credentials,
 ) -> Result<(), Failure> {
     let is_named = connection.capture() != CaptureMethod::Unspecified;
-    if !is_named && state.feature_level() < CHOOSES {
+    if !is_named && !state.supports(Feature::CaptureMethod) {
         return Ok(());
     }
     let record = DataSource {

@@ -4,9 +4,9 @@ use std::time::Instant;
 
 use oms_connector::Credentials;
 use oms_core::{Failure, Secret, codes};
-use oms_meta::{MetaCommand, MetaState, RECORDS_CAPABILITIES};
+use oms_meta::{MetaCommand, MetaState};
 use oms_proto::{
-    did_you_mean,
+    Feature, did_you_mean,
     meta::{CreateDataSource, DataSourceRecord, DeleteDataSource, UpdateDataSource},
     v1::{
         Connection, CopyDataSourceRequest, CreateDataSourceRequest, DataSource, DataSourceKind,
@@ -44,7 +44,8 @@ impl DataSources {
     ) -> Result<DataSourceRecord, Failure> {
         let descriptor = CONNECTORS.descriptor_of(&public.connection.clone().unwrap_or_default())?;
         // Older nodes know the kinds of their time without being told, and must refuse the others.
-        let recorded = state.feature_level().max(descriptor.feature_level) >= RECORDS_CAPABILITIES;
+        let recorded =
+            state.feature_level().max(descriptor.feature_level) >= Feature::StoredCapabilities.level();
         let sealed = self.0.vault.seal_credentials(&public.id, credentials)?;
         Ok(DataSourceRecord {
             capabilities: recorded.then(|| stored_capabilities(descriptor)),

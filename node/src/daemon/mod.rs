@@ -8,6 +8,7 @@ use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 use oms_actors::ComponentHost;
 use oms_config::NodeConfig;
 use oms_core::{ErrorCode, Failure, codes};
+use oms_proto::Feature;
 use oms_raft::{RaftHandle, Role, TcpConnect};
 use thiserror::Error;
 use tokio::{net::TcpListener, task::JoinHandle};
@@ -25,7 +26,7 @@ use crate::{
     metadata::Machine,
     peer::PeerChannels,
     secrets::Vault,
-    trust::{Authority, NodeConnect, NodeTls, TLS_LEVEL},
+    trust::{Authority, NodeConnect, NodeTls},
 };
 
 /// Directory of the metadata in the data directory.
@@ -287,7 +288,7 @@ async fn admit(
     };
     let admission = join::ask(options, &newcomer, peers).await?;
     Vault::store(dir, &admission.key)?;
-    let secured = admission.feature_level >= TLS_LEVEL;
+    let secured = admission.feature_level >= Feature::PeerTls.level();
     let identity = identity.admitted(&admission.cluster, admission.node, secured);
     identity.write(dir)?;
     tracing::info!(cluster = %identity.cluster, node = identity.node, "this node was let in");

@@ -3,13 +3,14 @@
 use oms_core::{Failure, codes};
 use oms_meta::{FEATURE_LEVEL, MetaCommand, MetaState};
 use oms_proto::{
+    Feature,
     meta::{AdmitNode, NodeRecord, TokenRecord},
     peer::{JoinRequest, JoinResponse},
     v1::NodeState,
 };
 
 use super::seal::{JOIN_VERSION, NONCE_BYTES, TokenSecret, fresh_nonce};
-use crate::{api::Backend, metadata::Metadata, secrets::Vault, trust::TLS_LEVEL};
+use crate::{api::Backend, metadata::Metadata, secrets::Vault};
 
 /// What a newcomer says is bounded before it is looked at.
 const LONGEST_TEXT: usize = 500;
@@ -37,7 +38,7 @@ pub(crate) async fn join(backend: &Backend, request: JoinRequest) -> Result<Join
     tracing::info!(node, address = %request.address, token = %request.token_id, "a node was let in");
     let nonce = fresh_nonce()?;
     // An older newcomer would not find it in the proof.
-    let told = request.feature_level >= TLS_LEVEL;
+    let told = request.feature_level >= Feature::PeerTls.level();
     let mut response = JoinResponse {
         feature_level: if told {
             level_in_use(&*metadata.state()?)

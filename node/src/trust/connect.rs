@@ -11,6 +11,7 @@ use std::{
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use oms_meta::MetaState;
+use oms_proto::Feature;
 use oms_raft::{Connect, NodeInfo};
 use rustls::{ClientConfig, pki_types::ServerName};
 use thiserror::Error;
@@ -24,8 +25,6 @@ use crate::metadata::Metadata;
 
 /// How long a node may take to accept a connection and to prove who it is.
 const WITHIN: Duration = Duration::from_secs(3);
-/// The first feature level whose nodes can prove who they are.
-pub(crate) const TLS_LEVEL: u32 = 6;
 
 /// Whoever answers there is no node of this cluster.
 #[derive(Debug, Error)]
@@ -101,7 +100,7 @@ impl NodeConnect {
 
 /// Whether every node of the cluster can prove who it is. Nobody knows that of a cluster that has no nodes yet.
 pub(crate) fn all_can(state: &MetaState) -> bool {
-    state.nodes().next().is_some() && state.feature_level() >= TLS_LEVEL
+    state.nodes().next().is_some() && state.supports(Feature::PeerTls)
 }
 
 impl Connect for NodeConnect {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use oms_proto::{
+    Feature,
     meta::{
         AssignComponent, ComponentFacts, ComponentRecord, Desired, FreezeComponent, ProjectRecord,
         RaiseEpochs, ReportComponent,
@@ -19,7 +20,7 @@ use crate::{
     recopy,
     recovery::EPOCHS,
     state::{MetaState, Outcome, refuse},
-    switchover::{CANCELS_IN_ANY_STATE, forward_stopped, is_cancelling},
+    switchover::{forward_stopped, is_cancelling},
     verification::verifies_failed,
 };
 
@@ -36,8 +37,8 @@ impl MetaState {
         if c.raise_epoch {
             self.takes_components(c.node)?;
         }
-        let raises_first = self.feature_level() >= destination::TRACKS_DESTINATION;
-        let may_undo = self.feature_level() >= CANCELS_IN_ANY_STATE
+        let raises_first = self.supports(Feature::DestinationTracking);
+        let may_undo = self.supports(Feature::CancelInAnyState)
             && c.kind == ComponentKind::Switchover.as_str()
             && c.desired() == Desired::Run;
         let Some(record) = self.project_mut(&c.project) else {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use oms_proto::{
+    Feature,
     meta::{ProjectRecord, QualifiedName},
     v1::{ProjectState, StepKind},
 };
@@ -16,9 +17,6 @@ use crate::{
     state::{MetaState, project_name},
     switchover::forward_stopped,
 };
-
-/// From this feature level on, the state machine refuses cycles.
-const REFUSES_CYCLES: u32 = 8;
 
 /// The replication of one table.
 struct Edge<'a> {
@@ -118,7 +116,7 @@ impl MetaState {
     /// Why a project must not get these tables: another writes them, or their changes would come back.
     pub(crate) fn overlap_or_cycle(&self, wanted: &ProjectRecord) -> Option<(ErrorCode, String)> {
         match self.overlap(wanted) {
-            None if self.feature_level() >= REFUSES_CYCLES => self.cycle(wanted, &BTreeMap::new()),
+            None if self.supports(Feature::CycleCheck) => self.cycle(wanted, &BTreeMap::new()),
             overlap => overlap,
         }
     }

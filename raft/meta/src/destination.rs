@@ -12,9 +12,6 @@ use crate::{
     switchover::{forward_stopped, under_way},
 };
 
-/// From this feature level on, projects have a [`DestinationState`], and every node records their ends at the destination.
-pub const TRACKS_DESTINATION: u32 = 8;
-
 /// Whether a switchover has ended the project's capture and apply. The switchover itself may still run.
 pub fn direction_ended(record: &ProjectRecord) -> bool {
     record.public.as_ref().is_some_and(forward_stopped)

@@ -1,6 +1,7 @@
 //! Expiry of verifications: after a refused, skipped or lost change, an earlier "equal" proves nothing.
 
 use oms_proto::{
+    Feature,
     meta::ProjectRecord,
     v1::{Project, ProjectState, Step, StepKind, StepState, VerificationExpiry},
 };
@@ -12,15 +13,13 @@ use crate::{
     verification,
 };
 
-/// From this feature level on, verifications expire.
-pub(crate) const VERIFICATIONS_EXPIRE: u32 = 8;
 /// Characters of a reason.
 const MAX_REASON: usize = 500;
 
 impl MetaState {
     /// Expires the verification of a project, of the projects that read its change log, and of the opposite direction.
     pub(crate) fn expire_verification(&mut self, now: i64, id: &str, reason: &str) {
-        if self.feature_level() < VERIFICATIONS_EXPIRE {
+        if !self.supports(Feature::VerificationExpiry) {
             return;
         }
         let Some(project) = self.projects.get(id).and_then(|r| r.public.as_ref()) else {

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use oms_proto::{meta::NodeRecord, v1::NodeState};
+use oms_proto::{Feature, meta::NodeRecord, v1::NodeState};
 use oms_types::codes;
 
 use crate::{
@@ -98,8 +98,6 @@ pub struct Followers {
 
 /// Entries that a voter may lack and still be caught up: it gets them while the leader waits.
 const LATE: u64 = 64;
-/// The feature level that a node needs to understand that it shall stand for election.
-const LEVEL: u32 = 3;
 
 /// To whom the leader should hand over.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -213,7 +211,11 @@ fn best<'a>(
     others
         .filter(|id| view.is_alive(**id))
         .filter_map(|id| state.node(*id))
-        .filter(|n| n.feature_level >= LEVEL && state_of(n) != NodeState::Removed && fits(n))
+        .filter(|n| {
+            n.feature_level >= Feature::LeadershipTransfer.level()
+                && state_of(n) != NodeState::Removed
+                && fits(n)
+        })
         .filter_map(|n| {
             let matched = followers.matched.get(&n.id).copied()?;
             (matched.saturating_add(LATE) >= followers.last_log).then_some((n, matched))

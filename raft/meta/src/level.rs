@@ -1,19 +1,22 @@
 //! What every node must be able to do before a command may be proposed.
 
 use oms_proto::{
+    Feature,
     meta::{
         DataSourceRecord, ProjectRecord, ReportSwitchover, UpsertObjects, command::Body,
-        report_switchover::Outcome as Said,
+        report_switchover::Outcome as ReportOutcome,
     },
-    v1::{ObjectKind, ProjectSpec, StepKind, SwitchoverItem, TableSelection},
+    v1::{Connection, ObjectKind, ProjectSpec, StepKind, SwitchoverItem, TableSelection},
 };
 
-use crate::{MetaCommand, RECORDS_CAPABILITIES, capabilities_of};
+use crate::{MetaCommand, capabilities_of};
 
 /// What this binary can do. Rises when a command, or a field that changes what a command does, is added.
 ///
 /// Every node puts it into what it registers. `node/docs/design/upgrades.md` lists what each level brings.
 pub const FEATURE_LEVEL: u32 = 8;
+
+const BASE: u32 = Feature::Base.level();
 
 /// Whether a project chooses rows, columns or changes of its tables, and does not move all of them as they are.
 pub fn chooses_rows_or_columns(spec: &ProjectSpec) -> bool {
@@ -34,47 +37,50 @@ pub fn chooses_rows_or_columns(spec: &ProjectSpec) -> bool {
 fn of_spec(spec: &ProjectSpec) -> u32 {
     let replicates_ddl = spec.replicates_ddl();
     let combined = if replicates_ddl && chooses_rows_or_columns(spec) {
-        6
+        Feature::DdlWithFilters.level()
     } else if replicates_ddl && spec.kafka.is_some() {
-        5
+        Feature::DdlToKafka.level()
     } else {
-        1
+        BASE
     };
     spec.feature_level().max(combined)
 }
 
 fn of_project(record: Option<&ProjectRecord>) -> u32 {
-    let Some(record) = record else { return 1 };
+    let Some(record) = record else { return BASE };
     let project = record.public.as_ref();
     let needs = [
         // An older node would read a log of its own.
-        (6, !record.log_project.is_empty()),
+        (Feature::SharedLog, !record.log_project.is_empty()),
         // An older node would not know where the log of a way back begins, nor which writes are those of the other project.
-        (5, !record.log_start.is_empty()),
-        (5, project.is_some_and(|p| !p.reverse_of.is_empty())),
+        (Feature::ReverseProjects, !record.log_start.is_empty()),
+        (
+            Feature::ReverseProjects,
+            project.is_some_and(|p| !p.reverse_of.is_empty()),
+        ),
     ];
     let needed = needs.into_iter().filter(|(_, is)| *is);
     let spec = project.and_then(|p| p.spec.as_ref());
-    let of_spec = spec.map_or(1, of_spec);
-    needed.map(|(level, _)| level).max().unwrap_or(1).max(of_spec)
+    let of_spec = spec.map_or(BASE, of_spec);
+    needed
+        .map(|(feature, _)| feature.level())
+        .max()
+        .unwrap_or(BASE)
+        .max(of_spec)
 }
 
-/// What a data source needs: an older node would lack its connector, or forget its capabilities.
+/// What a data source needs: an older node would lack its connector, or forget its capabilities or settings.
 fn of_data_source(record: Option<&DataSourceRecord>) -> u32 {
-    let Some(record) = record else { return 1 };
-    let recorded = record.capabilities.as_ref().map_or(1, |_| RECORDS_CAPABILITIES);
+    let Some(record) = record else { return BASE };
+    let recorded = record
+        .capabilities
+        .as_ref()
+        .map_or(BASE, |_| Feature::StoredCapabilities.level());
     let connection = record.public.as_ref().and_then(|p| p.connection.as_ref());
-    let kafka = connection
-        .and_then(|c| c.level_7_kafka_setting())
-        .map_or(1, |_| 7);
-    let replicas = connection.filter(|c| c.names_replicas()).map_or(1, |_| 7);
-    let capture = connection.filter(|c| c.capture != 0).map_or(1, |_| 7);
     capabilities_of(record)
         .feature_level
-        .max(capture)
         .max(recorded)
-        .max(kafka)
-        .max(replicas)
+        .max(connection.map_or(BASE, Connection::feature_level))
 }
 
 /// Whether an older node would forget a part of what is recorded.
@@ -95,7 +101,7 @@ fn reports_programs(c: &ReportSwitchover) -> bool {
     };
     matches!(
         c.outcome,
-        Some(Said::ProgramsCreated(_) | Said::ProgramsActivated(_))
+        Some(ReportOutcome::ProgramsCreated(_) | ReportOutcome::ProgramsActivated(_))
     ) || !c.accounts.is_empty()
         || c.items.iter().any(detailed)
 }
@@ -107,51 +113,62 @@ fn reports_programs(c: &ReportSwitchover) -> bool {
 pub fn level_of(body: &MetaCommand) -> u32 {
     match body {
         Body::CreateProject(c) => of_project(c.record.as_ref()),
-        Body::AddObjects(c) => of_project(c.sub_project.as_ref()).max(4),
+        Body::AddObjects(c) => of_project(c.sub_project.as_ref()).max(Feature::ObjectChanges.level()),
         Body::PutTemplate(c) => c
             .template
             .as_ref()
             .and_then(|t| t.spec.as_ref())
-            .map_or(1, of_spec)
-            .max(4),
-        Body::SetProject(c) => c.spec.as_ref().map_or(1, of_spec).max(4),
-        Body::ReportComponent(r) if r.destination.is_some() => crate::TRACKS_DESTINATION,
-        Body::ChangeProject(c) if c.accept_destination => crate::TRACKS_DESTINATION,
+            .map_or(BASE, of_spec)
+            .max(Feature::Templates.level()),
+        Body::SetProject(c) => c
+            .spec
+            .as_ref()
+            .map_or(BASE, of_spec)
+            .max(Feature::ProjectSettings.level()),
+        Body::ReportComponent(r) if r.destination.is_some() => Feature::DestinationTracking.level(),
+        Body::ChangeProject(c) if c.accept_destination => Feature::DestinationTracking.level(),
         Body::CreateDataSource(c) => of_data_source(c.record.as_ref()),
         Body::UpdateDataSource(c) => of_data_source(c.record.as_ref()),
         // An older node would pass over the assignment.
-        Body::AssignComponent(a) if a.step() == StepKind::TransferAppSwitch => 5,
-        Body::AssignComponent(a) if a.by_user || a.avoid_former || !a.waiting.is_empty() => 2,
+        Body::AssignComponent(a) if a.step() == StepKind::TransferAppSwitch => Feature::Switchover.level(),
+        Body::AssignComponent(a) if a.by_user || a.avoid_former || !a.waiting.is_empty() => {
+            Feature::Placement.level()
+        }
         Body::ReportComponent(r)
             if r.facts
                 .as_ref()
                 .is_some_and(|f| !f.verification_expired.is_empty()) =>
         {
-            crate::expiry::VERIFICATIONS_EXPIRE
+            Feature::VerificationExpiry.level()
         }
-        Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| f.shares_log) => 6,
+        Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| f.shares_log) => {
+            Feature::SharedLog.level()
+        }
         Body::ChangeProject(c)
             if !c.safe_mode_until.is_empty() || c.skip_transaction != 0 || c.ddl_applied =>
         {
-            7
+            Feature::ResumeOptions.level()
         }
-        Body::StartRecopy(c) if c.recopy.as_ref().is_some_and(|r| r.capture_only || r.resend) => 8,
-        Body::StartRecopy(_) | Body::ReportRecopy(_) | Body::ReportBlocker(_) | Body::ChangeOperations(_) => {
-            7
+        Body::StartRecopy(c) if c.recopy.as_ref().is_some_and(|r| r.capture_only || r.resend) => {
+            Feature::CaptureRestart.level()
         }
-        Body::StartSwitchover(c)
-            if c.moves_programs || c.move_accounts || c.prepares || c.ask_before_stop =>
-        {
-            7
+        Body::StartRecopy(_) | Body::ReportRecopy(_) => Feature::Recopy.level(),
+        Body::ReportBlocker(_) => Feature::ResumeOptions.level(),
+        Body::ChangeOperations(_) => Feature::Operations.level(),
+        Body::StartSwitchover(c) if c.moves_programs || c.move_accounts => {
+            Feature::SwitchoverRoutines.level()
         }
+        Body::StartSwitchover(c) if c.prepares || c.ask_before_stop => Feature::SwitchoverPreparation.level(),
         Body::ReportSwitchover(ReportSwitchover {
-            outcome: Some(Said::ChangeVerification(_) | Said::Prepared(_)),
+            outcome: Some(ReportOutcome::ChangeVerification(_) | ReportOutcome::Prepared(_)),
             ..
-        }) => 7,
-        Body::ReportSwitchover(c) if reports_programs(c) => 7,
-        Body::StartSwitchover(c) if c.way_back.is_some() => 6,
-        Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| !f.settled.is_empty()) => 4,
-        Body::UpsertObjects(c) if records_conversions(c) => 4,
+        }) => Feature::SwitchoverPreparation.level(),
+        Body::ReportSwitchover(c) if reports_programs(c) => Feature::SwitchoverRoutines.level(),
+        Body::StartSwitchover(c) if c.way_back.is_some() => Feature::SwitchoverReverse.level(),
+        Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| !f.settled.is_empty()) => {
+            Feature::ObjectChanges.level()
+        }
+        Body::UpsertObjects(c) if records_conversions(c) => Feature::ObjectConversions.level(),
         Body::DeleteDataSource(_)
         | Body::ChangeProject(_)
         | Body::DeleteProject(_)
@@ -162,24 +179,58 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         | Body::DecideObject(_)
         | Body::SetPrecheckItems(_)
         | Body::SetVerifiedTables(_)
-        | Body::RegisterNode(_) => 1,
+        | Body::RegisterNode(_) => BASE,
         Body::AdmitNode(_)
         | Body::ChangeNode(_)
         | Body::RemoveNode(_)
         | Body::CreateToken(_)
         | Body::RevokeToken(_)
-        | Body::FreezeComponent(_)
-        | Body::RaiseEpochs(_) => 2,
-        Body::SetPreferredRegions(_) | Body::TuneProject(_) => 3,
-        Body::RemoveObjects(_)
-        | Body::DecideObjectChange(_)
-        | Body::JoinObjects(_)
-        | Body::DeleteTemplate(_)
-        | Body::DecideDdl(_)
-        | Body::SetFollowedTables(_) => 4,
+        | Body::RaiseEpochs(_) => Feature::Membership.level(),
+        Body::FreezeComponent(_) => Feature::Placement.level(),
+        Body::SetPreferredRegions(_) => Feature::LeadershipTransfer.level(),
+        Body::TuneProject(_) => Feature::Tuning.level(),
+        Body::RemoveObjects(_) | Body::DecideObjectChange(_) | Body::JoinObjects(_) => {
+            Feature::ObjectChanges.level()
+        }
+        Body::DeleteTemplate(_) => Feature::Templates.level(),
+        Body::DecideDdl(_) | Body::SetFollowedTables(_) => Feature::DdlReplication.level(),
         Body::StartSwitchover(_)
         | Body::DecideSwitchover(_)
         | Body::AdvanceSwitchover(_)
-        | Body::ReportSwitchover(_) => 5,
+        | Body::ReportSwitchover(_) => Feature::Switchover.level(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_proto::meta::Command;
+    use prost::Message as _;
+
+    use super::*;
+
+    #[test]
+    fn commands_need_the_levels_that_the_contract_states() {
+        let set = prost_types::FileDescriptorSet::decode(oms_proto::DESCRIPTORS).unwrap();
+        let file = set
+            .file
+            .iter()
+            .find(|f| f.name() == "oms/meta/v1/meta.proto")
+            .unwrap();
+        let locations = &file.source_code_info.as_ref().unwrap().location;
+        let command = &file.message_type[0];
+        assert_eq!(command.name(), "Command");
+        for (i, field) in (0_i32..)
+            .zip(&command.field)
+            .filter(|(_, f)| f.oneof_index.is_some())
+        {
+            // An empty message under the field's number is the command with nothing set.
+            let mut encoded: Vec<u8> = Vec::new();
+            prost::encoding::message::encode(field.number().unsigned_abs(), &(), &mut encoded);
+            let body = Command::decode(encoded.as_slice()).unwrap().body.unwrap();
+            // The path of `message_type[0].field[i]`.
+            let location = locations.iter().find(|l| l.path == [4, 0, 2, i]).unwrap();
+            let needed = format!("Feature level {}.", level_of(&body));
+            assert_eq!(location.trailing_comments().trim(), needed, "{}", field.name());
+        }
     }
 }

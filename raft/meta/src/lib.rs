@@ -41,17 +41,15 @@ mod verification;
 mod view;
 mod voters;
 
-pub use capabilities::{RECORDS_CAPABILITIES, capabilities_of};
+pub use capabilities::capabilities_of;
 pub use command::{MetaCommand, command, command_of};
-pub use destination::{TRACKS_DESTINATION, direction_ended, may_have_ended};
+pub use destination::{direction_ended, may_have_ended};
 pub use leadership::{Followers, Handover, LeadershipPolicy, Tenure, successor};
 pub use level::{FEATURE_LEVEL, chooses_rows_or_columns, level_of};
-pub use operations::{
-    AlertThresholds, DEFAULT_DEPARTMENT, OPERATIONS_LEVEL, Parameter, RESULT_UNKNOWN, Scope, operation,
-};
+pub use operations::{AlertThresholds, DEFAULT_DEPARTMENT, Parameter, RESULT_UNKNOWN, Scope, operation};
 pub use recopy::combined_recopy;
 pub use schedule::{SchedulePolicy, schedule};
-pub use setting::{FOLLOWS_LATE, SETTINGS, SettingEffect};
+pub use setting::{SETTINGS, SettingEffect};
 pub use state::{MetaState, StateError};
 pub use steps::{component_of, has_step, steps_of};
 pub use switchover::{

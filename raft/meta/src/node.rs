@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use oms_proto::{
+    Feature,
     meta::{AdmitNode, ChangeNode, NodeRecord},
     v1::NodeState,
 };
@@ -171,7 +172,10 @@ impl MetaState {
 
     /// A node that knows less than all others together would not understand what is in the log.
     fn knows_enough(&self, node: &NodeRecord) -> Outcome {
-        let (has, needs) = (node.feature_level.max(1), self.feature_level());
+        let (has, needs) = (
+            node.feature_level.max(Feature::Base.level()),
+            self.feature_level(),
+        );
         if has < needs {
             return refuse(
                 codes::cluster::FEATURE_LEVEL,

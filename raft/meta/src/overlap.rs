@@ -1,6 +1,7 @@
 //! Who writes where: no table of a database is written by two projects, nor by its own project's source.
 
 use oms_proto::{
+    Feature,
     meta::{ProjectRecord, QualifiedName},
     v1::{Connection, ProjectSpec, ProjectState},
 };
@@ -38,14 +39,14 @@ impl MetaState {
                 ));
             }
         }
-        // Messages overwrite nothing: the precheck looks whether their readers could take them for each other's. Nodes below
-        // this level would refuse.
+        // Messages overwrite nothing: the precheck looks whether their readers could take them for each other's. Older
+        // nodes would refuse.
         let publishes = wanted
             .public
             .as_ref()
             .and_then(|p| p.spec.as_ref())
             .is_some_and(ProjectSpec::publishes);
-        if publishes && self.feature_level() >= 6 {
+        if publishes && self.supports(Feature::QueueOverlap) {
             return None;
         }
         let released = |r: &ProjectRecord| {
@@ -56,7 +57,7 @@ impl MetaState {
         // What has switched over writes nothing any more.
         let ended = |r: &ProjectRecord| {
             let stopped = r.public.as_ref().is_some_and(forward_stopped);
-            stopped && self.feature_level() >= 6
+            stopped && self.supports(Feature::OverlapAfterSwitchover)
         };
         let id = |r: &ProjectRecord| r.public.as_ref().map(|p| p.id.clone());
         let own = id(wanted);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use oms_proto::{
+    Feature,
     meta::{ChangeProject, CreateProject, Desired, ProjectChange, ProjectRecord, StepTransition},
     v1::{ComponentState, JoinPhase, Project, ProjectState, StepKind, StepState},
 };
@@ -92,8 +93,8 @@ impl MetaState {
     pub(crate) fn change_project(&mut self, now: i64, c: &ChangeProject) -> Outcome {
         let level = self.feature_level();
         // Nodes below this level would go on counting as before.
-        let fences_runs = level >= 3;
-        let verifies_failed = level >= verification::VERIFIES_FAILED;
+        let fences_runs = level >= Feature::VerificationFencing.level();
+        let verifies_failed = level >= Feature::VerifyFailedProject.level();
         self.not_a_log(&c.id)?;
         let Some(record) = self.project_mut(&c.id) else {
             return refuse(codes::api::NOT_FOUND, format!("project {} does not exist", c.id));

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use oms_proto::{
+    Feature,
     meta::{NodeRecord, RaiseEpochs},
     v1::NodeState,
 };
 
-use crate::{TRACKS_DESTINATION, destination, node::is_removed, state::MetaState};
+use crate::{destination, node::is_removed, state::MetaState};
 
 /// More than any cluster assigns its components while it lives: what the lost part of a cluster assigned
 /// without this part's knowledge stays below.
@@ -22,7 +23,7 @@ impl MetaState {
     /// destination once the new one has claimed it. Join tokens and freezes end, because both were
     /// decided about nodes that are no more.
     pub fn recover(&mut self, now_ms: i64, survivor: NodeRecord) -> u64 {
-        if self.feature_level() < TRACKS_DESTINATION {
+        if !self.supports(Feature::DestinationTracking) {
             for project in self.projects.values_mut() {
                 destination::note_restore(Arc::make_mut(project));
             }

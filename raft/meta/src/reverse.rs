@@ -1,6 +1,7 @@
 //! Projects that bring changes back. The argument is in `node/docs/design/reverse-and-loops.md`.
 
 use oms_proto::{
+    Feature,
     meta::{ProjectRecord, QualifiedName, SelectedObject},
     v1::{Project, ProjectState, StepKind},
 };
@@ -73,8 +74,8 @@ impl MetaState {
                 "a reverse project has its project's source and destination exchanged".to_owned(),
             );
         }
-        // Nodes below level 7 would refuse it.
-        let may_fold = self.feature_level() >= 7;
+        // Older nodes would refuse it.
+        let may_fold = self.supports(Feature::FoldedReverseNames);
         if !record
             .selection
             .iter()
@@ -131,9 +132,10 @@ impl MetaState {
                 project_name(forward)
             ));
         }
-        // Nodes below this level would refuse one beside another that has switched over.
-        let counts =
-            |r: &&ProjectRecord| self.feature_level() < 6 || !r.public.as_ref().is_some_and(forward_stopped);
+        // Older nodes would refuse one beside another that has switched over.
+        let counts = |r: &&ProjectRecord| {
+            !self.supports(Feature::OverlapAfterSwitchover) || !r.public.as_ref().is_some_and(forward_stopped)
+        };
         if let Some(other) = self.reverse_projects(&of.id).find(counts) {
             return Some((
                 codes::api::ALREADY_EXISTS,

@@ -1,6 +1,7 @@
 //! Options of projects that exist: which may change when, and what a change does.
 
 use oms_proto::{
+    Feature,
     meta::SetProject,
     v1::{Project, ProjectSpec, ProjectState},
 };
@@ -114,9 +115,6 @@ fn fixed(spec: &ProjectSpec) -> ProjectSpec {
     }
 }
 
-/// From this feature level on, DDL replication can be turned on in a project that has started.
-pub const FOLLOWS_LATE: u32 = 7;
-
 impl MetaState {
     /// Why `incremental.ddl` of a project that has started cannot become that of the spec.
     fn obstacle_to_ddl_setting(&self, id: &str, spec: &ProjectSpec) -> Option<&'static str> {
@@ -144,7 +142,7 @@ impl MetaState {
             .is_some_and(|p| p.id != c.id);
         self.not_a_log(&c.id)?;
         let obstacle = self.obstacle_to_ddl_setting(&c.id, spec);
-        let follows_late = self.feature_level() >= FOLLOWS_LATE;
+        let follows_late = self.supports(Feature::LateDdlReplication);
         let Some(record) = self.project_mut(&c.id) else {
             return refuse(codes::api::NOT_FOUND, format!("project {} does not exist", c.id));
         };

@@ -2,11 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use oms_proto::meta::{
-    Command, ComponentRecord, DataSourceRecord, NodeRecord, ProjectRecord, Refusal, Reply, State,
-    TokenRecord, command::Body,
+use oms_proto::{
+    Feature,
+    meta::{
+        Command, ComponentRecord, DataSourceRecord, NodeRecord, ProjectRecord, Refusal, Reply, State,
+        TokenRecord, command::Body,
+    },
+    v1::Template,
 };
-use oms_proto::v1::Template;
 use oms_types::{ComponentKind, ErrorCode, codes};
 use prost::Message as _;
 use thiserror::Error;
@@ -265,9 +268,14 @@ impl MetaState {
     pub fn feature_level(&self) -> u32 {
         self.nodes()
             .filter(|n| !is_removed(n))
-            .map(|n| n.feature_level.max(1))
+            .map(|n| n.feature_level.max(Feature::Base.level()))
             .min()
             .unwrap_or(FEATURE_LEVEL)
+    }
+
+    /// Whether all nodes of the cluster support a feature.
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.feature_level() >= feature.level()
     }
 
     /// A component of a project.

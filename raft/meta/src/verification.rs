@@ -12,9 +12,6 @@ use crate::{
     steps::is_passed,
 };
 
-/// From this feature level on, a FAILED project can be verified.
-pub(crate) const VERIFIES_FAILED: u32 = 7;
-
 /// Whether the project's verification was begun while it was FAILED, so without waiting for incremental synchronization.
 pub fn verifies_failed(record: &ProjectRecord) -> bool {
     record.stops.as_ref().is_some_and(|stops| stops.verifies_failed)

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use oms_connector::{Connector, Credentials, Database, Descriptor, server_list};
 use oms_core::{Capabilities, Failure, codes};
-use oms_proto::v1::{Connection, DataSourceKind, TlsMode};
+use oms_proto::{
+    Feature,
+    v1::{Connection, DataSourceKind, TlsMode},
+};
 
 use crate::{cluster::Endpoint, database::HbaseDatabase};
 
@@ -12,7 +15,7 @@ pub(crate) const PRODUCT: &str = "HBase";
 
 const DESCRIPTOR: Descriptor = Descriptor {
     kind: DataSourceKind::Hbase,
-    feature_level: 7,
+    feature_level: Feature::Hbase.level(),
     capabilities: Capabilities {
         product: PRODUCT,
         cells: true,

@@ -11,7 +11,10 @@ use oms_core::{Capabilities, Failure, LoopPrevention, PrecheckItem, PrecheckPlan
 use oms_mysql::connection::{Endpoint, Flavor};
 use oms_mysql_control::{FamilyMember, grants, is_system_database, open};
 use oms_plan::MessageOrigin;
-use oms_proto::v1::{CaptureMethod, Connection, DataSourceKind};
+use oms_proto::{
+    Feature,
+    v1::{CaptureMethod, Connection, DataSourceKind},
+};
 
 use crate::{
     OceanBaseSink, OceanBaseSource,
@@ -21,7 +24,7 @@ use crate::{
 
 const POLLED: Descriptor = Descriptor {
     kind: DataSourceKind::Oceanbase,
-    feature_level: 1,
+    feature_level: Feature::Base.level(),
     capabilities: Capabilities {
         product: "OceanBase",
         net_changes: true,
@@ -35,7 +38,7 @@ const POLLED: Descriptor = Descriptor {
 
 const LOGGED: Descriptor = Descriptor {
     kind: DataSourceKind::Oceanbase,
-    feature_level: 7,
+    feature_level: Feature::CaptureMethod.level(),
     capabilities: Capabilities {
         product: "OceanBase",
         shared_log: true,

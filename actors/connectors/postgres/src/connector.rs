@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use oms_connector::{Connector, Credentials, Database, Descriptor, GrantRequest};
 use oms_core::{Capabilities, Failure, LoopPrevention, META_DATABASE, codes};
-use oms_proto::v1::{self, Connection, DataSourceKind};
+use oms_proto::{
+    Feature,
+    v1::{self, Connection, DataSourceKind},
+};
 
 use crate::{
     connection::{Endpoint, TlsMode},
@@ -14,7 +17,7 @@ use crate::{
 
 const DESCRIPTOR: Descriptor = Descriptor {
     kind: DataSourceKind::Postgres,
-    feature_level: 7,
+    feature_level: Feature::Postgres.level(),
     capabilities: Capabilities {
         product: "PostgreSQL",
         column_changes: true,

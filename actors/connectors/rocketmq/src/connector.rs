@@ -6,7 +6,10 @@ use async_trait::async_trait;
 use oms_connector::{Connector, Credentials, Database, Descriptor, Queue, server_list};
 use oms_core::{Capabilities, Failure, Mapping, MessageSection, MessageSink, PrecheckItem, Secret, codes};
 use oms_plan::{creates_topics, in_common, resolved_rocketmq};
-use oms_proto::v1::{Connection, DataSourceKind, ProjectSpec, RocketmqOptions, ServerFacts, TlsMode};
+use oms_proto::{
+    Feature,
+    v1::{Connection, DataSourceKind, ProjectSpec, RocketmqOptions, ServerFacts, TlsMode},
+};
 
 use crate::{Account, RocketmqSettings, RocketmqSink, precheck};
 
@@ -15,7 +18,7 @@ const TAG_SUFFIX: &str = "_tag";
 
 const DESCRIPTOR: Descriptor = Descriptor {
     kind: DataSourceKind::Rocketmq,
-    feature_level: 6,
+    feature_level: Feature::Rocketmq.level(),
     capabilities: Capabilities {
         product: "RocketMQ",
         messages: Some(MessageSection::Rocketmq),

@@ -14,14 +14,17 @@ use oms_mysql::{
 };
 use oms_mysql_control::{FamilyMember, is_system_database};
 use oms_plan::MessageOrigin;
-use oms_proto::v1::{self, Connection, DataSourceKind};
+use oms_proto::{
+    Feature,
+    v1::{self, Connection, DataSourceKind},
+};
 use oms_sql::quote_identifier;
 
 use crate::{changefeed::Changefeed, database::TidbDatabase, dialect::TidbDialect, source::TidbSource};
 
 const DESCRIPTOR: Descriptor = Descriptor {
     kind: DataSourceKind::Tidb,
-    feature_level: 7,
+    feature_level: Feature::Tidb.level(),
     capabilities: Capabilities {
         product: "TiDB",
         as_of_reads: true,

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use oms_core::{Failure, TableName, TableSchema, codes};
 use oms_meta::has_step;
 use oms_proto::{
+    Feature,
     meta::SelectedObject,
     v1::{DatabaseSelection, DmlSelection, PartialRows, ProjectSpec, StepKind, TableSelection},
 };
@@ -230,12 +231,12 @@ pub fn check_against(
 /// # Errors
 /// When the cluster's feature level is too low.
 pub fn check_expression_level(databases: &[DatabaseSelection], level: u32) -> Result<(), Failure> {
-    const LIKE: u32 = 7;
+    let needed = Feature::LikeOperator.level();
     let mut tables = databases.iter().flat_map(|database| &database.tables);
     let has_like =
         |t: &TableSelection| uses_like(&t.filter) || t.add_columns.iter().any(|c| uses_like(&c.value));
-    if level < LIKE && tables.any(has_like) {
-        let detail = format!("LIKE needs feature level {LIKE}, and the cluster has {level}");
+    if level < needed && tables.any(has_like) {
+        let detail = format!("LIKE needs feature level {needed}, and the cluster has {level}");
         return Err(Failure::new(codes::cluster::FEATURE_LEVEL, detail));
     }
     Ok(())

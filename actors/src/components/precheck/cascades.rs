@@ -4,6 +4,7 @@ use oms_apply::CascadeScope;
 use oms_core::{Failure, PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, codes, listed};
 use oms_plan::{table_name, transforms};
 use oms_proto::{
+    Feature,
     meta::SelectedObject,
     v1::{self, ProjectSpec},
 };
@@ -12,8 +13,6 @@ use oms_transform::MergedTables;
 const KEY: &str = "DB_NO_FOREIGN_KEY";
 const REPRODUCED: &str =
     "foreign keys with CASCADE or SET NULL, whose actions are reproduced at the destination";
-/// The feature level from which nodes reproduce actions.
-const LEVEL: u32 = 7;
 
 /// Which keys the project can reproduce.
 pub(crate) fn scope(spec: &ProjectSpec, selection: &[SelectedObject]) -> CascadeScope {
@@ -92,11 +91,12 @@ pub(super) async fn item(scope: &CascadeScope, source: &dyn Source, tables: &[Ta
 
 /// Fails the item while the project's components may run on a node that would leave the actions out.
 pub(super) fn require_level(items: &mut [v1::PrecheckItem], level: u32, scope: &CascadeScope) {
+    let needed = Feature::ForeignKeyActions.level();
     let relies = |item: &&mut v1::PrecheckItem| item.key == KEY && item.message.starts_with(REPRODUCED);
     if let Some(item) = items
         .iter_mut()
         .find(relies)
-        .filter(|_| level < LEVEL && !scope.accepted)
+        .filter(|_| level < needed && !scope.accepted)
     {
         let code = codes::cluster::FEATURE_LEVEL;
         let failed = PrecheckItem {
@@ -106,7 +106,7 @@ pub(super) fn require_level(items: &mut [v1::PrecheckItem], level: u32, scope: &
             skippable: true,
             code: Some(code),
             message: format!(
-                "the actions of foreign keys are reproduced from feature level {LEVEL} on, and the cluster has {level}"
+                "the actions of foreign keys are reproduced from feature level {needed} on, and the cluster has {level}"
             ),
             action: code.action().to_owned(),
         };

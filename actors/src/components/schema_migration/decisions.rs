@@ -156,10 +156,9 @@ pub(super) fn overlay(
 #[cfg(test)]
 mod tests {
     use oms_meta::MetaCommand;
-    use oms_proto::meta::UpsertObjects;
+    use oms_proto::{Feature, meta::UpsertObjects};
 
     use super::*;
-    use crate::components::schema_migration::RECORDS_CONVERSIONS;
 
     fn object(kind: v1::ObjectKind) -> SchemaObject {
         SchemaObject {
@@ -187,7 +186,7 @@ mod tests {
     fn what_is_recorded_beside_an_older_node_is_kept_by_it() {
         let kinds: Vec<v1::ObjectKind> = (1..).map_while(|n| v1::ObjectKind::try_from(n).ok()).collect();
         let all: Vec<SchemaObject> = kinds.iter().map(|kind| object(*kind)).collect();
-        assert_eq!(level(all.clone()), RECORDS_CONVERSIONS);
+        assert_eq!(level(all.clone()), Feature::ObjectConversions.level());
         let recorded = plain(all);
         let left_out = [v1::ObjectKind::Check, v1::ObjectKind::Trigger];
         let expected: Vec<_> = kinds.iter().filter(|k| !left_out.contains(k)).collect();
@@ -209,6 +208,6 @@ mod tests {
             at_switchover: true,
             ..object(v1::ObjectKind::ForeignKey)
         };
-        assert_eq!(level(plain(vec![waits])), RECORDS_CONVERSIONS);
+        assert_eq!(level(plain(vec![waits])), Feature::ObjectConversions.level());
     }
 }

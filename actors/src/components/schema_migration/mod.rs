@@ -18,6 +18,7 @@ use oms_core::{Failure, TableName, codes};
 use oms_meta::MetaCommand;
 use oms_plan::{label, options::schema::stops_at_losses, table_name};
 use oms_proto::{
+    Feature,
     meta::{SelectedObject, UpsertObjects},
     v1::{self, ErrorInfo, ObjectState, ProjectSpec, SchemaObject},
 };
@@ -32,9 +33,6 @@ const INDEX_SESSIONS: usize = 4;
 
 /// Objects of one metadata command: keeps a command far below its limit.
 const BATCH_BYTES: usize = 512 << 10;
-
-/// From this feature level on, objects are recorded with their conversions.
-const RECORDS_CONVERSIONS: u32 = 4;
 
 /// Creates what the plan says.
 ///
@@ -146,10 +144,10 @@ impl SchemaMigration {
         if objects.is_empty() && !replace {
             return Ok(());
         }
-        let objects = if self.metadata.state()?.feature_level() < RECORDS_CONVERSIONS {
-            plain(objects)
-        } else {
+        let objects = if self.metadata.state()?.supports(Feature::ObjectConversions) {
             objects
+        } else {
+            plain(objects)
         };
         let mut replace = replace;
         let mut batch = Vec::new();

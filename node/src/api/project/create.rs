@@ -12,6 +12,7 @@ use oms_plan::{
     published_to_rocketmq, resolve, reverse_record, table_name, transforms,
 };
 use oms_proto::{
+    Feature,
     meta::{CreateProject, ProjectRecord, SelectedObject},
     v1::{Project, ProjectSpec, StepKind, ValidateProjectResponse},
 };
@@ -23,8 +24,6 @@ use crate::{CONNECTORS, access::Principal};
 
 /// Where tables have so many rows on average, indexes are built after the rows.
 const LARGE_ROWS: u64 = 50_000;
-/// The feature level of `schema.indexes_with_tables`.
-const CHOOSES_INDEX_STEP: u32 = 7;
 
 impl Projects {
     pub(super) async fn validate(
@@ -338,7 +337,7 @@ impl Selecting {
     pub(super) fn choose_index_step(&self, spec: &mut ProjectSpec, feature_level: u32) {
         if let Some(schema) = spec.schema.as_mut().filter(|s| s.indexes_with_tables) {
             // Older nodes do not know it, and do so in any case.
-            schema.indexes_with_tables = feature_level >= CHOOSES_INDEX_STEP;
+            schema.indexes_with_tables = feature_level >= Feature::IndexesWithTables.level();
             return;
         }
         let copies = has_step(spec, StepKind::StructTransfer) && has_step(spec, StepKind::FullTransfer);

@@ -1,9 +1,10 @@
 //! Options of projects that exist.
 
 use oms_core::{Failure, codes};
-use oms_meta::{FOLLOWS_LATE, MetaCommand, SETTINGS, SettingEffect};
+use oms_meta::{MetaCommand, SETTINGS, SettingEffect};
 use oms_plan::{check_ends, check_spec};
 use oms_proto::{
+    Feature,
     meta::SetProject,
     v1::{ProjectSpec, ProjectState, SetProjectRequest, SetProjectResponse, Setting, SettingChange},
 };
@@ -32,8 +33,11 @@ impl Projects {
             &capabilities(&state, &record.source_id),
             &capabilities(&state, &record.destination_id),
         );
-        if old.replicates_ddl() != new.replicates_ddl() && state.feature_level() < FOLLOWS_LATE {
-            let words = format!("incremental.ddl: changing it needs feature level {FOLLOWS_LATE}");
+        if old.replicates_ddl() != new.replicates_ddl() && !state.supports(Feature::LateDdlReplication) {
+            let words = format!(
+                "incremental.ddl: changing it needs feature level {}",
+                Feature::LateDdlReplication.level()
+            );
             return Err(Failure::new(codes::cluster::FEATURE_LEVEL, words));
         }
         check_spec(&new, ends.0)?;

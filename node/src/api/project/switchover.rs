@@ -5,6 +5,7 @@ use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, planned_switchover, switchover_missing};
 use oms_plan::{can_be_prepared, deferred, spec_of};
 use oms_proto::{
+    Feature,
     meta::{DecideSwitchover, ProjectRecord, StartSwitchover, WantedWayBack},
     v1::{
         ChangeVerification, DecideSwitchoverRequest, Project, StartSwitchoverRequest, StepKind,
@@ -18,10 +19,6 @@ use super::{Projects, find, public};
 const RESTART_MS: u64 = 1_000;
 /// What it takes to verify the rows that changed last.
 const LAST_KEYS_MS: u64 = 200;
-/// From this feature level on, a switchover raises counters and moves routines.
-const MOVES_PROGRAMS: u32 = 7;
-/// From this one on, it verifies before writes stop.
-const PREPARES: u32 = 7;
 
 impl Projects {
     pub(super) async fn begin_switchover(
@@ -49,7 +46,7 @@ impl Projects {
             && !spec_of(record).follows_columns()
             && state.way_back(&project).is_none();
         let wanted = StartSwitchover {
-            prepares: state.feature_level() >= PREPARES && !request.verify_at_rest,
+            prepares: state.supports(Feature::SwitchoverPreparation) && !request.verify_at_rest,
             prepares_constraints: takes_ddl && record.objects.iter().any(can_be_prepared),
             ask_before_stop: request.ask_before_stop,
             project: id.clone(),
@@ -59,7 +56,7 @@ impl Projects {
                 left_out: request.without_way_back.trim().to_owned(),
             }),
             // While older nodes are in the cluster, routines are items for the user.
-            moves_programs: state.feature_level() >= MOVES_PROGRAMS || request.move_accounts,
+            moves_programs: state.supports(Feature::SwitchoverRoutines) || request.move_accounts,
             move_accounts: request.move_accounts,
         };
         if request.dry_run {

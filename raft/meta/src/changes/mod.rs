@@ -6,6 +6,7 @@ mod spec;
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_proto::{
+    Feature,
     meta::{AddObjects, ComponentRecord, DecideObjectChange, ProjectChange, ProjectRecord, RemoveObjects},
     v1::{
         ChangedObject, ComponentState, DdlSynchronization, JoinPhase, ObjectChange, ObjectChangeDecision,
@@ -28,10 +29,6 @@ pub(crate) use join::{next_join, restart, settled};
 const REMEMBERED: usize = 100;
 /// Names in a message.
 const LISTED: usize = 5;
-/// From this feature level on, objects can be removed from projects that select by rules.
-const REMOVES_BY_RULES: u32 = 7;
-/// From this feature level on, a database that is selected as a whole belongs to its project even without tables.
-const KEEPS_WHOLE_DATABASES: u32 = 8;
 
 /// Whether it has begun and not ended.
 pub(crate) fn is_under_way(c: &ObjectChange) -> bool {
@@ -96,7 +93,10 @@ fn takes_changes(project: &Project, allowed: &[ProjectState], level: u32, also_b
         );
     }
     // An older node would take the statements up to where a table joins for its own.
-    if level < 6 && follows_ddl(project) && project.state() != ProjectState::Init {
+    if level < Feature::DdlWithObjectChanges.level()
+        && follows_ddl(project)
+        && project.state() != ProjectState::Init
+    {
         return refuse(
             codes::api::WRONG_STATE,
             "the project replicates DDL (`incremental.ddl: follow`); its objects can be added and \
@@ -222,7 +222,7 @@ impl MetaState {
                 let mut known = parent.selection.iter().filter_map(|o| o.source.as_ref());
                 let mut databases = project.spec.iter().flat_map(|spec| &spec.databases);
                 known.any(|source| source.database == *name)
-                    || (self.feature_level() >= KEEPS_WHOLE_DATABASES
+                    || (self.supports(Feature::WholeDatabaseSelection)
                         && databases.any(|d| d.name == *name && d.tables.is_empty()))
             };
             let sources = sub.selection.iter().filter_map(|o| o.source.as_ref());
@@ -311,7 +311,7 @@ impl MetaState {
             public(record)?,
             &[S::Init, S::Running, S::Suspend, S::Failed],
             level,
-            level >= REMOVES_BY_RULES,
+            level >= Feature::RuleObjectRemoval.level(),
         )?;
         let wanted = |database: &str, table: &str| {
             c.objects
@@ -396,7 +396,12 @@ impl MetaState {
         let left = record.selection.clone();
         if let Some(project) = record.public.as_mut() {
             if let Some(spec) = project.spec.as_mut() {
-                spec::take_out(spec, &change.objects, &left, level >= KEEPS_WHOLE_DATABASES);
+                spec::take_out(
+                    spec,
+                    &change.objects,
+                    &left,
+                    level >= Feature::WholeDatabaseSelection.level(),
+                );
             }
             remember(project, change);
         }

@@ -33,8 +33,6 @@ use crate::{
     state::{MetaState, Outcome, refuse},
 };
 
-/// The feature level that all of this needs.
-pub const OPERATIONS_LEVEL: u32 = 7;
 const DAY_MS: u64 = 86_400_000;
 const MOST_LABELS: usize = 1_000;
 

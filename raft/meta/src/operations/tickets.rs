@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use oms_proto::{
+    Feature,
     meta::{ComponentRecord, Desired, ProjectChange, ProjectRecord, command::Body},
     v1::{ComponentState, NodeState, ProjectState, Ticket, TicketKind, TicketState, TicketStep},
 };
 use oms_types::codes;
 
-use super::{OPERATIONS_LEVEL, Parameter, shortened};
+use super::{Parameter, shortened};
 use crate::{
     component::is_live,
     state::{MetaState, Outcome, project_id, project_name, refuse},
@@ -51,7 +52,7 @@ impl MetaState {
     pub(crate) fn follow_tickets(&mut self, now: i64, user: &str, body: &Body) {
         if let Some(ticket) = self
             .ticket_of(body)
-            .filter(|_| self.feature_level() >= OPERATIONS_LEVEL)
+            .filter(|_| self.supports(Feature::Operations))
         {
             self.open_ticket(Ticket {
                 user: user.to_owned(),

@@ -1,6 +1,7 @@
 //! From what is to what should be.
 
 use oms_proto::{
+    Feature,
     meta::{
         ChangeProject, ComponentRecord, DeleteProject, Desired, ProjectChange, ProjectRecord,
         ReportComponent, StepTransition, command::Body,
@@ -17,9 +18,7 @@ use crate::{
     expiry::is_reverification,
     schedule::placement::{Plan, Why},
     steps::is_passed,
-    switchover::{
-        CANCELS_IN_ANY_STATE, failed_component, forward_stopped, is_cancelling, next_switch, under_way,
-    },
+    switchover::{failed_component, forward_stopped, is_cancelling, next_switch, under_way},
     verification::verifies_failed,
 };
 
@@ -272,7 +271,7 @@ fn switching(plan: &mut Plan<'_>, record: &ProjectRecord, project: &Project) -> 
 
 /// Runs the component that restores the source for a paused or failed project, which keeps its state and its error.
 fn cancelling(plan: &mut Plan<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
-    if !is_cancelling(project) || plan.state.feature_level() < CANCELS_IN_ANY_STATE {
+    if !is_cancelling(project) || !plan.state.supports(Feature::CancelInAnyState) {
         return None;
     }
     let (step, kind) = (StepKind::TransferAppSwitch, ComponentKind::Switchover);

@@ -1,6 +1,7 @@
 //! What users decide about a switchover.
 
 use oms_proto::{
+    Feature,
     meta::{DecideSwitchover, ProjectRecord},
     v1::{
         ComponentState, DecideSwitchoverRequest, ProjectState, StepKind, StepState, SwitchStep,
@@ -10,7 +11,7 @@ use oms_proto::{
 use oms_types::{ComponentKind, codes};
 
 use super::{
-    CANCELS_IN_ANY_STATE, MAX_SKIPS, MAX_TEXT,
+    MAX_SKIPS, MAX_TEXT,
     advance::{begin, renew},
     end_own, end_workers, note, present, present_mut, shown, under_way_mut, worker,
 };
@@ -20,9 +21,6 @@ use crate::{
     project::bump,
     state::{MetaState, Outcome, refuse},
 };
-
-/// From this feature level on, the write stop can be confirmed while `prepared` runs.
-const CONFIRMS_EARLY: u32 = 8;
 
 fn wrong(words: impl Into<String>) -> Outcome {
     refuse(codes::api::WRONG_STATE, words)
@@ -48,7 +46,7 @@ impl MetaState {
             state,
             ProjectState::Running | ProjectState::Suspend | ProjectState::Failed
         );
-        let restarts = level >= CANCELS_IN_ANY_STATE
+        let restarts = level >= Feature::CancelInAnyState.level()
             && worker(record, ComponentKind::Switchover).is_some_and(|c| c.state() == ComponentState::Failed);
         let Some(switchover) = under_way_mut(record).filter(|_| works) else {
             return wrong("no switchover is under way");
@@ -68,7 +66,7 @@ impl MetaState {
                 return wrong("the switchover is being cancelled");
             }
             SwitchoverDecision::Confirm
-                if level >= CONFIRMS_EARLY && is_early(switchover, request.step()) =>
+                if level >= Feature::EarlyConfirmation.level() && is_early(switchover, request.step()) =>
             {
                 if switchover.confirmed_at_ms == 0 {
                     switchover.confirmed_at_ms = now.max(1);
@@ -307,7 +305,7 @@ fn restart_failed(record: &mut ProjectRecord, now: i64) {
 /// The project is released by force: nobody goes on with its switchover.
 pub(crate) fn abandon(record: &mut ProjectRecord, now: i64, level: u32) {
     if let Some(switchover) = under_way_mut(record) {
-        let has_frozen = level >= CANCELS_IN_ANY_STATE && switchover.source_writes.is_some();
+        let has_frozen = level >= Feature::CancelInAnyState.level() && switchover.source_writes.is_some();
         // Without a cancellation the applications may be at the destination, as when this record is from a backup.
         switchover.undone_by_release = has_frozen && switchover.state() == SwitchoverState::Cancelling;
         let stays_frozen = has_frozen && !switchover.undone_by_release;

@@ -26,8 +26,6 @@ pub(crate) use advance::{failed_component, next_switch};
 pub(crate) use decide::abandon;
 pub(crate) use expiry::expire_proof;
 
-/// From this feature level on, a cancellation is also carried out while the project is paused or has failed.
-pub(crate) const CANCELS_IN_ANY_STATE: u32 = 8;
 /// Switchovers that a project remembers.
 const REMEMBERED: usize = 20;
 /// Lines of a switchover's log.

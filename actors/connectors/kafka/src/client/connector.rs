@@ -8,8 +8,9 @@ use oms_core::{
     Capabilities, Failure, Mapping, MessageSection, MessageSink, PrecheckItem, SchemaRegistry, codes,
 };
 use oms_plan::creates_topics;
-use oms_proto::v1::{
-    Connection, DataSourceKind, KafkaOptions, ProjectSpec, SaslMechanism, ServerFacts, TlsMode,
+use oms_proto::{
+    Feature,
+    v1::{Connection, DataSourceKind, KafkaOptions, ProjectSpec, SaslMechanism, ServerFacts, TlsMode},
 };
 
 use super::{AtLeastOnceSink, KafkaSink, oauth, precheck, registry::registry_address};
@@ -17,7 +18,7 @@ use crate::{ClientCertificate, KafkaSettings, Mechanism, OAuth, OldBrokers, Regi
 
 const DESCRIPTOR: Descriptor = Descriptor {
     kind: DataSourceKind::Kafka,
-    feature_level: 4,
+    feature_level: Feature::Kafka.level(),
     capabilities: Capabilities {
         product: "Kafka",
         messages: Some(MessageSection::Kafka),

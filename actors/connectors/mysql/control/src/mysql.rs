@@ -13,7 +13,10 @@ use oms_mysql::{
     sink::MysqlSink,
 };
 use oms_plan::MessageOrigin;
-use oms_proto::v1::{Connection, DataSourceKind};
+use oms_proto::{
+    Feature,
+    v1::{Connection, DataSourceKind},
+};
 
 use crate::{FamilyMember, grants, is_system_database, open};
 
@@ -34,7 +37,7 @@ impl MysqlConnector {
     const fn new(kind: DataSourceKind, flavor: Flavor, product: &'static str) -> Self {
         let descriptor = Descriptor {
             kind,
-            feature_level: 1,
+            feature_level: Feature::Base.level(),
             capabilities: Capabilities {
                 product,
                 seek_by_time: true,

@@ -409,11 +409,11 @@ fn the_units_of_systemd_are_in_order() {
 
 /// The services of `compose.yaml`: command and environment.
 fn services() -> BTreeMap<String, (Vec<String>, Vec<String>)> {
-    let mut file: serde_yaml_ng::Value = serde_yaml_ng::from_str(&read("compose.yaml")).unwrap();
+    let mut file: yaml_serde::Value = yaml_serde::from_str(&read("compose.yaml")).unwrap();
     file.apply_merge().unwrap();
     let volumes = file["volumes"].as_mapping().unwrap().clone();
     let services = file["services"].as_mapping().unwrap();
-    let service = |(name, service): (&serde_yaml_ng::Value, &serde_yaml_ng::Value)| {
+    let service = |(name, service): (&yaml_serde::Value, &yaml_serde::Value)| {
         let name = name.as_str().unwrap().to_owned();
         // What each must have, by itself or by what it merges.
         assert_eq!(service["image"].as_str(), Some("omsnode"), "{name}");

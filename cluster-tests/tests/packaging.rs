@@ -220,7 +220,7 @@ fn helm(words: &[&str]) -> String {
 /// The rendered manifests by `KIND/NAME`.
 fn manifests(rendered: &str) -> BTreeMap<String, Value> {
     let parse = |document: &str| {
-        let value: Value = serde_yaml_ng::from_str(document).unwrap();
+        let value: Value = yaml_serde::from_str(document).unwrap();
         let name = format!("{}/{}", text(&value["kind"]), text(&value["metadata"]["name"]));
         (name, value)
     };

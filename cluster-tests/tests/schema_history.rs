@@ -295,7 +295,7 @@ async fn a_stream_has_the_logged_values_or_stops_before_the_row() {
             "{{name: {name}, source: src, destination: dst, databases: [{{name: d}}], \
              steps: {{schema: true, incremental: true}}, kafka: {{topic: {name}, partitions: 1}}}}"
         );
-        let mut spec: ProjectSpec = serde_yaml_ng::from_str(&text).unwrap();
+        let mut spec: ProjectSpec = yaml_serde::from_str(&text).unwrap();
         spec.incremental.get_or_insert_default().start_at = i64::try_from(start_ms).unwrap();
         spec
     };

@@ -206,7 +206,7 @@ async fn mariadb() {
 
     eprintln!("beside reverse replication, capture is restarted without a copy");
     let_write(&scenario.source).await;
-    let spec: ProjectSpec = serde_yaml_ng::from_str("{name: back, reverse_of: test}").unwrap();
+    let spec: ProjectSpec = yaml_serde::from_str("{name: back, reverse_of: test}").unwrap();
     scenario.launch(spec).await.unwrap();
     let back = ProjectClient {
         name: "back".to_owned(),

@@ -72,7 +72,7 @@ mod tests {
                 name: "shop".into(),
                 ..Default::default()
             }],
-            ..serde_yaml_ng::from_str(options).unwrap()
+            ..yaml_serde::from_str(options).unwrap()
         }
     }
 

@@ -237,7 +237,7 @@ mod tests {
             "incremental: {both_ways: true}",
             "full: {max_replica_lag_seconds: 5}",
         ] {
-            let spec = serde_yaml_ng::from_str(options).unwrap();
+            let spec = yaml_serde::from_str(options).unwrap();
             assert!(
                 check_ends(&spec, (&Capabilities::NONE, &Capabilities::NONE)).is_err(),
                 "{options}"

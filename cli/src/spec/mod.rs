@@ -142,13 +142,13 @@ fn parse_yaml(text: &str, name: &str, shape: Shape) -> Result<Value, SpecError> 
     if let Some((place, message)) = limits::open_brackets(text) {
         return Err(mistake(name, Some(place), String::new(), &message));
     }
-    let reader = || serde_yaml_ng::Deserializer::from_str(text);
+    let reader = || yaml_serde::Deserializer::from_str(text);
     read(Limits::new(&Cell::default()), reader())
         .and_then(|()| read(shape, reader()))
         .map_err(|(field, error)| yaml_mistake(text, name, field, &error))
 }
 
-fn yaml_mistake(text: &str, name: &str, field: String, error: &serde_yaml_ng::Error) -> SpecError {
+fn yaml_mistake(text: &str, name: &str, field: String, error: &yaml_serde::Error) -> SpecError {
     let mut place = error.location().map(|at| (at.line(), at.column()));
     let said = error.to_string();
     let mut message = said.as_str();

@@ -20,15 +20,15 @@ pub(crate) fn with_explicit_selections(mut spec: ProjectSpec) -> ProjectSpec {
 }
 
 /// A spec as a YAML file that [`super::parse_spec`] reads again. What has its default is left out.
-pub(crate) fn print_spec(spec: &ProjectSpec) -> Result<String, serde_yaml_ng::Error> {
-    let mut value = serde_yaml_ng::to_value(with_explicit_selections(spec.clone()))?;
+pub(crate) fn print_spec(spec: &ProjectSpec) -> Result<String, yaml_serde::Error> {
+    let mut value = yaml_serde::to_value(with_explicit_selections(spec.clone()))?;
     leave_defaults_out(&mut value);
-    serde_yaml_ng::to_string(&value)
+    yaml_serde::to_string(&value)
 }
 
 /// Removes fields that say what their absence says. Answers whether nothing is left.
-fn leave_defaults_out(value: &mut serde_yaml_ng::Value) -> bool {
-    use serde_yaml_ng::Value;
+fn leave_defaults_out(value: &mut yaml_serde::Value) -> bool {
+    use yaml_serde::Value;
     match value {
         Value::Null => true,
         Value::Bool(on) => !*on,

@@ -215,6 +215,50 @@ fn other_spellings_read_like_the_usual_one() {
     assert_eq!(parse_spec(&utf16, "a.yaml").unwrap().name, "bücher");
 }
 
+/// YAML parsers disagree about these scalars, and users' files depend on the results.
+#[test]
+fn scalars_keep_their_released_meaning() {
+    for name in [
+        "yes", "No", "on", "True", "010", "1e3", "0x10", "1_000", "1.10", ".inf",
+    ] {
+        let spec = yaml(&format!("name: {name}"));
+        assert_eq!(spec.name, name);
+        assert_eq!(yaml(&print_spec(&spec).unwrap()), spec);
+    }
+    for (text, name) in [("!!str null", "null"), ("'~'", "~")] {
+        let spec = yaml(&format!("name: {text}"));
+        assert_eq!(spec.name, name);
+        assert_eq!(yaml(&print_spec(&spec).unwrap()), spec);
+    }
+    for (text, expected) in [
+        ("010", Some(10)),
+        ("0o10", Some(8)),
+        ("0x10", Some(16)),
+        ("0b10", Some(2)),
+        ("+5", Some(5)),
+        ("1_000", Some(1000)),
+        ("!!int '5'", Some(5)),
+        ("1e3", None),
+        ("~", None),
+    ] {
+        let spec = parse_spec(format!("full:\n  workers: {text}").as_bytes(), "a.yaml");
+        assert_eq!(
+            spec.ok().map(|spec| spec.full.unwrap().workers),
+            expected,
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn a_spec_may_list_100_000_tables() {
+    let mut text = "databases:\n- name: shop\n  tables:\n".to_owned();
+    text.extend((0..100_000).map(|i| format!("  - name: t{i}\n")));
+    let spec = yaml(&text);
+    assert_eq!(spec.databases[0].tables.len(), 100_000);
+    assert_eq!(spec.databases[0].tables[99_999].name, "t99999");
+}
+
 #[test]
 fn what_could_mean_the_opposite_is_refused() {
     for (text, start, cause) in [
@@ -335,7 +379,7 @@ proptest! {
         };
         let json = serde_json::to_string(&spec).unwrap();
         prop_assert_eq!(&parse_spec(json.as_bytes(), "a.json").unwrap(), &spec);
-        let yaml = serde_yaml_ng::to_string(&spec).unwrap();
+        let yaml = yaml_serde::to_string(&spec).unwrap();
         prop_assert_eq!(&parse_spec(yaml.as_bytes(), "a.yaml").unwrap(), &spec);
     }
 }

@@ -27,7 +27,7 @@ struct Bed {
 /// A spec that moves the namespace `shop`, with these further keys.
 fn spec(more: &str) -> ProjectSpec {
     let text = format!("{{name: test, source: src, destination: dst, databases: [{{name: shop}}], {more}}}");
-    serde_yaml_ng::from_str(&text).unwrap()
+    yaml_serde::from_str(&text).unwrap()
 }
 
 fn now_ms() -> u128 {

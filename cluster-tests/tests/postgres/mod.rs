@@ -32,9 +32,9 @@ struct Bed {
 /// A spec that moves the schema `public` to the database `shop`, with these further keys.
 pub(crate) fn spec(more: &str) -> ProjectSpec {
     let mut spec: ProjectSpec =
-        serde_yaml_ng::from_str(&format!("{{name: test, source: src, destination: dst, {more}}}")).unwrap();
+        yaml_serde::from_str(&format!("{{name: test, source: src, destination: dst, {more}}}")).unwrap();
     if spec.databases.is_empty() {
-        spec.databases = serde_yaml_ng::from_str("[{name: public, rename_to: shop}]").unwrap();
+        spec.databases = yaml_serde::from_str("[{name: public, rename_to: shop}]").unwrap();
     }
     spec
 }

@@ -37,14 +37,14 @@ struct Bed {
 
 /// A spec that moves `shop`, with these further keys.
 fn spec(more: &str) -> ProjectSpec {
-    let mut spec: ProjectSpec = serde_yaml_ng::from_str(&format!("{{source: src, {more}}}")).unwrap();
+    let mut spec: ProjectSpec = yaml_serde::from_str(&format!("{{source: src, {more}}}")).unwrap();
     for (field, usual) in [(&mut spec.name, "test"), (&mut spec.destination, "dst")] {
         if field.is_empty() {
             usual.clone_into(field);
         }
     }
     if spec.databases.is_empty() {
-        spec.databases = serde_yaml_ng::from_str("[{name: shop}]").unwrap();
+        spec.databases = yaml_serde::from_str("[{name: shop}]").unwrap();
     }
     spec
 }

@@ -78,11 +78,7 @@ mod tests {
             ..Capabilities::NONE
         };
         let told = |text: &str, source| {
-            against_ends(
-                &serde_yaml_ng::from_str(text).unwrap(),
-                source,
-                &Capabilities::NONE,
-            )
+            against_ends(&yaml_serde::from_str(text).unwrap(), source, &Capabilities::NONE)
         };
         assert_eq!(told("hbase: {max_versions: 1}", &cells), None);
         assert!(told("hbase: {max_versions: 1}", &Capabilities::NONE).is_some());

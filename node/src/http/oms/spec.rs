@@ -359,7 +359,7 @@ mod tests {
     }
 
     fn written(more: &str) -> ProjectSpec {
-        serde_yaml_ng::from_str(&format!(
+        yaml_serde::from_str(&format!(
             "{{name: n, source: s, destination: d, steps: {{incremental: true}}, {more}}}"
         ))
         .unwrap()

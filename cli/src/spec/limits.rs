@@ -1,8 +1,11 @@
 //! What a YAML file may not have, whatever its fields are: tags, deep nesting, and aliases that multiply it.
 
-use std::{cell::Cell, fmt};
+use std::{
+    cell::{Cell, RefCell},
+    fmt,
+};
 
-use serde::de::{self, DeserializeSeed, Deserializer, Visitor};
+use serde::de::{self, DeserializeSeed, Deserializer, VariantAccess, Visitor};
 
 /// Bytes of keys and values once aliases are expanded: twice the largest file.
 const MAX_EXPANDED: usize = 2 * super::MAX_BYTES;
@@ -29,15 +32,28 @@ pub(super) fn open_brackets(text: &str) -> Option<((usize, usize), String)> {
     None
 }
 
+/// Lists the local tags of a document that is within the other limits.
+pub(super) fn tags(text: &str) -> Result<Vec<String>, yaml_serde::Error> {
+    let (expanded, tags) = (Cell::default(), RefCell::default());
+    let limits = Limits {
+        expanded: &expanded,
+        tags: Some(&tags),
+    };
+    limits.deserialize(yaml_serde::Deserializer::from_str(text))?;
+    Ok(tags.into_inner())
+}
+
 /// Walks a document without keeping it.
 #[derive(Clone, Copy)]
 pub(super) struct Limits<'a> {
     expanded: &'a Cell<usize>,
+    /// Collects tags; without it they are refused.
+    tags: Option<&'a RefCell<Vec<String>>>,
 }
 
 impl<'a> Limits<'a> {
     pub(super) fn new(expanded: &'a Cell<usize>) -> Self {
-        Self { expanded }
+        Self { expanded, tags: None }
     }
 
     fn count<E: de::Error>(self, bytes: usize) -> Result<(), E> {
@@ -108,7 +124,12 @@ impl<'de> Visitor<'de> for Limits<'_> {
     }
 
     /// The parser would drop the tag, and read the filter `! id > 1` as its opposite.
-    fn visit_enum<A: de::EnumAccess<'de>>(self, _: A) -> Result<(), A::Error> {
+    fn visit_enum<A: de::EnumAccess<'de>>(self, tagged: A) -> Result<(), A::Error> {
+        if let Some(tags) = self.tags {
+            let (tag, value) = tagged.variant()?;
+            tags.borrow_mut().push(tag);
+            return value.newtype_variant_seed(self);
+        }
         Err(de::Error::custom(
             "a value that begins with `!` is a tag in YAML: put the value between quotes",
         ))

@@ -1,5 +1,6 @@
 //! A project's spec file.
 
+mod anchors;
 mod limits;
 mod print;
 mod selections;
@@ -142,10 +143,17 @@ fn parse_yaml(text: &str, name: &str, shape: Shape) -> Result<Value, SpecError> 
     if let Some((place, message)) = limits::open_brackets(text) {
         return Err(mistake(name, Some(place), String::new(), &message));
     }
+    let renamed = anchors::with_unique_names(text);
+    // If that fails, reading the original text usually finds the cause and its position.
+    let text = renamed.as_deref().unwrap_or(text);
     let reader = || yaml_serde::Deserializer::from_str(text);
-    read(Limits::new(&Cell::default()), reader())
+    let fields = read(Limits::new(&Cell::default()), reader())
         .and_then(|()| read(shape, reader()))
-        .map_err(|(field, error)| yaml_mistake(text, name, field, &error))
+        .map_err(|(field, error)| yaml_mistake(text, name, field, &error))?;
+    match &renamed {
+        Ok(_) => Ok(fields),
+        Err(error) => Err(yaml_mistake(text, name, String::new(), error)),
+    }
 }
 
 fn yaml_mistake(text: &str, name: &str, field: String, error: &yaml_serde::Error) -> SpecError {

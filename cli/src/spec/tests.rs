@@ -198,6 +198,7 @@ fn other_spellings_read_like_the_usual_one() {
             "incremental: {bidirectional: true}",
             "incremental: {both_ways: true}",
         ),
+        ("labels: [&a x, &a y, *a, &b z]", "labels: [x, y, y, z]"),
         ("name: 007", "name: '007'"),
         (
             "databases: [&d {name: a, rename_to: x}, {<<: *d, name: b}, {name: c, <<: [*d]}]",

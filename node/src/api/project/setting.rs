@@ -220,6 +220,7 @@ fn shown(root: &Value, key: &str) -> String {
 #[cfg(test)]
 mod tests {
     use oms_proto::v1::{CommitOrder, Concurrency};
+    use prost_reflect::{DescriptorPool, FieldDescriptor, Kind};
 
     use super::*;
 
@@ -238,29 +239,53 @@ mod tests {
         changed(&old, state, &settings).map_err(|f| f.text())
     }
 
+    /// The field of the spec that an option sets.
+    fn field_of(pool: &DescriptorPool, key: &str) -> FieldDescriptor {
+        let (message, name) = match key.rsplit_once('.') {
+            Some((group, name)) => (field_of(pool, group).kind().as_message().cloned(), name),
+            None => (pool.get_message_by_name("oms.v1.ProjectSpec"), key),
+        };
+        message
+            .and_then(|message| message.get_field_by_name(name))
+            .unwrap_or_else(|| panic!("{key} is not a field of the spec"))
+    }
+
+    /// A value of the field's type other than its default; for a list, one element.
+    fn sample(field: &FieldDescriptor) -> Value {
+        match field.kind() {
+            Kind::Bool => Value::Bool(true),
+            Kind::Int32 | Kind::Int64 | Kind::Uint32 | Kind::Uint64 => Value::from(1),
+            // A string that looks like a number must stay a string.
+            Kind::String => Value::from("1"),
+            Kind::Enum(choices) => {
+                let default = choices.default_value();
+                let prefix = default.name().strip_suffix("UNSPECIFIED").unwrap();
+                let choice = choices.values().max_by_key(|value| value.number()).unwrap();
+                Value::from(choice.name().strip_prefix(prefix).unwrap().to_lowercase())
+            }
+            Kind::Message(message) => Value::Object(
+                message
+                    .fields()
+                    .map(|f| (f.name().to_owned(), sample(&f)))
+                    .collect(),
+            ),
+            other => panic!("{}: no sample of {other:?}", field.full_name()),
+        }
+    }
+
     #[test]
     fn every_option_can_be_set_and_taken_back_before_the_start() {
+        let pool = DescriptorPool::decode(oms_proto::DESCRIPTORS).unwrap();
         for (key, _) in SETTINGS {
-            let value = match *key {
-                "name" => "q",
-                "alert_level" => "high",
-                "full.concurrency" | "incremental.concurrency" | "verify.concurrency" => "stable",
-                "full.on_existing_rows" => "ignore",
-                "incremental.commit_order" => "strict",
-                "incremental.ddl" => "follow",
-                "incremental.partial_rows" => "apply",
-                "incremental.lost_changes" => "reconcile",
-                "precheck.skip" => "DB_TIME_SYNC,DB_INCR_LOG",
-                "schema.charsets" | "schema.collations" => r#"[{"from":"a","to":"b"}]"#,
-                "schema.omit_views"
-                | "schema.omit_foreign_keys"
-                | "full.lock_keyless_tables"
-                | "hbase.drop_cell_tags"
-                | "incremental.scan_keyless_tables" => "true",
-                _ => "7",
+            let field = field_of(&pool, key);
+            let value = match sample(&field) {
+                Value::String(text) if field.is_list() => format!("{text},{text}"),
+                Value::String(text) => text,
+                other if field.is_list() => format!("[{other}]"),
+                other => other.to_string(),
             };
             let (spec, changes, _) =
-                set(ProjectState::Init, &[(key, value)]).unwrap_or_else(|e| panic!("{key}: {e}"));
+                set(ProjectState::Init, &[(key, value.as_str())]).unwrap_or_else(|e| panic!("{key}: {e}"));
             assert_eq!(changes.len(), 1, "{key}");
             assert_eq!(
                 (changes[0].key.as_str(), changes[0].before.is_empty()),

@@ -10,6 +10,8 @@ use oms_proto::v1::{
 use oms_testbed::{LOAD_TABLES, Load, LoadOptions, OmsNode, ProjectClient, Scenario, ServerKind, Sysbench};
 use tonic::Status;
 
+use crate::wording::ROWS_KEPT;
+
 /// The error has the code and says all of the words.
 #[track_caller]
 fn says<T: std::fmt::Debug>(answer: Result<T, Status>, code: &str, words: &[&str]) {
@@ -134,10 +136,7 @@ async fn the_destination_is_not_empty() {
         "1"
     );
     let log = node.log();
-    assert!(
-        log.contains("2 rows kept as they were at the destination"),
-        "{log}"
-    );
+    assert!(log.contains(&format!("2 rows {ROWS_KEPT}")), "{log}");
     assert_eq!(
         there.query_strings(rows).await.unwrap(),
         [["1", "kept"], ["2", "source"], ["3", "there"]]

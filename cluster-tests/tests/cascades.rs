@@ -14,6 +14,8 @@ use oms_testbed::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::{sync::watch, task::JoinSet};
 
+use crate::wording::PARENT_FILTERED;
+
 const TOUCHED: &str =
     "touched TIMESTAMP(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6) ON UPDATE CURRENT_TIMESTAMP(6)";
 const TABLES: [&str; 7] = ["tenant", "plan", "task", "note", "trace", "node", "label"];
@@ -230,7 +232,7 @@ async fn a_filtered_parent_is_refused_by_the_name_of_the_key(scenario: &Scenario
         item.message.contains("`of_parent` of `filtered`.`child`"),
         "{item:?}"
     );
-    assert!(item.message.contains("is filtered"), "{item:?}");
+    assert!(item.message.contains(PARENT_FILTERED), "{item:?}");
 }
 
 async fn a_filtered_child_with_a_renamed_column_follows(scenario: &Scenario) {

@@ -8,6 +8,8 @@ use oms_proto::v1::LabelProjectRequest;
 use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions};
 use tokio::time::{Instant, timeout};
 
+use crate::wording::NODE_DOWN;
+
 const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn deployment() -> Deployment {
@@ -83,7 +85,7 @@ async fn the_store_goes_where_there_is_room() {
     );
     let because = &after.placed_because;
     assert!(
-        because.contains("OMS-STORE-0001") || because.contains(" is down"),
+        because.contains("OMS-STORE-0001") || because.contains(NODE_DOWN),
         "{after:?}"
     );
     d.cluster.disk(full).unwrap().empty().unwrap();

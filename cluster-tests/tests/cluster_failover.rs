@@ -12,6 +12,8 @@ use oms_testbed::{
 };
 use tokio::time::{Instant, sleep};
 
+use crate::wording::ENDED_AS_FENCED;
+
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Waits until a component of a kind exists on a node, asking without pause; the node.
@@ -343,14 +345,14 @@ async fn the_destination_refuses_a_former_owner() {
         let ended = d.cluster.wait("the end of the former owner", async || {
             let said = d.cluster.node(former).log().split_off(log);
             ensure!(
-                said.contains("ended as fenced") || said.contains("stopped"),
+                said.contains(ENDED_AS_FENCED) || said.contains("stopped"),
                 "{said}"
             );
             Ok(said)
         });
         let said = ended.await.unwrap();
         d.flows(&bank, PATIENCE).await.unwrap();
-        if let Some(line) = said.lines().find(|line| line.contains("ended as fenced")) {
+        if let Some(line) = said.lines().find(|line| line.contains(ENDED_AS_FENCED)) {
             println!("round {round}: {line}");
             assert!(line.contains("OMS-APPLY-0004"), "{line}");
             refused += 1;

@@ -7,6 +7,8 @@ use anyhow::ensure;
 use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions, Place};
 use tokio::time::Instant;
 
+use crate::wording::{LEASE_EXPIRED, NEXT_REGION};
+
 const PATIENCE: Duration = Duration::from_secs(60);
 /// What a component may wait for the metadata: a handover takes about half a lease.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -75,7 +77,7 @@ async fn the_leader_is_where_it_is_wanted_and_nothing_moves() {
         .node(3)
         .client(&["cluster", "prefer-regions", "south,third"])
         .unwrap();
-    assert!(said.contains("south, else third"), "{said}");
+    assert!(said.contains(&format!("south{NEXT_REGION}third")), "{said}");
     let (took, term) = leads(&d, 2).await;
     let flows = d.flows(&bank, PATIENCE).await.unwrap();
     println!(
@@ -109,12 +111,12 @@ async fn the_leader_is_where_it_is_wanted_and_nothing_moves() {
     println!("drained: the next one after {:.2} s", took.as_secs_f64());
     d.cluster.node(1).client(&["node", "uncordon", "2"]).unwrap();
     let shown = d.cluster.node(1).client(&["cluster", "show"]).unwrap();
-    assert!(shown.contains("south, else third"), "{shown}");
+    assert!(shown.contains(&format!("south{NEXT_REGION}third")), "{shown}");
 
     assert_eq!(owners(&d).await, before, "{}", d.describe().await);
     for number in [1, 3] {
         let log = d.cluster.node(number).log();
-        assert!(!log.contains("the lease has run out"), "{}", d.cluster.logs());
+        assert!(!log.contains(LEASE_EXPIRED), "{}", d.cluster.logs());
     }
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 0, "{audit:?}");

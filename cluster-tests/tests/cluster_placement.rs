@@ -12,6 +12,8 @@ use oms_proto::v1::{
 use oms_testbed::{Auditor, Bank, BankOptions, Deployment, DeploymentOptions, Place, ProjectClient};
 use tokio::time::{Instant, sleep};
 
+use crate::wording::{EXACTLY_ONCE, NODE_LEFT, QUOTA_REACHED, QUOTA_SET, REBALANCED};
+
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Runs the command line against a node; what it printed.
@@ -96,7 +98,7 @@ async fn every_node_tells_how_far_components_of_others_are() {
             assert_eq!(component.guarantee, guarantee, "{component:?}");
         }
         let shown = oms(&d, asked, &format!("component show {}", component.id)).unwrap();
-        assert!(shown.contains("exactly once"), "{shown}");
+        assert!(shown.contains(EXACTLY_ONCE), "{shown}");
     }
     d.settle_bank(bank, 1).await.unwrap();
 }
@@ -132,7 +134,7 @@ async fn operators_decide() {
     for other in &others {
         let id = d.cluster.id_of(*other, 1).await.unwrap();
         let said = oms(&d, *other, &format!("node quota {id} 1")).unwrap();
-        assert!(said.contains("may run 1 component"), "{said}");
+        assert!(said.contains(&format!("{QUOTA_SET} 1 component")), "{said}");
     }
     d.cluster.node_mut(both).kill().unwrap();
     let (asked, cluster) = (others[0], &d.cluster);
@@ -150,7 +152,10 @@ async fn operators_decide() {
         d.cluster.id_of(sync, asked).await.unwrap(),
     );
     let refused = oms(&d, asked, &format!("component move {store_id} {sync_node}")).unwrap_err();
-    assert!(format!("{refused:#}").contains("may run 1"), "{refused:#}");
+    assert!(
+        format!("{refused:#}").contains(&format!("{QUOTA_REACHED} 1")),
+        "{refused:#}"
+    );
     d.cluster.start(both, None).await.unwrap();
     d.cluster.settled().await.unwrap();
 
@@ -194,7 +199,7 @@ async fn operators_decide() {
         &format!("leave --node {store_node} --wait --yes --timeout 60s"),
     )
     .unwrap();
-    assert!(said.contains("has left the cluster"), "{said}");
+    assert!(said.contains(NODE_LEFT), "{said}");
     let exit = d.cluster.node_mut(store).wait_exit(PATIENCE).await.unwrap();
     assert!(!exit.success(), "{exit}");
     let log = d.cluster.node(store).log();
@@ -305,7 +310,7 @@ async fn components_spread_after_a_join() {
         assert_eq!(moves, u64::from(moved), "at most once: {component:?}");
         if moved {
             assert!(
-                component.placed_because.contains("components, this one 0"),
+                component.placed_because.contains(&format!("{REBALANCED} 0")),
                 "{component:?}"
             );
         }

@@ -7,6 +7,8 @@ use anyhow::ensure;
 use oms_proto::v1::MoveComponentRequest;
 use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions, End, Place};
 
+use crate::wording::CAPTURE_STARTED;
+
 const PATIENCE: Duration = Duration::from_secs(90);
 
 async fn region_of(d: &Deployment, asked: u8, kind: &str) -> anyhow::Result<&'static str> {
@@ -172,7 +174,7 @@ async fn a_witness_votes_and_runs_nothing() {
     d.settle_bank(bank, 1).await.unwrap();
     let said = d.cluster.node(witness).log();
     assert!(
-        !said.contains("incr-sync") && !said.contains("capturing from"),
+        !said.contains("incr-sync") && !said.contains(CAPTURE_STARTED),
         "{said}"
     );
 }

@@ -15,6 +15,8 @@ use oms_testbed::{
 };
 use tokio::time::Instant;
 
+use crate::wording::{NEWER_VERSION, UNPROVEN_NODE};
+
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The feature level of this version.
 const LEVEL: u32 = 8;
@@ -95,7 +97,7 @@ async fn nodes_are_restarted_one_after_the_other() {
     assert!(longest < LONGEST, "{longest:?}");
     // Also the first calls behind a restart prove who calls.
     let logs = d.cluster.logs();
-    assert!(!logs.contains("calls like a node"), "{logs}");
+    assert!(!logs.contains(UNPROVEN_NODE), "{logs}");
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 0, "{audit:?}");
     d.settle_bank(bank, 1).await.unwrap();
@@ -307,7 +309,7 @@ async fn an_older_version_is_upgraded_node_by_node() {
     let why = if level >= TLS {
         "OMS-CLUSTER-0020"
     } else {
-        "newer version"
+        NEWER_VERSION
     };
     assert!(log.contains(why), "{log}");
     d.cluster.node_mut(member).set_binary(&new);

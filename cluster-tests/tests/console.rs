@@ -8,10 +8,13 @@ use std::{
 use oms_testbed::{OmsNode, Server, ServerKind, ServerOptions};
 use reqwest::{RequestBuilder, Response};
 
-use crate::operations::{
-    get, http,
-    receiver::Receiver,
-    shell::{PASSWORD, Shell},
+use crate::{
+    operations::{
+        get, http,
+        receiver::Receiver,
+        shell::{PASSWORD, Shell},
+    },
+    wording::CONSOLE_ADDRESS,
 };
 
 /// Runs one file of Playwright tests.
@@ -72,7 +75,7 @@ async fn a_whole_migration_is_done_in_the_browser() {
     }
     let url = format!("http://{}/", node.address());
     assert!(
-        node.log().contains(&format!("the web console is at {url}")),
+        node.log().contains(&format!("{CONSOLE_ADDRESS} {url}")),
         "{}",
         node.log()
     );

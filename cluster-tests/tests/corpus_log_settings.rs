@@ -2,6 +2,8 @@
 
 use oms_testbed::{CorpusRun, ServerKind};
 
+use crate::wording::PARTIAL_INSERT;
+
 async fn arrives(run: CorpusRun) {
     if let Err(error) = run.run().await {
         panic!("{error}");
@@ -90,7 +92,7 @@ async fn inserts_whose_image_lacks_defaults_are_refused() {
         .partial_rows();
     let error = run.run().await.unwrap_err().to_string();
     assert!(
-        error.contains("OMS-APPLY-0007") && error.contains("an insert without all columns"),
+        error.contains("OMS-APPLY-0007") && error.contains(PARTIAL_INSERT),
         "{error}"
     );
     assert!(INSERTS_WITH_DEFAULTS.iter().any(|t| error.contains(t)), "{error}");

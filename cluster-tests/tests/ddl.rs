@@ -10,6 +10,8 @@ use oms_proto::v1::{
 };
 use oms_testbed::{Auditor, Bank, BankOptions, Client, Scenario, ServerKind};
 
+use crate::wording::TABLE_CREATED;
+
 fn following(spec: ProjectSpec) -> ProjectSpec {
     ProjectSpec {
         incremental: Some(IncrementalOptions {
@@ -321,7 +323,7 @@ async fn without_following() {
         "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'd' AND table_name = 'later'";
     assert_eq!(to.query_count(there).await.unwrap(), 0);
     let log = scenario.node.log();
-    assert!(log.contains("`d`.`later` was created at the source"), "{log}");
+    assert!(log.contains(&format!("`d`.`later` {TABLE_CREATED}")), "{log}");
     run(&mut from, &["ALTER TABLE d.a ADD x INT"]).await;
     let (code, message) = scenario.project.wait_failed(&scenario.node).await.unwrap();
     assert_eq!(code, "OMS-APPLY-0003", "{message}");

@@ -10,6 +10,8 @@ use oms_proto::v1::{
 };
 use oms_testbed::{Client, ProjectClient, Scenario, ServerKind};
 
+use crate::wording::FILTER_COLUMN_CHANGED;
+
 async fn run(client: &mut Client, statements: &[&str]) {
     for statement in statements {
         client
@@ -157,7 +159,7 @@ async fn statements_about_chosen_rows_and_columns() {
     )
     .await;
     let (number, message) = stopped(&scenario).await;
-    assert!(message.contains("decide which rows"), "{message}");
+    assert!(message.contains(FILTER_COLUMN_CHANGED), "{message}");
     skip(&scenario, number).await;
     caught_up(&scenario).await;
     compare(&mut from, &mut to).await;

@@ -6,6 +6,8 @@ use oms_proto::v1::{
 };
 use oms_testbed::{Scenario, ServerKind};
 
+use crate::wording::{DIFFER_IN_CASE, GETS_AUTO_INCREMENT};
+
 /// Starts a project of its own for a new database with these tables.
 pub(crate) async fn follow(scenario: &mut Scenario, database: &str, tables: &[&str]) {
     let mut client = scenario.source.client().await.unwrap();
@@ -152,7 +154,10 @@ async fn numbers(scenario: &mut Scenario) {
     )
     .await;
     let (_, message) = scenario.project.wait_failed(&scenario.node).await.unwrap();
-    assert!(message.contains("column \"id\" gets AUTO_INCREMENT"), "{message}");
+    assert!(
+        message.contains(&format!("column \"id\" {GETS_AUTO_INCREMENT}")),
+        "{message}"
+    );
     assert_eq!(
         at_destination(scenario, "SELECT * FROM numbers.keyless ORDER BY 1").await,
         ["1", "2"]
@@ -176,7 +181,7 @@ async fn names(scenario: &mut Scenario) {
         "INSERT INTO t VALUES (2)",
     ];
     run(scenario, "letters", &changes).await;
-    skip(scenario, "differ only in case").await;
+    skip(scenario, DIFFER_IN_CASE).await;
     assert_arrives(scenario, &["t", "orders"]).await;
 }
 

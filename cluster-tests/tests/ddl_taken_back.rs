@@ -9,10 +9,11 @@ use oms_proto::v1::{
 };
 use oms_testbed::{Client, Scenario, ServerKind};
 
+use crate::wording::AWAITS_DDL;
+
 const TASKS: &str = "SELECT COUNT(*) FROM oceanbase.__all_ddl_task_status";
 const STATEMENTS: &str = "SELECT COUNT(*) FROM information_schema.processlist \
     WHERE state = 'ACTIVE' AND id <> CONNECTION_ID() AND (info LIKE '%ALTER TABLE%' OR info LIKE '%CREATE INDEX%')";
-const WAITS: &str = "waiting for the destination to end";
 
 struct Bed {
     scenario: Scenario,
@@ -86,7 +87,7 @@ impl Bed {
             watcher.query_count(&waiting).await.unwrap() > 0 && watcher.query_count(TASKS).await.unwrap() > 0
         })
         .await;
-        let waits = |scenario: &Scenario| scenario.node.log().matches(WAITS).count();
+        let waits = |scenario: &Scenario| scenario.node.log().matches(AWAITS_DDL).count();
         let waited = waits(scenario);
         scenario.node.kill().unwrap();
         until("the end of the session", async || {

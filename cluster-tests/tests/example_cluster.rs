@@ -12,6 +12,8 @@ use oms_testbed::{Bank, BankOptions, OmsNode, PortLease, Server, ServerKind, Ser
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+use crate::wording::EXAMPLE_RUNS;
+
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn folder() -> PathBuf {
@@ -208,7 +210,7 @@ async fn three_nodes_on_one_machine() {
             .find(|l| l.trim().starts_with("kill -9 "))
             .map(str::to_owned);
         // The last line that it says.
-        line.filter(|_| text.contains("Ctrl-C stops everything"))
+        line.filter(|_| text.contains(EXAMPLE_RUNS))
     });
     register(port(2), "mariadb_a", &source);
     register(port(3), "mariadb_b", &destination);
@@ -254,7 +256,7 @@ async fn three_nodes_on_one_machine() {
             script.text(),
             logs()
         );
-        script.text().contains("Ctrl-C stops everything").then_some(())
+        script.text().contains(EXAMPLE_RUNS).then_some(())
     });
     said(port(1), &["project", "wait", "example", "--caught-up"]);
     let mut there = destination.client().await.unwrap();

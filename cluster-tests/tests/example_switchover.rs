@@ -6,6 +6,8 @@ use std::process::{Command, Stdio};
 
 use oms_testbed::OmsNode;
 
+use crate::wording::{EXAMPLE_BALANCED, SWITCHOVER_DONE};
+
 /// The script itself compares both ends, and fails if an order was lost or doubled.
 #[test]
 fn the_drill_switches_there_and_back() {
@@ -32,7 +34,7 @@ fn the_drill_switches_there_and_back() {
         String::from_utf8_lossy(&output.stderr),
         end.into_iter().rev().collect::<Vec<_>>().join("\n")
     );
-    assert!(said.contains("none lost, none doubled"));
-    assert_eq!(said.matches("is done: writes were stopped for").count(), 2 + 2);
+    assert!(said.contains(EXAMPLE_BALANCED));
+    assert_eq!(said.matches(SWITCHOVER_DONE).count(), 2 + 2);
     assert!(!dir.exists());
 }

@@ -7,6 +7,12 @@ use oms_proto::v1::{
 };
 use oms_testbed::{Client, Load, LoadOptions, Scenario, ServerKind};
 
+use crate::wording::{
+    A_VALUE, DML_NEEDS_KEY, DML_NOT_VERIFIABLE, DUPLICATE_COLUMN, END_OF_FILTER, EXPECTED_TOKEN,
+    FILTERED_VIEW, FLOATING_POINT, KEY_COLUMN_OMITTED, NO_COLUMN, NOT_AN_INTEGER, THE_FUNCTION,
+    UNSUPPORTED_FUNCTION,
+};
+
 fn texts(list: &[&str]) -> Vec<String> {
     list.iter().map(|t| (*t).to_owned()).collect()
 }
@@ -284,16 +290,16 @@ async fn mistakes_in_choices_are_told_at_once() {
             vec![bad, table("bare", "a = 'x'"), table("seen", "id > 1")],
         ),
         &[
-            "`shop`.`orders`: omit_columns: `shop`.`orders` has no column `missing`",
-            "`shop`.`orders`: columns: `id` must move",
-            "`shop`.`orders`: rename_columns: `shop`.`orders` has no column `nix`",
-            "two columns would be named `note`",
-            "two columns would be named `f`",
-            "`shop`.`orders`: filter: character 1: `shop`.`orders` has no column `nix`",
-            "filter: character 12: column `f`: floating point",
-            "filter: character 23: the function NOW is not supported",
-            "`shop`.`bare`: filter: character 5: a text is not an integer",
-            "`shop`.`seen` is a view",
+            &format!("`shop`.`orders`: omit_columns: `shop`.`orders` {NO_COLUMN} `missing`"),
+            &format!("`shop`.`orders`: columns: `id` {KEY_COLUMN_OMITTED}"),
+            &format!("`shop`.`orders`: rename_columns: `shop`.`orders` {NO_COLUMN} `nix`"),
+            &format!("{DUPLICATE_COLUMN} `note`"),
+            &format!("{DUPLICATE_COLUMN} `f`"),
+            &format!("`shop`.`orders`: filter: character 1: `shop`.`orders` {NO_COLUMN} `nix`"),
+            &format!("filter: character 12: column `f`: {FLOATING_POINT}"),
+            &format!("filter: character 23: {THE_FUNCTION} NOW {UNSUPPORTED_FUNCTION}"),
+            &format!("`shop`.`bare`: filter: character 5: {NOT_AN_INTEGER}"),
+            &format!("`shop`.`seen` {FILTERED_VIEW}"),
         ],
     )
     .await;
@@ -304,8 +310,10 @@ async fn mistakes_in_choices_are_told_at_once() {
             vec![table("orders", "id >"), table("bare", "(a = 1")],
         ),
         &[
-            "databases[0].tables[0].filter: character 5: a value is expected here, not the end",
-            "databases[0].tables[1].filter: character 7: \")\" is expected here, not the end",
+            &format!(
+                "databases[0].tables[0].filter: character 5: {A_VALUE} {EXPECTED_TOKEN} {END_OF_FILTER}"
+            ),
+            &format!("databases[0].tables[1].filter: character 7: \")\" {EXPECTED_TOKEN} {END_OF_FILTER}"),
         ],
     )
     .await;
@@ -321,7 +329,7 @@ async fn mistakes_in_choices_are_told_at_once() {
             incremental,
             ..scenario.spec(&["shop"])
         },
-        &["incremental.dml: where changes are left out"],
+        &[&format!("incremental.dml: {DML_NOT_VERIFIABLE}")],
     )
     .await;
     refused(
@@ -333,7 +341,7 @@ async fn mistakes_in_choices_are_told_at_once() {
             }),
             ..scenario.spec(&["shop"])
         },
-        &["`shop`.`bare`: has no key"],
+        &[&format!("`shop`.`bare`: {DML_NEEDS_KEY}")],
     )
     .await;
 }

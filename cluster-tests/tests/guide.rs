@@ -10,6 +10,8 @@ use std::{
 use oms_testbed::{OmsNode, Scenario, Server, ServerKind};
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::wording::{CHECK_URL, OTHER_MIGRATION, all_equal};
+
 const SHOP: [&str; 7] = [
     "CREATE DATABASE shop",
     "CREATE TABLE shop.customers (id INT PRIMARY KEY, name VARCHAR(20), KEY (name))",
@@ -125,9 +127,9 @@ async fn the_migration_guide_works_as_written() {
             0,
         )
     };
-    assert!(step(0).contains("4 rows in 2 tables are equal"));
+    assert!(step(0).contains(&all_equal("4 rows", "2 tables")));
     run(&scenario.source, &["INSERT INTO shop.orders VALUES (3, 1)"]).await;
-    assert!(step(1).contains("5 rows in 2 tables are equal"));
+    assert!(step(1).contains(&all_equal("5 rows", "2 tables")));
     assert!(step(2).contains("RELEASED"));
     assert_eq!(commands.len(), 3);
     assert_eq!(scenario.assert_equal("shop", &TABLES).await.unwrap(), 5);
@@ -135,7 +137,11 @@ async fn the_migration_guide_works_as_written() {
     run(&scenario.destination, &["DROP DATABASE shop"]).await;
     let script = blocks("migrate.md", "As a project", "sh").concat();
     let said = ended(shell(&scenario, directory.path(), &script), 0);
-    assert_eq!(said.matches("5 rows in 2 tables are equal").count(), 2, "{said}");
+    assert_eq!(
+        said.matches(&all_equal("5 rows", "2 tables")).count(),
+        2,
+        "{said}"
+    );
     let about_privileges = said.lines().filter(|line| line.contains("_PRIVILEGE "));
     let states: BTreeSet<_> = about_privileges
         .map(|line| line.split_whitespace().nth(2))
@@ -159,7 +165,7 @@ async fn migrate_goes_on_after_an_interruption_and_never_repeats_a_verdict() {
 
     let wrong =
         "omsnode migrate mysql://migrator:wrong@10.0.0.5:3306/shop mysql://migrator:secret@10.0.0.9:2881";
-    assert!(ended(shell(&scenario, directory.path(), wrong), 1).contains("Check the source's URL"));
+    assert!(ended(shell(&scenario, directory.path(), wrong), 1).contains(&format!("source{CHECK_URL}")));
 
     // The account has no privileges on another name. Nothing is written, so the arguments may change afterwards.
     let said = ended(migrate("/other"), 1);
@@ -172,16 +178,16 @@ async fn migrate_goes_on_after_an_interruption_and_never_repeats_a_verdict() {
     kill_process(Pid::from_child(&running), Signal::INT).unwrap();
     assert_eq!(running.wait().unwrap().code(), Some(130));
     run(&scenario.source, &["DELETE FROM shop.orders WHERE id = 1"]).await;
-    assert!(ended(migrate(""), 0).contains("3 rows in 2 tables are equal"));
+    assert!(ended(migrate(""), 0).contains(&all_equal("3 rows", "2 tables")));
     assert_eq!(scenario.assert_equal("shop", &TABLES).await.unwrap(), 3);
 
-    assert!(ended(migrate("/other"), 2).contains("a migration of other databases"));
+    assert!(ended(migrate("/other"), 2).contains(OTHER_MIGRATION));
     run(
         &scenario.destination,
         &["UPDATE shop.customers SET name = 'x' WHERE id = 1"],
     )
     .await;
-    assert!(ended(migrate(""), 3).contains("both sides differ"));
+    assert!(ended(migrate(""), 3).contains("OMS-VERIFY-0001"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -203,6 +209,6 @@ async fn the_grants_suffice_from_oceanbase_to_mariadb() {
     run(&scenario.destination, &["DROP TABLE shop.orders"]).await;
     ended(shell(&scenario, directory.path(), script), 0);
     run(&scenario.source, &["INSERT INTO shop.orders VALUES (3, 1)"]).await;
-    assert!(ended(shell(&scenario, directory.path(), script), 0).contains("5 rows in 2 tables are equal"));
+    assert!(ended(shell(&scenario, directory.path(), script), 0).contains(&all_equal("5 rows", "2 tables")));
     assert_eq!(scenario.assert_equal("shop", &TABLES).await.unwrap(), 5);
 }

@@ -10,7 +10,10 @@ use std::{
 use oms_proto::v1::{KafkaOptions, MessageDialect, MessageEncoding, MessageFormat, ProjectSpec, Steps};
 use oms_testbed::{Authority, Listener, OmsNode, SchemaRegistry, TokenEndpoint};
 
-use crate::kafka_bed::{Bed, spec, updates};
+use crate::{
+    kafka_bed::{Bed, spec, updates},
+    wording::{HOLDS_PRIVATE_KEY, NO_REGISTRY_LOGIN, NOT_TRUSTED, TOKEN_ENDPOINT},
+};
 
 const ALL: Steps = Steps {
     schema: true,
@@ -115,7 +118,7 @@ async fn a_client_certificate_and_a_registry_login_are_used_and_kept_sealed() {
     refused(
         &bed,
         &format!("{create} {ours}"),
-        &["OMS-DST-0003", "is not trusted", "--tls-ca FILE"],
+        &["OMS-DST-0003", NOT_TRUSTED, "--tls-ca FILE"],
     );
     let create = format!("{create} --tls-ca brokers.pem");
     for (options, words) in [
@@ -127,7 +130,7 @@ async fn a_client_certificate_and_a_registry_login_are_used_and_kept_sealed() {
         ("--tls-cert oms.pem", ["OMS-API-0001", "--tls-key"]),
         (
             "--tls-cert both.pem --tls-key oms.key",
-            ["OMS-API-0001", "holds a private key"],
+            ["OMS-API-0001", HOLDS_PRIVATE_KEY],
         ),
         (
             "--tls-cert oms.pem --tls-key stranger.key",
@@ -166,7 +169,7 @@ async fn a_client_certificate_and_a_registry_login_are_used_and_kept_sealed() {
         .unwrap();
     let project = bed.launch(to("mutual", avro(other.address()))).await;
     let (_, message) = project.wait_failed(&bed.node).await.unwrap();
-    assert!(message.contains("no login for this address"), "{message}");
+    assert!(message.contains(NO_REGISTRY_LOGIN), "{message}");
 
     bed.node.kill().unwrap();
     bed.node.restart().await.unwrap();
@@ -207,7 +210,7 @@ async fn count_with_tokens(revokes: bool) {
         endpoint.url()
     );
     for (options, words) in [
-        ("--tls-ca brokers.pem", ["OMS-DST-0003", "token endpoint"]),
+        ("--tls-ca brokers.pem", ["OMS-DST-0003", TOKEN_ENDPOINT]),
         (
             "--tls-ca all.pem --password-env WRONG",
             ["OMS-DST-0002", "invalid_client"],

@@ -1,6 +1,9 @@
 //! Projects to Kafka beside each other: from a time on, from one log, with objects that come and go, to several brokers.
 
-use crate::kafka_bed;
+use crate::{
+    kafka_bed,
+    wording::{EARLIEST_START, EXISTING_ROWS_NOT_SENT, SAMPLE_INSERT, SAMPLE_VALUES, VIEW_NOT_SENT},
+};
 
 use std::time::Duration;
 
@@ -83,10 +86,10 @@ async fn changes_come_from_a_time_on() {
     let shown = bed.node.client(&["project", "preview", "-f", &path]).unwrap();
     for part in [
         "Topic_shop_orders",
-        "An insert into shop.orders, with invented values, in default",
+        format!("{SAMPLE_INSERT} shop.orders, {SAMPLE_VALUES} default").as_str(),
         "key    1 (by id)",
-        "rows that exist are not sent",
-        "a view has no rows of its own",
+        EXISTING_ROWS_NOT_SENT,
+        VIEW_NOT_SENT,
     ] {
         assert!(shown.contains(part), "{part}: {shown}");
     }
@@ -96,7 +99,9 @@ async fn changes_come_from_a_time_on() {
     write("mistaken", &now.to_string(), "");
     let (_, message) = launch("mistaken").wait_failed(&bed.node).await.unwrap();
     assert!(
-        message.contains("MQ_TOPIC_SHARED") && message.contains("\"past\" sends `shop`.`orders`"),
+        message.contains("MQ_TOPIC_SHARED")
+            && message.contains("\"past\"")
+            && message.contains("`shop`.`orders`"),
         "{message}"
     );
     write("beside", &now.to_string(), "kafka: {topic: 'beside_${table}'}");
@@ -108,13 +113,15 @@ async fn changes_come_from_a_time_on() {
     );
     let (_, message) = launch("early").wait_failed(&bed.node).await.unwrap();
     assert!(
-        message.contains("DB_INCR_START") && message.contains("the earliest time to start at is 20"),
+        message.contains("DB_INCR_START") && message.contains(&format!("{EARLIEST_START} 20")),
         "{message}"
     );
     write("future", "2999-01-01T00:00:00Z", "");
     let refused = bed.node.client(&["project", "create", "-f", &path]).unwrap_err();
     assert!(
-        format!("{refused:#}").contains("lies in the future"),
+        ["OMS-API-0001", "incremental.start_at"]
+            .iter()
+            .all(|part| format!("{refused:#}").contains(part)),
         "{refused:#}"
     );
     for (project, topic) in [(&past, "Topic_shop_orders"), (&beside, "beside_orders")] {

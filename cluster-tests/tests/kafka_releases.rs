@@ -109,7 +109,10 @@ async fn exactly_once(release: KafkaRelease) {
             .launch(spec("zstd", ALL, compressed(MessageCompression::Zstd)))
             .await;
         let (_, message) = project.wait_failed(&bed.node).await.unwrap();
-        assert!(message.contains("zstd needs Kafka 2.1"), "{message}");
+        assert!(
+            message.contains("MQ_COMPRESSION") && message.contains("zstd"),
+            "{message}"
+        );
     }
 }
 
@@ -148,7 +151,7 @@ async fn without_transactions(release: KafkaRelease, version: &str) {
     let project = count_through_kills(&mut bed, "brokers").await;
     let (status, message) = item(&bed, &project, "MQ_DELIVERY").await;
     assert!(
-        status == PrecheckStatus::Warning && message.contains("at least once"),
+        status == PrecheckStatus::Warning && message.contains("0.11"),
         "{message}"
     );
     let (last, repeated) = at_least_once(&bed.kafka, version);
@@ -178,7 +181,10 @@ async fn without_transactions(release: KafkaRelease, version: &str) {
     let mut split = spec("split", ALL, split);
     split.destination = "brokers".to_owned();
     let (_, message) = bed.launch(split).await.wait_failed(&bed.node).await.unwrap();
-    assert!(message.contains("drop headers"), "{message}");
+    assert!(
+        message.contains("MQ_DELIVERY") && message.contains("headers"),
+        "{message}"
+    );
 }
 
 /// As after an upgrade of the brokers; needs no old ones.

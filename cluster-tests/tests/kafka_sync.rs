@@ -26,6 +26,8 @@ use rdkafka::{
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::wording::PASSWORD_REFUSED;
+
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A MariaDB, brokers and a node, with the data sources `src` and `dst`.
@@ -524,7 +526,7 @@ async fn what_is_wrong_is_named() {
     };
     let (connection, password) = guest("wrong");
     let refused = bed.register("nobody", connection, &password).await.unwrap_err();
-    assert!(refused.to_string().contains("refuse the password"), "{refused:#}");
+    assert!(refused.to_string().contains(PASSWORD_REFUSED), "{refused:#}");
     let (connection, password) = guest(bed.kafka.password());
     bed.register("guest", connection, &password).await.unwrap();
     let mut unauthorised = spec("unauthorised", ALL, KafkaOptions::default());

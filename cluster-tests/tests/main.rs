@@ -104,3 +104,4 @@ mod tidb;
 mod tune;
 mod verified_again;
 mod whole_databases;
+mod wording;

@@ -7,6 +7,8 @@ use oms_proto::v1::{
 };
 use oms_testbed::{Load, LoadOptions, Scenario, ServerKind};
 
+use crate::wording::{AT_LEAST, COLUMN_DIFFERS, KEYS_COLLIDE, MERGED_COLUMN_MISSING};
+
 fn table(name: &str, to: &str, filter: &str) -> TableSelection {
     TableSelection {
         name: name.into(),
@@ -170,7 +172,7 @@ async fn shapes_and_keys_that_do_not_fit_are_told() {
     };
     let refused = client.create_project(request).await.unwrap_err();
     assert!(
-        refused.message().contains("`merge_tables: true` merges them"),
+        refused.message().contains("`merge_tables: true`"),
         "{}",
         refused.message()
     );
@@ -180,8 +182,8 @@ async fn shapes_and_keys_that_do_not_fit_are_told() {
     let (_, told) = project.wait_failed(node).await.unwrap();
     for part in [
         "DB_MERGED_TABLES",
-        "`shop`.`orders_2`: column `v` is defined otherwise",
-        "`other`.`orders_3`: has no column `v`",
+        format!("`shop`.`orders_2`: column `v` {COLUMN_DIFFERS}").as_str(),
+        format!("`other`.`orders_3`: {MERGED_COLUMN_MISSING} `v`").as_str(),
     ] {
         assert!(told.contains(part), "{part}: {told}");
     }
@@ -197,10 +199,7 @@ async fn shapes_and_keys_that_do_not_fit_are_told() {
     client.resume_project(resume()).await.unwrap();
     let keys = |p: &Project| {
         let error = p.error.as_ref();
-        error.is_some_and(|e| {
-            e.message
-                .contains("keys that are in more than one of `shop`.`orders_1`")
-        })
+        error.is_some_and(|e| e.message.contains("DB_MERGED_KEYS") && e.message.contains("`shop`.`orders_1`"))
     };
     project.wait(node, "the precheck of keys", keys).await.unwrap();
     node.client(&["project", "set", &project.name, "precheck.skip=DB_MERGED_KEYS"])
@@ -219,7 +218,9 @@ async fn shapes_and_keys_that_do_not_fit_are_told() {
     };
     let told = stopped("OMS-SRC-0018").await;
     assert!(
-        told.contains("at least 1 keys are in more than one of `shop`.`orders_1`, `shop`.`orders_2`"),
+        told.contains(&format!(
+            "{AT_LEAST} 1 {KEYS_COLLIDE} `shop`.`orders_1`, `shop`.`orders_2`"
+        )),
         "{told}"
     );
     root.query_drop("DELETE FROM shop.orders_2 WHERE id = 3")

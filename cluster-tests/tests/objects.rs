@@ -14,6 +14,8 @@ use oms_testbed::{
 };
 use tonic::Status;
 
+use crate::wording::{ALREADY_SELECTED, NO_OBJECT_CHANGE, NOTHING_REMOVED, NOTHING_TO_ADD};
+
 fn tables(database: &str, names: &[&str]) -> DatabaseSelection {
     let tables = names.iter().map(|name| TableSelection {
         name: (*name).to_owned(),
@@ -140,11 +142,11 @@ async fn tables_join_under_load(destination: ServerKind) {
         let project = add(&scenario.node, "test", wanted.clone()).await.unwrap();
         assert_eq!(project.state(), ProjectState::RunningModifying);
         let again = add(&scenario.node, "test", wanted).await.unwrap_err();
-        assert!(again.message().contains("one change at a time"), "{again}");
+        assert_eq!(oms_proto::error_of(&again).code, "OMS-API-0004", "{again}");
         let gone = remove(&scenario.node, "test", &[("load", "load_single")])
             .await
             .unwrap_err();
-        assert!(gone.message().contains("one change at a time"), "{gone}");
+        assert_eq!(oms_proto::error_of(&gone).code, "OMS-API-0004", "{gone}");
         project.changes.last().unwrap().sub_project.clone()
     };
     let sub = ProjectClient { name: sub };
@@ -334,15 +336,15 @@ async fn objects_come_and_go() {
     );
     refusal(
         add(node, "test", vec![tables("shop", &["a"])]).await,
-        "moves `shop`.`a` already",
+        &format!("{ALREADY_SELECTED} `shop`.`a`"),
     );
     let mut onto = tables("shop", &["b"]);
     onto.tables.first_mut().unwrap().rename_to = "A".to_owned();
     refusal(add(node, "test", vec![onto]).await, "writes");
-    refusal(add(node, "test", Vec::new()).await, "nothing is to be added");
+    refusal(add(node, "test", Vec::new()).await, NOTHING_TO_ADD);
     refusal(
         decide(node, "test", ObjectChangeDecision::Retry).await,
-        "no change",
+        NO_OBJECT_CHANGE,
     );
 
     // Paused: it waits, can be cancelled, and begins with the resumption.
@@ -417,7 +419,7 @@ async fn objects_come_and_go() {
     // Running: changes of what was removed are applied no more, all others are.
     refusal(
         remove(node, "test", &[("shop", "b"), ("shop", "zzz")]).await,
-        "nothing is removed",
+        NOTHING_REMOVED,
     );
     let removed = remove(node, "test", &[("shop", "b")]).await.unwrap();
     assert_eq!(

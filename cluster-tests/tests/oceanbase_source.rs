@@ -10,6 +10,8 @@ use oms_proto::v1::{
 };
 use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 
+use crate::wording::{CANNOT_MERGE, CAPTURED_TABLES_FIXED};
+
 const OTHERS: [&str; 7] = [
     "swaps", "parted", "large", "loose", "noted", "parents", "children",
 ];
@@ -407,7 +409,7 @@ async fn refuses_what_rounds_cannot_do() {
     };
     for (spec, words) in [
         (follows, "`reconcile` and `incremental.ddl: follow`"),
-        (merges, "tables of OceanBase cannot be merged"),
+        (merges, format!("OceanBase {CANNOT_MERGE}").as_str()),
     ] {
         let request = CreateProjectRequest { spec: Some(spec) };
         let refused = client.create_project(request).await.unwrap_err();
@@ -424,7 +426,7 @@ async fn refuses_what_rounds_cannot_do() {
     assert!(
         refused
             .message()
-            .contains("tables of OceanBase are captured is fixed"),
+            .contains(&format!("OceanBase {CAPTURED_TABLES_FIXED}")),
         "{}",
         refused.message()
     );

@@ -15,6 +15,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::wording::{AWAITS_JOIN_TOKEN, AWAITS_NODE, NEEDS_LOGIN, NODE_READY};
+
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn deploy(name: &str) -> PathBuf {
@@ -167,7 +169,7 @@ async fn the_tarball_and_the_deb_each_run_a_migration() {
         let data = dir.join(name);
         let node = Box::pin(OmsNode::start_with(&data, &environment)).await.unwrap();
         let refusal = node.register("src", &source).await.unwrap_err();
-        assert!(refusal.to_string().contains("needs a login"), "{refusal}");
+        assert!(refusal.to_string().contains(NEEDS_LOGIN), "{refusal}");
         let client = || {
             let mut command = Command::new(&binary);
             command
@@ -457,7 +459,7 @@ fn the_pods_form_one_cluster_and_keep_it_when_nodes_die() {
         pods.start(pod);
     }
     pods.until("the founding", || pods.is_ready(0));
-    pods.until_said(1, "waiting for a join token");
+    pods.until_said(1, AWAITS_JOIN_TOKEN);
     let cluster = pods.ask(0, "cluster", "show")["id"].clone();
     assert!(cluster.is_string(), "{cluster}");
     let token = run(&mut pods.command(0, &["omsnode", "token", "create", "--uses", "2"]));
@@ -477,7 +479,7 @@ fn the_pods_form_one_cluster_and_keep_it_when_nodes_die() {
     }
     pods.set_token(None);
     pods.start(0);
-    pods.until_said(0, "omsnode is ready");
+    pods.until_said(0, NODE_READY);
     assert!(!pods.is_ready(0));
     pods.start(1);
     pods.start(2);
@@ -488,7 +490,7 @@ fn the_pods_form_one_cluster_and_keep_it_when_nodes_die() {
     fs::remove_dir_all(pods.volume(0, "data")).unwrap();
     fs::create_dir(pods.volume(0, "data")).unwrap();
     pods.start(0);
-    pods.until_said(0, "waiting for a join token");
+    pods.until_said(0, AWAITS_JOIN_TOKEN);
     pods.stop(0, Signal::TERM);
     pods.until("the loss of the first node", || {
         pods.ask(1, "node", "list")["nodes"][0]["health"] == "down"
@@ -505,7 +507,7 @@ fn the_pods_form_one_cluster_and_keep_it_when_nodes_die() {
     pods.stop(1, Signal::KILL);
     pods.stop(2, Signal::KILL);
     pods.start(0);
-    pods.until_said(0, "waiting for another node");
+    pods.until_said(0, AWAITS_NODE);
     pods.start(1);
     pods.start(2);
     pods.until_whole(&cluster);

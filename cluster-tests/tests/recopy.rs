@@ -7,6 +7,7 @@ use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 use crate::{
     stop_advice::{ends, sql},
     stops::{create, scenario},
+    wording::{DESTINATION_ONLY, WILL_BE_EMPTIED},
 };
 
 async fn under_load(source: ServerKind, destination: ServerKind, commands: &[&str]) {
@@ -87,12 +88,10 @@ async fn tables_with_cascading_keys_go_together_and_others_stay() {
         &["INSERT INTO d.other VALUES (77)", "DELETE FROM d.items"],
     )
     .await;
-    assert!(
-        ends(1, &scenario, "project recopy p --table d.item --yes").contains("not a table of this project")
-    );
+    assert!(ends(1, &scenario, "project recopy p --table d.item --yes").contains("OMS-API-0002"));
     let asked = ends(2, &scenario, "project recopy p --table d.items");
     assert!(
-        asked.contains("2 tables (d.items, d.orders) will be emptied"),
+        asked.contains(&format!("2 tables (d.items, d.orders) {WILL_BE_EMPTIED}")),
         "{asked}"
     );
     ends(
@@ -102,7 +101,7 @@ async fn tables_with_cascading_keys_go_together_and_others_stay() {
     );
     let differences = ends(0, &scenario, "project diff p");
     assert_eq!(differences.lines().count(), 1, "{differences}");
-    assert!(differences.starts_with("d.other  id = 77  only at the destination"));
+    assert!(differences.starts_with(&format!("d.other  id = 77  {DESTINATION_ONLY}")));
     sql(&scenario.source, &["DELETE FROM d.orders WHERE id = 2"]).await;
     ends(0, &scenario, "project wait p");
     assert_eq!(scenario.assert_equal("d", &["orders", "items"]).await.unwrap(), 1);

@@ -7,6 +7,8 @@ use oms_proto::v1::{ListComponentsRequest, Project, ProjectState, StepKind, Step
 use oms_testbed::{Scenario, ServerKind};
 use tokio::time::sleep;
 
+use crate::wording::REMOVING;
+
 const PATIENCE: Duration = Duration::from_secs(90);
 
 async fn wait(scenario: &Scenario, what: &str, is_there: impl Fn(&Project) -> bool) -> Project {
@@ -134,7 +136,7 @@ fn waiting_kind(project: &Project) -> &'static str {
     let kinds = ["full-import", "incr-sync", "full-verification"];
     let found = kinds
         .into_iter()
-        .find(|k| message.starts_with(&format!("removing {}.{k}", project.id)));
+        .find(|k| message.starts_with(&format!("{REMOVING} {}.{k}", project.id)));
     found.unwrap_or_else(|| panic!("{message}"))
 }
 

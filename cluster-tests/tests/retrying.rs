@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 use oms_proto::v1::{FullOptions, StepKind, StepState};
 use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 
+use crate::wording::RETRYING_AFTER;
+
 /// Waits until the line of a step in `project show` tells of an error, or no longer does.
 async fn shown(scenario: &Scenario, step: &str, retrying: bool) {
     let begun = Instant::now();
@@ -15,7 +17,7 @@ async fn shown(scenario: &Scenario, step: &str, retrying: bool) {
             .unwrap();
         if text
             .lines()
-            .any(|l| l.starts_with(step) && l.contains("retrying after OMS-") == retrying)
+            .any(|l| l.starts_with(step) && l.contains(&format!("{RETRYING_AFTER} OMS-")) == retrying)
         {
             return;
         }

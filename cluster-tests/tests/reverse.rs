@@ -17,6 +17,8 @@ use oms_testbed::{Client, OmsNode, ProjectClient, Scenario, Server, ServerKind, 
 use tokio::task::JoinHandle;
 use tonic::Status;
 
+use crate::wording::{BIDIRECTIONAL_REFUSED, LOOPED_LEFT_OUT, SWITCHING_OVER};
+
 const TABLES: [&str; 3] = ["accounts", "notes", "journal"];
 const ACTIVE: [StepState; 2] = [StepState::Running, StepState::Monitoring];
 /// How long counts may take to show what has happened.
@@ -178,11 +180,10 @@ struct Run {
 async fn run(node: &OmsNode, project: &ProjectClient) -> Run {
     let component = incr_sync(node, project).await;
     let progress = component.progress.unwrap_or_default();
-    let words = " of the other direction left out";
     let left_out = progress
         .detail
         .split(", ")
-        .find_map(|part| part.strip_suffix(words));
+        .find_map(|part| part.strip_suffix(LOOPED_LEFT_OUT));
     Run {
         run: (component.epoch, component.retries),
         rows: progress.rows,
@@ -601,10 +602,10 @@ async fn confirmed_switchover(scenario: &Scenario, options: &[&str]) {
     waits.await.unwrap();
     let early = start_of_reverse(scenario).await.unwrap_err();
     let why = match scenario.destination.kind() {
-        ServerKind::SeekDb => "both directions run at once only if",
+        ServerKind::SeekDb => BIDIRECTIONAL_REFUSED,
         // Of a project that has a way back there is none to be made.
         _ if options.is_empty() => "exists",
-        _ => "is switching over",
+        _ => SWITCHING_OVER,
     };
     assert!(early.message().contains(why), "{early}");
     run(&["confirm", "test", "writes-stopped"]);

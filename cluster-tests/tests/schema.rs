@@ -6,6 +6,8 @@ use oms_proto::v1::{
 };
 use oms_testbed::{Scenario, ServerKind};
 
+use crate::wording::GENERATED_FROM_TYPE;
+
 /// What a conversion loses is named by the precheck, stops the project where the spec says so, and is accepted by a retry;
 /// constraints wait for the switchover with statements that work; indexes come behind the rows.
 #[tokio::test(flavor = "multi_thread")]
@@ -198,7 +200,8 @@ async fn what_cannot_be_right_is_refused_by_name() {
     let schema = item("DB_SCHEMA_CONVERSION");
     assert_eq!(schema.status(), PrecheckStatus::Warning, "{schema:?}");
     assert!(
-        schema.message.contains("`shop`.`ring`") && schema.message.contains("generated column of type float"),
+        schema.message.contains("`shop`.`ring`")
+            && schema.message.contains(&format!("{GENERATED_FROM_TYPE} float")),
         "{schema:?}"
     );
 }

@@ -3,6 +3,11 @@
 use oms_proto::v1::{MatchRules, ProjectSpec, ProjectState, StepKind, StepState, Steps};
 use oms_testbed::{Scenario, ServerKind};
 
+use crate::wording::{
+    ALL_EXCLUDED, EXCLUDED_BY_RULE, NO_RULE_MATCHES, NOTHING_SELECTED, ROUTINES_LEFT_OUT,
+    RULE_MATCHES_NOTHING, RULES_DISAGREE, SAME_DESTINATION, TRIGGERS_LEFT_OUT,
+};
+
 /// Rules and names with everything that an identifier may hold.
 #[tokio::test(flavor = "multi_thread")]
 async fn rules_and_lists_select_what_the_preview_says() {
@@ -108,10 +113,10 @@ async fn rules_and_lists_select_what_the_preview_says() {
         .map(|u| format!("{} {}: {}", u["kind"], u["name"], u["reason"]).replace('"', ""))
         .collect();
     for part in [
-        "table order08: excluded by the rule",
-        "table orderX: no rule matches",
-        "procedure proc: stored routines and events do not move",
-        "trigger tr: triggers are not created",
+        format!("table order08: {EXCLUDED_BY_RULE}").as_str(),
+        format!("table orderX: {NO_RULE_MATCHES}").as_str(),
+        format!("procedure proc: {ROUTINES_LEFT_OUT}").as_str(),
+        format!("trigger tr: {TRIGGERS_LEFT_OUT}").as_str(),
     ] {
         assert!(left.iter().any(|l| l.starts_with(part)), "{part}: {left:#?}");
     }
@@ -193,18 +198,26 @@ async fn a_selection_that_cannot_be_is_refused() {
         (
             vec!["d.[ab]=e.one"],
             vec![],
-            "`d`.`a` and `d`.`b` would both become `e`.`one`",
+            format!("`d`.`a` and `d`.`b` {SAME_DESTINATION} `e`.`one`").as_str(),
         ),
-        (vec!["d.z*"], vec![], "the rule \"d.z*\" matches no table or view"),
+        (
+            vec!["d.z*"],
+            vec![],
+            format!("\"d.z*\" {RULE_MATCHES_NOTHING}").as_str(),
+        ),
         (
             vec!["d.a"],
             vec!["d.*"],
-            "everything that the rule \"d.a\" matches is excluded",
+            format!("\"d.a\" {ALL_EXCLUDED}").as_str(),
         ),
-        (vec!["d.*=e.x", "d.?=e.y"], vec![], "name different destinations"),
+        (vec!["d.*=e.x", "d.?=e.y"], vec![], RULES_DISAGREE),
         (vec!["nowhere.*"], vec![], "database `nowhere`"),
         (vec!["d*.a"], vec![], "character 2"),
-        (vec![], vec!["d.a"], "rules.include: nothing is selected"),
+        (
+            vec![],
+            vec!["d.a"],
+            format!("rules.include: {NOTHING_SELECTED}").as_str(),
+        ),
     ] {
         let texts = |list: Vec<&str>| list.into_iter().map(str::to_owned).collect();
         let spec = ProjectSpec {

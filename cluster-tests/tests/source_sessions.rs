@@ -4,6 +4,8 @@
 use oms_proto::v1::{DdlSynchronization, IncrementalOptions, ProjectSpec, StepKind, StepState};
 use oms_testbed::{Client, ProjectClient, Scenario, Server, ServerKind, ServerOptions};
 
+use crate::wording::IS_A_REPLICA;
+
 /// Creates a database with a table `t`, and gives a session in it.
 async fn database(scenario: &Scenario, name: &str) -> Client {
     let mut client = scenario.source.client().await.unwrap();
@@ -167,7 +169,7 @@ async fn a_grant_helps_where_triggers_are_hidden(scenario: &Scenario) {
     let (code, message) = project.wait_failed(node).await.unwrap();
     assert_eq!(code, "OMS-SRC-0007", "{message}");
     assert!(
-        message.contains("`crm`.`t` through trigger `tools`.`counts`"),
+        message.contains("`crm`.`t`") && message.contains("trigger `tools`.`counts`"),
         "{message}"
     );
 }
@@ -224,7 +226,7 @@ async fn the_precheck_finds_what_is_not_logged() {
     }
     let message = refusal("logged").await;
     assert!(
-        message.contains("is a replica") && message.contains("log_slave_updates"),
+        message.contains(IS_A_REPLICA) && message.contains("log_slave_updates"),
         "{message}"
     );
 }

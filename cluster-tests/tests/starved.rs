@@ -11,6 +11,8 @@ use tokio::{
     time::sleep,
 };
 
+use crate::wording::LEASE_EXPIRED;
+
 /// Forwards connections to a port, and delays every request.
 async fn forward(listener: TcpListener, port: u16, delay: watch::Receiver<Duration>) {
     while let Ok((client, _)) = listener.accept().await {
@@ -72,7 +74,7 @@ async fn a_project_goes_on() {
     scenario.node.thaw().unwrap();
     source.query_drop(change).await.unwrap();
     project.wait_caught_up(&scenario.node).await.unwrap();
-    assert!(!scenario.node.log().contains("the lease has run out"));
+    assert!(!scenario.node.log().contains(LEASE_EXPIRED));
 
     // One statement waits for longer than a lost server is waited for.
     let mut destination = scenario.destination.client().await.unwrap();

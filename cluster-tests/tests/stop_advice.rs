@@ -4,7 +4,14 @@ use std::time::{Duration, Instant};
 
 use oms_testbed::{Scenario, Server, ServerKind};
 
-use crate::stops::{create, omsnode, scenario};
+use crate::{
+    stops::{create, omsnode, scenario},
+    wording::{
+        ADVICE, ARE_EQUAL, BLOCKS_PROJECT, DDL_REPLICATED_FROM, DDL_STAYS_ON, DESTINATION_ONLY,
+        NO_DIFFERENCES, RECOPIED, REPAIRED, SAFE_MODE, SKIPPED, SOURCE_ONLY, STILL_FAILED, WILL_BE_COMPARED,
+        all_equal,
+    },
+};
 
 pub(crate) async fn sql(server: &Server, statements: &[&str]) {
     server.client().await.unwrap().run_all(statements).await.unwrap();
@@ -26,7 +33,7 @@ pub(crate) fn stop(scenario: &Scenario, code: &str) -> String {
 
 /// The first command that the advice of a failure names, for the project `p` and a table of the database `d`.
 fn advised(said: &str, table: &str) -> String {
-    let (_, advice) = said.rsplit_once("what to do:").unwrap();
+    let (_, advice) = said.rsplit_once(ADVICE).unwrap();
     let command = advice
         .split('`')
         .find_map(|part| part.strip_prefix("omsnode "))
@@ -44,7 +51,7 @@ fn advised(said: &str, table: &str) -> String {
 
 pub(crate) fn follow_advice(scenario: &Scenario, code: &str, table: &str) {
     let said = ends(0, scenario, &advised(&stop(scenario, code), table));
-    assert!(said.contains("are equal"), "{said}");
+    assert!(said.contains(ARE_EQUAL), "{said}");
 }
 
 pub(crate) fn launch(scenario: &Scenario, lines: &str) {
@@ -85,11 +92,13 @@ async fn a_missing_or_duplicate_row_is_shown_verified_and_repaired() {
     assert!(!scenario.node.log().contains("`id` = 2"));
     let said = ends(3, &scenario, "project verify p --wait --timeout 2m");
     assert!(
-        said.contains("4 differences") && said.contains("still FAILED"),
+        said.contains("4 differences") && said.contains(STILL_FAILED),
         "{said}"
     );
-    assert!(ends(0, &scenario, "project diff p").contains("id = 77  only at the destination"));
-    assert!(ends(2, &scenario, "project repair p").contains("1 table (d.orders) will be compared"));
+    assert!(ends(0, &scenario, "project diff p").contains(&format!("id = 77  {DESTINATION_ONLY}")));
+    assert!(
+        ends(2, &scenario, "project repair p").contains(&format!("1 table (d.orders) {WILL_BE_COMPARED}"))
+    );
     follow_advice(&scenario, "OMS-APPLY-0001", "");
 
     // This stop also shows that changes are strict again.
@@ -115,7 +124,7 @@ async fn a_missing_or_duplicate_row_is_shown_verified_and_repaired() {
     assert_eq!(scenario.assert_equal("d", &["orders", "bag"]).await.unwrap(), 8);
     let shown = ends(0, &scenario, "project show p");
     assert!(
-        ["Repaired", "Copied again", "Safe mode"]
+        [REPAIRED, RECOPIED, SAFE_MODE]
             .iter()
             .all(|word| shown.contains(word)),
         "{shown}"
@@ -145,7 +154,7 @@ async fn only_the_named_transaction_is_skipped_and_that_is_recorded() {
         project["verification"].is_null() && project["verification_expiry"].is_object(),
         "{project}"
     );
-    assert!(!ends(0, &scenario, "project show p").contains("no differences"));
+    assert!(!ends(0, &scenario, "project show p").contains(NO_DIFFERENCES));
     assert_eq!(
         json("--output json project verified-tables p")["tables"],
         serde_json::json!([])
@@ -163,7 +172,7 @@ async fn only_the_named_transaction_is_skipped_and_that_is_recorded() {
         &format!("project resume p --skip-transaction {} --yes", number + 1),
     );
     assert!(
-        other.contains(&format!("transaction {number} stops the project")),
+        other.contains(&format!("transaction {number} {BLOCKS_PROJECT}")),
         "{other}"
     );
     ends(1, &scenario, "project resume p --ddl-applied");
@@ -175,11 +184,12 @@ async fn only_the_named_transaction_is_skipped_and_that_is_recorded() {
     let differences = ends(0, &scenario, "project diff p");
     assert_eq!(differences.lines().count(), 2, "{differences}");
     assert!(
-        differences.contains("id = -150  only at the source") && differences.contains("id = 150  different")
+        differences.contains(&format!("id = -150  {SOURCE_ONLY}"))
+            && differences.contains("id = 150  different")
     );
     let shown = ends(0, &scenario, "project show p");
     assert!(
-        shown.contains("Skipped") && shown.contains(&format!("transaction {number} (GTID ")),
+        shown.contains(SKIPPED) && shown.contains(&format!("transaction {number} (GTID ")),
         "{shown}"
     );
 
@@ -202,10 +212,14 @@ async fn ddl_is_applied_by_hand_and_then_replicated() {
     let add = "ALTER TABLE d.orders ADD a INT DEFAULT 7, ADD b INT";
     sql(source, &[add, "INSERT INTO d.orders VALUES (5, 'late', 8, 9)"]).await;
     let said = stop(&scenario, "OMS-APPLY-0003");
-    assert!(ends(1, &scenario, "project resume p --safe-mode").contains("resume without it"));
+    let refused = ends(1, &scenario, "project resume p --safe-mode");
+    assert!(
+        refused.contains("OMS-API-0004") && refused.contains("OMS-APPLY-0001"),
+        "{refused}"
+    );
     assert!(ends(1, &scenario, "project resume p --until monitoring").contains("OMS-APPLY-0003"));
     sql(destination, &[add]).await;
-    assert!(ends(0, &scenario, &advised(&said, "")).contains("4 rows in 1 table are equal"));
+    assert!(ends(0, &scenario, &advised(&said, "")).contains(&all_equal("4 rows", "1 table")));
 
     // The row between the two must not be read with `a` and `b` exchanged.
     let (index, exchange) = (
@@ -247,10 +261,10 @@ async fn ddl_is_applied_by_hand_and_then_replicated() {
     stop(&scenario, "OMS-APPLY-0003");
     sql(destination, &[first, second]).await;
     ends(0, &scenario, "project set p incremental.ddl=follow");
-    assert!(ends(1, &scenario, "project set p incremental.ddl=stop").contains("cannot be turned off"));
+    assert!(ends(1, &scenario, "project set p incremental.ddl=stop").contains(DDL_STAYS_ON));
     ends(0, &scenario, "project resume p --ddl-applied --until monitoring");
     let began = Instant::now();
-    while !ends(0, &scenario, "project logs p").contains("is replicated from") {
+    while !ends(0, &scenario, "project logs p").contains(DDL_REPLICATED_FROM) {
         assert!(
             began.elapsed() < Duration::from_secs(120),
             "DDL replication does not begin"
@@ -299,7 +313,9 @@ async fn a_logged_statement_and_a_dropped_table_of_a_project_with_rules() {
     .await;
     stop(&scenario, "OMS-APPLY-0003");
     ends(0, &scenario, "project objects remove p --table d.`o``ld` --yes");
-    assert!(ends(0, &scenario, "project resume p --until verified").contains("2 rows in 1 table are equal"));
+    assert!(
+        ends(0, &scenario, "project resume p --until verified").contains(&all_equal("2 rows", "1 table"))
+    );
     assert!(ends(0, &scenario, "project export p").contains("`d`.`o``ld`"));
 }
 

@@ -4,6 +4,8 @@ use std::process::Command;
 
 use oms_testbed::{OmsNode, Scenario, ServerKind};
 
+use crate::wording::{ARE_EQUAL, DID_YOU_MEAN, NO_NODE_ANSWERS, TABLE_NOT_FOUND, all_equal};
+
 /// The exit code of a command, and all that it wrote.
 pub(crate) fn omsnode(scenario: &Scenario, words: &str) -> (i32, String) {
     let mut command = Command::new(OmsNode::binary().unwrap());
@@ -78,7 +80,7 @@ async fn resuming_reports_the_failure_and_no_earlier_success() {
         let (code, said) = omsnode(&scenario, &format!("project {command}"));
         assert_eq!(code, i32::from(command != "logs p"), "{command}: {said}");
         assert!(
-            said.contains("OMS-APPLY-") && !said.contains("are equal"),
+            said.contains("OMS-APPLY-") && !said.contains(ARE_EQUAL),
             "{command}: {said}"
         );
     }
@@ -91,7 +93,7 @@ async fn resuming_reports_the_failure_and_no_earlier_success() {
         .unwrap();
     let (code, said) = omsnode(&scenario, "project resume p --until verified");
     assert!(
-        code == 0 && said.contains("4 rows in 1 table are equal"),
+        code == 0 && said.contains(&all_equal("4 rows", "1 table")),
         "{said}"
     );
 }
@@ -128,12 +130,14 @@ async fn mistakes_arrive_whatever_their_number_and_say_what_was_meant() {
     let scenario = scenario().await;
     let (_, said) = create(&scenario, "databases: [{name: d, tables: [order]}]", "");
     assert!(
-        said.contains("`d`.`order` (did you mean `orders`?) not found"),
+        said.contains(&format!(
+            "`d`.`order` ({DID_YOU_MEAN} `orders`?) {TABLE_NOT_FOUND}"
+        )),
         "{said}"
     );
     let source = scenario.spec(&[]).source;
     let (_, said) = omsnode(&scenario, &format!("datasource show {source}x"));
-    assert!(said.contains(&format!("did you mean `{source}`?")), "{said}");
+    assert!(said.contains(&format!("{DID_YOU_MEAN} `{source}`?")), "{said}");
 
     for (table, code) in [
         ("{name: missing_N}", "OMS-SRC-0011"),
@@ -146,7 +150,7 @@ async fn mistakes_arrive_whatever_their_number_and_say_what_was_meant() {
             "",
         );
         assert!(
-            said.contains(code) && !said.contains("no omsnode") && said.len() < 4_000,
+            said.contains(code) && !said.contains(NO_NODE_ANSWERS) && said.len() < 4_000,
             "{said}"
         );
     }

@@ -9,6 +9,10 @@ use oms_proto::v1::{
 use oms_testbed::{Bank, BankOptions, Client, OmsNode, ProjectClient, Scenario, ServerKind, ServerOptions};
 use tonic::Status;
 
+use crate::wording::{
+    AT_STEP, FOR_REVERSE, FORWARD_ENDED, READ_ONLY_IS, SWITCHED_OVER, SWITCHOVER_DONE, THE_SOURCE,
+};
+
 const SHOP: [&str; 2] = ["customers", "orders"];
 
 pub(crate) async fn start(node: &OmsNode, request: StartSwitchoverRequest) -> Result<SwitchoverPlan, Status> {
@@ -166,7 +170,7 @@ async fn switches_over_under_load(destination: ServerKind) {
     let plan = start(&scenario.node, dry_run.clone()).await.unwrap();
     let missing = plan.missing.join("; ");
     assert!(
-        missing.contains("for reverse replication") && missing.contains("at the source"),
+        missing.contains(FOR_REVERSE) && missing.contains(&format!("at {THE_SOURCE}")),
         "{missing}"
     );
     grant(&scenario, &mut source, "ALL PRIVILEGES").await;
@@ -208,7 +212,7 @@ async fn switches_over_under_load(destination: ServerKind) {
         "{refused:?}"
     );
     let refused = decide(&scenario.node, decision(D::Cancel)).await.unwrap_err();
-    assert!(refused.message().contains("stopped for good"), "{refused}");
+    assert!(refused.message().contains(FORWARD_ENDED), "{refused}");
     // A trigger that the switchover has not seen keeps the way back from starting.
     source
         .query_drop("CREATE TRIGGER shop.late BEFORE INSERT ON shop.orders FOR EACH ROW SET NEW.amount = 1")
@@ -259,12 +263,12 @@ async fn switches_over_under_load(destination: ServerKind) {
     let again = start(&scenario.node, StartSwitchoverRequest::default())
         .await
         .unwrap_err();
-    assert!(again.message().contains("has switched over"), "{again}");
+    assert!(again.message().contains(SWITCHED_OVER), "{again}");
     let shown = scenario
         .node
         .client(&["project", "switchover", "show", "test"])
         .unwrap();
-    assert!(shown.contains("is done: writes were stopped for"), "{shown}");
+    assert!(shown.contains(SWITCHOVER_DONE), "{shown}");
     scenario.project.release(&scenario.node).await.unwrap().unwrap();
     wait(&scenario, "release", |p| p.state() == ProjectState::Released).await;
 }
@@ -328,7 +332,10 @@ async fn a_switchover_is_gated_cancelled_and_survives_a_kill_at_each_sub_step() 
     ]);
     assert!(unnamed.is_err(), "it asks for nothing");
     let other = decide(&scenario.node, skip(K::Verified, "x")).await.unwrap_err();
-    assert!(other.message().contains("is at precheck"), "{other}");
+    assert!(
+        other.message().contains(&format!("{AT_STEP} precheck")),
+        "{other}"
+    );
     decide(&scenario.node, skip(K::Precheck, "it is a test"))
         .await
         .unwrap();
@@ -349,7 +356,10 @@ async fn a_switchover_is_gated_cancelled_and_survives_a_kill_at_each_sub_step() 
     let switchover = last(&project).unwrap();
     assert_eq!(switchover.skips.len(), 2);
     assert!(
-        switchover.log.iter().any(|l| l.text.contains("read_only is OFF")),
+        switchover
+            .log
+            .iter()
+            .any(|l| l.text.contains(&format!("{READ_ONLY_IS} OFF"))),
         "{:#?}",
         switchover.log
     );

@@ -8,8 +8,11 @@ use oms_proto::v1::{
 };
 use oms_testbed::{Bank, BankOptions, Client, Scenario, ServerKind, ServerOptions};
 
-use crate::switchover::{
-    confirmation, decide, decision, last, present, read_only, start, wait, wait_at, wait_state,
+use crate::{
+    switchover::{
+        confirmation, decide, decision, last, present, read_only, start, wait, wait_at, wait_state,
+    },
+    wording::{ALL_ROWS_OF, BINLOG_FORMAT_IS, CHANGED_ROW},
 };
 
 /// Tables of the same shape, each for one thing that can happen to it.
@@ -249,7 +252,10 @@ async fn whatever_happens_after_the_verification_is_found_in_the_write_stop() {
     decide(&scenario.node, decision(D::Retry)).await.unwrap();
     let project = wait_state(&scenario, SwitchoverState::Done).await;
     let verified = summary(&project, K::Verified);
-    assert!(verified.ends_with("all rows of 4 tables"), "{verified}");
+    assert!(
+        verified.ends_with(&format!("{ALL_ROWS_OF} 4 tables")),
+        "{verified}"
+    );
     assert!(project.verification.unwrap().rows > 500, "{verified}");
     Bank::judge(&mut there, "bank", Some(total)).await.unwrap();
     scenario.assert_equal("shop", &PLAIN).await.unwrap();
@@ -323,7 +329,7 @@ async fn only_a_comparison_at_rest_finds_a_write_that_is_not_logged() {
     decide(&scenario.node, confirmation()).await.unwrap();
     let verified = summary(&wait_state(&scenario, SwitchoverState::Done).await, K::Verified);
     assert!(
-        verified.ends_with("0 changed rows, and all rows of 0 tables"),
+        verified.ends_with(&format!("0 {CHANGED_ROW}s, and {ALL_ROWS_OF} 0 tables")),
         "{verified}"
     );
 }
@@ -351,7 +357,7 @@ async fn without_a_usable_log_all_rows_are_compared_at_rest() {
         ])
         .unwrap();
     assert!(
-        shown.contains("`untouched`") && shown.contains("binlog_format is MIXED"),
+        shown.contains("`untouched`") && shown.contains(&format!("{BINLOG_FORMAT_IS} MIXED")),
         "{shown}"
     );
     there.query_drop("SET GLOBAL binlog_format = ROW").await.unwrap();

@@ -6,6 +6,8 @@ use oms_proto::v1::{
 };
 use oms_testbed::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
 
+use crate::wording::RUN_THERE;
+
 /// Both servers with a log, and with the administrator's sessions.
 struct Ends {
     scenario: Scenario,
@@ -219,7 +221,7 @@ async fn hidden_triggers_are_refused_and_an_event_runs_at_one_end() {
     let switchover = ends.switch("start", "p", &["--set-read-only"]).await;
     let error = switchover.steps[0].error.clone().unwrap();
     assert_eq!(error.code, "OMS-SWITCH-0006");
-    let grants = error.message.split_once("Run there: ").unwrap().1;
+    let grants = error.message.split_once(RUN_THERE).unwrap().1;
     let grants: Vec<&str> = grants.split_terminator(';').collect();
     assert_eq!(grants, [grant, " GRANT EVENT ON `d`.* TO 'oms'@'%'"]);
     ends.old.run_all(&grants).await.unwrap();

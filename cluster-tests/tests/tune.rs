@@ -8,6 +8,8 @@ use oms_proto::v1::{
 };
 use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, Server, ServerKind, ServerOptions};
 
+use crate::wording::{IMPORT_ENDED, LAG_UNREADABLE, NO_REPLICAS, REPLICA_LAGS};
+
 async fn import(scenario: &Scenario) -> Option<Component> {
     let request = oms_proto::v1::ListComponentsRequest::default();
     let list = scenario
@@ -89,7 +91,8 @@ async fn full_import_goes_on_with_a_new_limit_without_a_restart() {
     };
     let mut projects = node.projects().await.unwrap();
     let refused = projects.tune_project(late).await.unwrap_err();
-    assert!(refused.message().contains("full import has ended"), "{refused}");
+    assert_eq!(oms_proto::error_of(&refused).code, "OMS-API-0004", "{refused}");
+    assert!(refused.message().contains(IMPORT_ENDED), "{refused}");
 }
 
 /// Waits until the import tells this reason. No row may have come.
@@ -211,9 +214,13 @@ async fn waits_for_a_replica(kind: ServerKind, source: &str, slave: &str, more: 
         .unwrap();
 
     launch_with_bound(&scenario).await;
-    held_back(&scenario, "cannot be read").await;
+    held_back(&scenario, LAG_UNREADABLE).await;
     client.query_drop(&account).await.unwrap();
-    held_back(&scenario, &format!("replica {host}:{} lags 3", replica.port())).await;
+    held_back(
+        &scenario,
+        &format!("replica {host}:{} {REPLICA_LAGS} 3", replica.port()),
+    )
+    .await;
     lock.query_drop("UNLOCK TABLES").await.unwrap();
     ends_with_all_rows(&scenario).await;
 }
@@ -238,7 +245,7 @@ async fn full_import_waits_for_a_replica_of_mysql() {
 async fn without_a_replica_full_import_waits_until_the_bound_is_lifted() {
     let scenario = two_tables(ServerKind::MariaDb).await;
     launch_with_bound(&scenario).await;
-    held_back(&scenario, "lists no replica").await;
+    held_back(&scenario, NO_REPLICAS).await;
     let lift = SetProjectRequest {
         project: scenario.project.name.clone(),
         settings: vec![Setting {

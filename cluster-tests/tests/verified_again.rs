@@ -4,6 +4,8 @@
 use oms_proto::v1::{Project, ProjectSpec, StepKind, StepState, VerifyOptions};
 use oms_testbed::{Scenario, ServerKind};
 
+use crate::wording::NEWLY_DIFFERENT;
+
 /// The result of the verification with this number or a later one, and the summary of its step.
 async fn run_from(scenario: &Scenario, number: u32, consistent: bool) -> (u32, String) {
     let ended = |p: &Project| {
@@ -47,7 +49,7 @@ async fn what_others_write_at_the_destination_is_named() {
         .await
         .unwrap();
     let (run, summary) = run_from(&scenario, run + 1, true).await;
-    assert!(!summary.contains("different now"), "{summary}");
+    assert!(!summary.contains(NEWLY_DIFFERENT), "{summary}");
 
     let mut there = scenario.destination.client().await.unwrap();
     let foreign = [
@@ -57,7 +59,7 @@ async fn what_others_write_at_the_destination_is_named() {
     there.run_all(&foreign).await.unwrap();
     let (run, summary) = run_from(&scenario, run + 1, false).await;
     assert!(
-        summary.contains("equal in the run before, different now: `shop`.`items`"),
+        summary.contains(&format!("{NEWLY_DIFFERENT}: `shop`.`items`")),
         "{summary}"
     );
 

@@ -12,7 +12,10 @@ use tokio::{
 };
 use tonic::Status;
 
-use crate::bad_input::words::{says, whole};
+use crate::{
+    bad_input::words::{says, whole},
+    wording::{NOT_A_MYSQL_PORT, NOT_A_PORT},
+};
 
 fn connection(server: &Server) -> Connection {
     Connection {
@@ -104,13 +107,13 @@ async fn connections_that_cannot_be_used() {
     says(
         create(&node, "a", port(silent), password).await,
         "OMS-SRC-0001",
-        &["greeted", "not a MySQL port"],
+        &["greeted", NOT_A_MYSQL_PORT],
     );
     for wrong in [0, 65_536] {
         says(
             create(&node, "a", port(wrong), password).await,
             "OMS-API-0001",
-            &["not a port"],
+            &[NOT_A_PORT],
         );
     }
     let as_mariadb = Connection {

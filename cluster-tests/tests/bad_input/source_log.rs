@@ -3,7 +3,10 @@
 use oms_proto::v1::{IncrementalOptions, PartialRows, ProjectSpec, StepKind, StepState};
 use oms_testbed::{LOAD_TABLES, Load, LoadOptions, OmsNode, Scenario, ServerKind, ServerOptions};
 
-use crate::bad_input::words::{item, mentions};
+use crate::{
+    bad_input::words::{item, mentions},
+    wording::{BINLOG_FORMAT_IS, ROW_IMAGE_IS},
+};
 
 /// The source's log is wrong in every way in turn; each is named by variable, and fixed the project goes on.
 #[tokio::test(flavor = "multi_thread")]
@@ -40,9 +43,9 @@ async fn the_source_does_not_log_as_it_must() {
         &message,
         &[
             "OMS-SRC-0007",
-            "binlog_format is STATEMENT",
+            &format!("{BINLOG_FORMAT_IS} STATEMENT"),
             "OMS-SRC-0015",
-            "binlog_row_image is MINIMAL",
+            &format!("{ROW_IMAGE_IS} MINIMAL"),
         ],
     );
 

@@ -4,6 +4,7 @@ use oms_proto::v1::ProjectState;
 use oms_testbed::{HbaseRelease, ServerKind};
 
 use super::{Bed, spec, until};
+use crate::wording::{BATCH_RECEIVED, all_equal};
 
 const MEMORY: u64 = 300 << 20;
 const TABLE: &str =
@@ -41,7 +42,10 @@ async fn sends_a_backlog(release: HbaseRelease) {
     );
     let words: Vec<&str> = command.split(' ').collect();
     let printed = tokio::task::block_in_place(|| bed.node.client(&words)).unwrap();
-    assert!(printed.contains("5,003 rows in 2 tables are equal"), "{printed}");
+    assert!(
+        printed.contains(&all_equal("5,003 rows", "2 tables")),
+        "{printed}"
+    );
     bed.sql.query_drop("DROP DATABASE shop").await.unwrap();
 
     let options = format!("full: {{chunk_rows: 700}}, hbase: {{max_versions: 2, create_table: '{TABLE}'}}");
@@ -62,7 +66,7 @@ async fn sends_a_backlog(release: HbaseRelease) {
         .query_drop("LOCK TABLES shop.`shop:wide$a` READ")
         .await
         .unwrap();
-    let batches = |log: String| log.matches("a batch has come").count();
+    let batches = |log: String| log.matches(BATCH_RECEIVED).count();
     let before = batches(bed.node.log());
     bed.run("put shop:wide s a q 4 v").await;
     until("a repetition", async || batches(bed.node.log()) > before + 1).await;

@@ -4,6 +4,7 @@ use oms_proto::v1::{PrecheckStatus, StepKind, StepState};
 use oms_testbed::{HbaseRelease, ServerKind};
 
 use super::{Bed, now_ms, spec, until};
+use crate::wording::NO_SWITCHOVER;
 
 const ORDERS: (&str, &str) = ("orders", "a");
 
@@ -36,7 +37,7 @@ async fn moves(release: HbaseRelease) {
     Box::pin(stops_when_the_peer_is_removed(&mut bed)).await;
 
     let refused = bed.command("switchover start test").unwrap_err().to_string();
-    assert!(refused.contains("have no switchover"), "{refused}");
+    assert!(refused.contains(NO_SWITCHOVER), "{refused}");
     assert_eq!(bed.run("peers").await.len(), 1);
     bed.project.pause(&bed.node).await.unwrap().unwrap();
     bed.project.release(&bed.node).await.unwrap().unwrap();

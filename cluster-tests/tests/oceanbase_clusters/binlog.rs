@@ -14,7 +14,10 @@ use oms_testbed::{
 use tokio::{sync::oneshot, task::JoinHandle};
 
 use super::{assert_item, prechecked, project, proxy::Proxy, service::Service, shell, verified};
-use crate::operations::{sql, until};
+use crate::{
+    operations::{sql, until},
+    wording::{BINLOG_SERVICE_HAS, CAPTURE_UNSUPPORTED},
+};
 
 const MARKERS: &str = "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE ON omsnode_meta.* TO oms";
 const TABLES: [&str; 2] = ["items", "keyless"];
@@ -218,7 +221,7 @@ async fn another_log_stops_the_project_until_it_is_copied_again() {
     proxy.set_service_away(false);
     let (code, message) = project.wait_failed(node).await.unwrap();
     assert!(
-        code == "OMS-SRC-0008" && message.contains("the Binlog Service has only"),
+        code == "OMS-SRC-0008" && message.contains(&format!("{BINLOG_SERVICE_HAS} only")),
         "{code} {message}"
     );
 
@@ -247,7 +250,7 @@ async fn the_way_to_capture_is_probed_once_and_stays() {
     shell.refused("datasource update src --capture binlog", "OMS-SRC-0033");
     shell.refused(
         "datasource update dst --capture binlog",
-        "mariadb has no such way",
+        &format!("mariadb {CAPTURE_UNSUPPORTED}"),
     );
     shell.ok(&format!(
         "datasource create unmarked oceanbase://oms@127.0.0.1:{port}"

@@ -10,7 +10,11 @@ use super::{
     proxy::Proxy,
     wire::contains,
 };
-use crate::{console::browse, operations::shell::Shell};
+use crate::{
+    console::browse,
+    operations::shell::Shell,
+    wording::{NO_CLUSTER, NO_TENANT, NOT_ASSOCIATED, NOT_OCP, TENANT_LOCKED, TENANT_MODE, TRACE_ID},
+};
 
 const DENIED: &str = "OMS-API-0013";
 
@@ -55,13 +59,10 @@ async fn tenants_become_data_sources() {
     ann.refused(&associate(&format!("https://{address}")), "OMS-OCP-0001");
     ann.refused(
         &associate(&format!("{address}/busy")),
-        "\"Excessive requests\", trace id \"3cfec9a5\"",
+        &format!("\"Excessive requests\", {TRACE_ID} \"3cfec9a5\""),
     );
     ann.refused(&associate(&format!("{address}/moved")), "status 307");
-    ann.refused(
-        &associate(&format!("{address}/other")),
-        "the answer is not one of OCP",
-    );
+    ann.refused(&associate(&format!("{address}/other")), NOT_OCP);
     bob.refused(&format!("ocp associate east {address} --user viewer"), DENIED);
     assert_eq!(ann.json(&associate(address))["version"], "4.2.1");
     ann.refused(&associate(address), "--replace");
@@ -117,11 +118,14 @@ async fn tenants_become_data_sources() {
             json!(["oceanbase", user, "bob"])
         );
     }
-    bob.refused(&create("d", "prod", "ledger"), "in mode \"ORACLE\"");
-    bob.refused(&create("d", "prod", "closed"), "is locked");
+    bob.refused(
+        &create("d", "prod", "ledger"),
+        &format!("{TENANT_MODE} \"ORACLE\""),
+    );
+    bob.refused(&create("d", "prod", "closed"), TENANT_LOCKED);
     bob.refused(&create("d", "dark", "trade"), "OMS-OCP-0004");
-    bob.refused(&create("d", "prod", "trace"), "no tenant \"trace\"");
-    bob.refused(&create("d", "test", "trade"), "no cluster \"test\"");
+    bob.refused(&create("d", "prod", "trace"), &format!("{NO_TENANT} \"trace\""));
+    bob.refused(&create("d", "test", "trade"), &format!("{NO_CLUSTER} \"test\""));
     bob.refused(
         "ocp create-datasource d --ocp east --cluster prod --tenant trade --user oms",
         "OMS-SRC-0002",
@@ -129,7 +133,7 @@ async fn tenants_become_data_sources() {
 
     bob.refused("ocp dissociate east", DENIED);
     ann.ok("ocp dissociate east");
-    bob.refused("ocp clusters east", "is not associated");
+    bob.refused("ocp clusters east", NOT_ASSOCIATED);
     bob.ok("datasource test a");
     let audit = ann.json("audit").to_string();
     for call in ["AssociateOcp", "CreateOcpDataSource", "DissociateOcp"] {

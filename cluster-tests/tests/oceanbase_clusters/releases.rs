@@ -8,7 +8,10 @@ use super::{
     proxy::{Proxy, Rewrites},
     shell, verified,
 };
-use crate::operations::sql;
+use crate::{
+    operations::sql,
+    wording::{NEEDS_OCEANBASE_42, NO_CURRENT_SCN, NO_DBA_OBJECTS, POLLING_NEEDS_KEY, SCN_UNIT},
+};
 
 const RELEASE_31: Rewrites = &[
     ("current_scn(", "no_such_function("),
@@ -68,17 +71,13 @@ async fn a_source_polls_or_says_what_it_lacks() {
     let Scenario { source, node, .. } = &scenario;
     sql(source, &SHOP).await;
     for (name, lacks, words) in [
-        (
-            "r31",
-            RELEASE_31,
-            ["has no oceanbase.DBA_OBJECTS", "4.2 or later"],
-        ),
-        ("r40", RELEASE_40, ["not nanoseconds", "4.2 or later"]),
-        ("r41", RELEASE_41, ["neither current_scn() nor", "4.2 or later"]),
+        ("r31", RELEASE_31, [NO_DBA_OBJECTS, NEEDS_OCEANBASE_42]),
+        ("r40", RELEASE_40, [SCN_UNIT, NEEDS_OCEANBASE_42]),
+        ("r41", RELEASE_41, [NO_CURRENT_SCN, NEEDS_OCEANBASE_42]),
         (
             "hidden",
             WITHOUT_HIDDEN_KEYS,
-            ["`keyless` has no key", "primary key"],
+            [format!("`keyless` {POLLING_NEEDS_KEY}").as_str(), "primary key"],
         ),
     ] {
         let proxy = Proxy::before(source, lacks, None).await;

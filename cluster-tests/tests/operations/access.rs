@@ -15,6 +15,7 @@ use super::{
     shell::{PASSWORD, Shell},
     shop, until,
 };
+use crate::wording::{NEEDS_ROOT, NO_USERS, PASSWORD_AGAIN};
 
 const NO_IDENTITY: &str = "OMS-API-0012";
 const DENIED: &str = "OMS-API-0013";
@@ -32,11 +33,11 @@ async fn from_the_first_user_on_every_call_needs_an_identity() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = OmsNode::start(&dir.path().join("node")).await.unwrap();
     until("the warning", async || {
-        node.log().contains("the cluster has no users").then_some(())
+        node.log().contains(NO_USERS).then_some(())
     })
     .await;
     let nobody = Shell::at(&node);
-    nobody.refused("user create ann --role user", "needs one of the role root");
+    nobody.refused("user create ann --role user", NEEDS_ROOT);
     nobody.refused("user create ann --role root --password short", "8 to 256");
     nobody.ok("user create ann --role root");
     for line in [
@@ -69,7 +70,7 @@ async fn from_the_first_user_on_every_call_needs_an_identity() {
     }
     script.refused("user whoami", NO_IDENTITY);
     nobody.refused("--credentials ann.pem user whoami", NO_IDENTITY);
-    ann.refused("user delete ann", "needs one of the role root");
+    ann.refused("user delete ann", NEEDS_ROOT);
     ann.ok("logout");
     ann.refused("user whoami", NO_IDENTITY);
 
@@ -229,7 +230,7 @@ async fn each_role_sees_and_changes_only_its_own() {
             "datasource update spare --port {}",
             listener.local_addr().unwrap().port()
         ),
-        "give the password again",
+        PASSWORD_AGAIN,
     );
     assert!(listener.accept().is_err());
     ann.ok(&format!(

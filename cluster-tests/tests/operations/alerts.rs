@@ -11,6 +11,7 @@ use super::{
     shell::Shell,
     shop, sql, until,
 };
+use crate::wording::{ALERT_NOT_SENT, OUT_OF_RANGE};
 
 const DIFFERENCES: &str = "oms_verification_differences";
 
@@ -126,7 +127,7 @@ async fn every_channel_hears_of_an_alert_and_of_its_end() {
 
     let mut shown = shell.refused("alert channel test dead", "OMS-API-0014");
     shown += &until("the failed delivery", async || {
-        Some(shell.ok("alert list --all")).filter(|list| list.contains("Not sent to dead"))
+        Some(shell.ok("alert list --all")).filter(|list| list.contains(&format!("{ALERT_NOT_SENT} dead")))
     })
     .await;
     shown += &(shell.json("alert channel list").to_string() + &shell.ok("audit") + &scenario.node.log());
@@ -153,7 +154,7 @@ async fn lag_retries_failures_and_load_raise_alerts_that_resolve() {
     );
     shell.refused(
         "parameter set node.memory_percent=1 node.cpu_percent=101",
-        "between 1 and 100",
+        &format!("{OUT_OF_RANGE} 1 and 100"),
     );
     assert!(
         shell

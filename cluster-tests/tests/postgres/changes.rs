@@ -4,6 +4,10 @@ use oms_proto::v1::{ObjectName, RemoveObjectsRequest};
 use oms_testbed::{Postgres, ServerKind};
 
 use super::Bed;
+use crate::wording::{
+    KEY_CHANGED, PARTITION_ATTACHED, PARTITION_DROPPED, PARTITION_TRUNCATED, RENAMED_TO, TABLE_DROPPED,
+    TABLE_REWRITTEN, TYPE_CHANGED, VALUES_NOT_LOGGED,
+};
 
 /// Text that does not compress, so it is stored out of line.
 const LONG: &str = "(SELECT string_agg(md5(n::text), '') FROM generate_series(1, 2000) n)";
@@ -160,7 +164,7 @@ async fn columns_are_followed(destination: ServerKind) {
     until_columns(&bed, "t", "id kind n note at plain old last").await;
 
     bed.run("ALTER TABLE t RENAME last TO renamed").await;
-    bed.assert_stops("OMS-APPLY-0003", &["renamed to"]).await;
+    bed.assert_stops("OMS-APPLY-0003", &[RENAMED_TO]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -227,14 +231,14 @@ false => format!("CREATE TABLE t{at} (id int PRIMARY KEY, n int)"),
 #[tokio::test(flavor = "multi_thread")]
 async fn other_changes_stop_their_table() {
     stops_at(Postgres::USUAL, &[
-("ALTER TABLE @ RENAME n TO m; UPDATE @ SET m = 2", "`n` renamed to `m`"),
-("ALTER TABLE @ ALTER n TYPE bigint USING n * 2", "changed to bigint"),
-("ALTER TABLE @ ADD r float8 DEFAULT random()", "values were not logged"),
-("ALTER TABLE @ DROP CONSTRAINT @_pkey", "another key"),
-("DROP TABLE @", "was dropped"),
-("DROP TABLE @_part", "lost a partition"),
-("TRUNCATE @_part", "some of its partitions"),
-("CREATE TABLE @_part3 (LIKE @); INSERT INTO @_part3 VALUES (3, 3); ALTER TABLE @ ATTACH PARTITION @_part3 FOR VALUES IN (3)", "new partition"),
+("ALTER TABLE @ RENAME n TO m; UPDATE @ SET m = 2", format!("`n` {RENAMED_TO} `m`").as_str()),
+("ALTER TABLE @ ALTER n TYPE bigint USING n * 2", format!("{TYPE_CHANGED} bigint").as_str()),
+("ALTER TABLE @ ADD r float8 DEFAULT random()", VALUES_NOT_LOGGED),
+("ALTER TABLE @ DROP CONSTRAINT @_pkey", KEY_CHANGED),
+("DROP TABLE @", TABLE_DROPPED),
+("DROP TABLE @_part", PARTITION_DROPPED),
+("TRUNCATE @_part", PARTITION_TRUNCATED),
+("CREATE TABLE @_part3 (LIKE @); INSERT INTO @_part3 VALUES (3, 3); ALTER TABLE @ ATTACH PARTITION @_part3 FOR VALUES IN (3)", PARTITION_ATTACHED),
 ]).await;
 }
 
@@ -247,13 +251,14 @@ async fn a_run_that_begins_after_a_renaming_names_it() {
         bed.node.kill().unwrap();
         bed.run("ALTER TABLE t RENAME n TO m").await;
         bed.node.restart().await.unwrap();
-        bed.assert_stops("OMS-APPLY-0003", &["`n` renamed to `m`"]).await;
+        bed.assert_stops("OMS-APPLY-0003", &[format!("`n` {RENAMED_TO} `m`").as_str()])
+            .await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn release_10_stops_at_truncate() {
-    stops_at(10, &[("TRUNCATE @", "truncated or rewritten")]).await;
+    stops_at(10, &[("TRUNCATE @", TABLE_REWRITTEN)]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -241,7 +241,7 @@ async fn release_9_is_copied_and_verified() {
     .wait_failed(&bed.node)
     .await
     .unwrap();
-    assert!(message.contains("leave out the step `incremental`"), "{message}");
+    assert!(message.contains("--no-incremental"), "{message}");
     bed.migrate("steps: {schema: true, full: true, verification: true}")
         .await;
     judge(&bed, CASES, 1).await;

@@ -11,6 +11,7 @@ use std::{
 use oms_testbed::{OmsNode, Postgres, PostgresClient, ServerKind, ServerOptions};
 
 use super::Bed;
+use crate::wording::NOT_A_BOOLEAN;
 
 const BACK: &str = "test (reverse)";
 
@@ -333,7 +334,7 @@ async fn both_directions_at_once_make_no_loop() {
         .unwrap();
     let said = omsnode(&bed.node, 1, "project watch BACK --timeout 2m");
     assert!(
-        said.contains("OMS-DST-0008") && said.contains("column b: a boolean is 0 or 1"),
+        said.contains("OMS-DST-0008") && said.contains(&format!("column b: {NOT_A_BOOLEAN}")),
         "{said}"
     );
     assert!(omsnode(&bed.node, 0, "project failed-change BACK").contains("\"id\" = 'a0eebc99-"));

@@ -4,6 +4,7 @@ use oms_proto::v1::{ConversionSeverity, ObjectState};
 use oms_testbed::{Postgres, ServerKind};
 
 use super::Bed;
+use crate::wording::{KEY_TYPE, SEQUENCE_DEFAULT, VALUES_IN_UTC};
 
 const SCHEMA: &str = r#"
     CREATE TYPE state AS ENUM ('new', 'paid');
@@ -73,14 +74,14 @@ async fn translates(release: u32, destination: ServerKind) {
         })
         .collect();
     for told in [
-        "customers column `email`: type of a key",
-        "customers column `since`: type; values are in UTC",
+        format!("customers column `email`: {KEY_TYPE}").as_str(),
+        format!("customers column `since`: {VALUES_IN_UTC}").as_str(),
         "customers column `luck`: default",
         "customers column `tags`: type",
         "customers constraint `customers_code_check`",
         "customers key `one_name`: unique",
         "customers key `by_tag`",
-        "orders column `number`: default from a sequence",
+        format!("orders column `number`: {SEQUENCE_DEFAULT}").as_str(),
         "orders column `words`: generated",
         "orders trigger `touched`",
         "folded column `k`: collation",

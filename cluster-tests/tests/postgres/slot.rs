@@ -1,6 +1,7 @@
 //! The slot follows the destination, and its loss is told.
 
 use super::{Bed, until};
+use crate::wording::SLOT_LOST;
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)";
 
@@ -51,10 +52,7 @@ async fn a_lost_slot_or_publication_stops_the_project() {
         "CHECKPOINT",
     ];
     for (statements, words) in [
-        (
-            &["SELECT pg_drop_replication_slot('@')"][..],
-            "was dropped, or did not survive",
-        ),
+        (&["SELECT pg_drop_replication_slot('@')"][..], SLOT_LOST),
         (
             &["SELECT pg_replication_slot_advance('@', pg_current_wal_flush_lsn())"],
             "behind LSN",

@@ -8,7 +8,10 @@ use oms_testbed::{Scenario, Server, ServerKind, ServerOptions};
 use super::replica_set::{
     ReplicaSet, address, catch_up, load, more, promote, replicate, run, until, use_shared_account,
 };
-use crate::switchover;
+use crate::{
+    switchover,
+    wording::{ADDRESSES_CHANGED, NO_GTIDS},
+};
 
 async fn wait_followed(set: &ReplicaSet, primary: &Server) {
     let port = u32::from(primary.port());
@@ -36,8 +39,7 @@ async fn follows_the_primary(kind: ServerKind) {
     promote(&set.replica).await;
     let writing = load(&set.replica, 2).await;
     wait_followed(&set, &set.replica).await;
-    set.wait_logged("full-import", "addresses of the source have changed")
-        .await;
+    set.wait_logged("full-import", ADDRESSES_CHANGED).await;
     assert_eq!(
         set.connection().await.failover_hosts,
         address(&set.scenario.source)
@@ -235,7 +237,7 @@ async fn mysql57_without_gtids_has_no_other_server() {
     set.update(&["--host", &address(&set.replica)]).unwrap();
     let (code, message) = project.wait_failed(node).await.unwrap();
     assert_eq!(code, "OMS-SRC-0014", "{message}");
-    assert!(message.contains("names no transactions"), "{message}");
+    assert!(message.contains(NO_GTIDS), "{message}");
 }
 
 /// What a switchover has verified are the rows of the former primary.

@@ -4,6 +4,7 @@ use oms_proto::v1::{StepKind, StepState, VerifyProjectRequest, VerifyScope};
 use oms_testbed::{Scenario, Server, ServerKind};
 
 use super::replica_set::{ReplicaSet, address, catch_up, load, more, run, until};
+use crate::wording::{ERRANT_TRANSACTIONS, NOT_A_REPLICA, STANDBY_UNSUPPORTED};
 
 async fn notes(server: &Server) -> String {
     let query = "SELECT COALESCE(GROUP_CONCAT(id, '=', v ORDER BY id), '') FROM side.notes";
@@ -151,18 +152,18 @@ async fn refuses_a_standby_with_other_rows(kind: ServerKind) {
     set.scenario.launch(set.scenario.spec(&["load"])).await.unwrap();
     let (_, message) = project.wait_failed(node).await.unwrap();
     assert!(
-        message.contains("DB_MASTER_SLAVE") && message.contains("the primary lacks"),
+        message.contains("DB_MASTER_SLAVE") && message.contains(ERRANT_TRANSACTIONS),
         "{message}"
     );
     run(standby, &["RESET SLAVE ALL"]).await;
-    refused(&address(standby), "OMS-SRC-0032", "is no replica");
+    refused(&address(standby), "OMS-SRC-0032", NOT_A_REPLICA);
 
     let other = "datasource test --kind postgres --host 127.0.0.1:1 --database d --standby-host 127.0.0.1:2 --no-password";
     let refusal = node
         .client(&other.split(' ').collect::<Vec<_>>())
         .unwrap_err()
         .to_string();
-    assert!(refusal.contains("only mysql and mariadb"), "{refusal}");
+    assert!(refusal.contains(STANDBY_UNSUPPORTED), "{refusal}");
 }
 
 #[tokio::test]

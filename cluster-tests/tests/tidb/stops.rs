@@ -13,6 +13,10 @@ use super::{
     encoder::{Format, LARGE},
     spec, until,
 };
+use crate::wording::{
+    BAD_TIME_ZONE, BEGINS_AT_OFFSET, BEGINS_AT_TSO, CHANGEFEED_INCOMPLETE, HOLDS_CHANGEFEED, NO_CHANGEFEED,
+    NO_DATA_SOURCE, NOT_A_TOPIC, NOT_KAFKA, SETTING_UNSUPPORTED,
+};
 
 /// TiDB 4.0, whose changefeeds have no old values by default.
 async fn bed() -> Bed {
@@ -60,22 +64,25 @@ async fn settings_and_prechecks_say_what_is_wrong() {
     for (words, refusal) in [
         (
             "update src --changefeed-kafka nothing",
-            "\"nothing\" does not exist",
+            format!("\"nothing\" {NO_DATA_SOURCE}").as_str(),
         ),
-        ("update src --changefeed-kafka dst", "is mariadb, not kafka"),
-        ("update src --changefeed-topic missing", "OMS-TIDB-0002"),
-        ("update src --changefeed-topic a/b", "is not a topic"),
-        ("update src --changefeed-topic=", "needs all of"),
         (
-            "update src --changefeed-time-zone Mars/Olympus",
-            "neither an offset",
+            "update src --changefeed-kafka dst",
+            format!("mariadb, {NOT_KAFKA}").as_str(),
         ),
-        ("update src --zookeeper-path /hbase", "tidb does not take it"),
+        ("update src --changefeed-topic missing", "OMS-TIDB-0002"),
+        ("update src --changefeed-topic a/b", NOT_A_TOPIC),
+        ("update src --changefeed-topic=", CHANGEFEED_INCOMPLETE),
+        ("update src --changefeed-time-zone Mars/Olympus", BAD_TIME_ZONE),
+        (
+            "update src --zookeeper-path /hbase",
+            format!("tidb {SETTING_UNSUPPORTED}").as_str(),
+        ),
         (
             "update dst --changefeed-topic changes",
-            "mariadb does not take it",
+            format!("mariadb {SETTING_UNSUPPORTED}").as_str(),
         ),
-        ("delete brokers", "the changefeed of data source \"src\""),
+        ("delete brokers", format!("{HOLDS_CHANGEFEED} \"src\"").as_str()),
     ] {
         let said = bed.omsnode(&format!("datasource {words}")).unwrap_err();
         assert!(said.contains(refusal), "{words}: {said}");
@@ -134,7 +141,7 @@ async fn settings_and_prechecks_say_what_is_wrong() {
         &refused(&bed, "unbound").await,
         "DB_CHANGEFEED",
         PrecheckStatus::Failed,
-        "names no Kafka",
+        NO_CHANGEFEED,
     );
     let with_rule = bed.node.launch(spec("conflicts: {winner: source}")).await;
     assert!(format!("{:#}", with_rule.unwrap_err()).contains("conflicts"));
@@ -198,7 +205,7 @@ async fn a_broken_changefeed_stops_the_project_and_nothing_is_lost() {
     bed.omsnode("datasource update src --changefeed-topic late")
         .unwrap();
     bed.omsnode("project resume test").unwrap();
-    bed.assert_stops("OMS-TIDB-0003", "topic `late` begins at TSO")
+    bed.assert_stops("OMS-TIDB-0003", format!("topic `late` {BEGINS_AT_TSO}").as_str())
         .await;
     drop(changefeed);
 
@@ -237,8 +244,11 @@ async fn a_broken_changefeed_stops_the_project_and_nothing_is_lost() {
     changefeed.reach(bed.tidb.now().await).await;
     timely.trim(0).await;
     bed.omsnode("project resume test").unwrap();
-    bed.assert_stops("OMS-SRC-0008", "topic `timely` begins at offset")
-        .await;
+    bed.assert_stops(
+        "OMS-SRC-0008",
+        format!("topic `timely` {BEGINS_AT_OFFSET}").as_str(),
+    )
+    .await;
     bed.omsnode("project set test incremental.lost_changes=reconcile")
         .unwrap();
     bed.omsnode("project resume test").unwrap();

@@ -1,0 +1,546 @@
+//! The phrases of omsnode that end-to-end tests match.
+//!
+//! Tests assert codes, fields and names. Where only a phrase tells two outcomes apart, it is a constant here, under the
+//! file that prints it. A reworded message then fails a test that needs no server, and is updated in one place.
+
+use std::fs;
+
+use crate::docs::{files, root};
+
+macro_rules! phrases {
+    ($($file:literal { $($name:ident = $phrase:literal,)+ })+) => {
+        $($(pub(crate) const $name: &str = $phrase;)+)+
+        // Repeats the literals, so that the compiler reports a constant that no test uses.
+        const PHRASES: &[(&str, &[&str])] = &[$(($file, &[$($phrase),+])),+];
+    };
+}
+
+phrases! {
+    "actors/apply/src/cascade/scope.rs" {
+        PARENT_FILTERED = "is filtered",
+    }
+    "actors/apply/src/import/back_pressure.rs" {
+        LAG_UNREADABLE = "cannot be read",
+        NO_REPLICAS = "lists no replica",
+        REPLICA_LAGS = "lags",
+    }
+    "actors/connector/src/registry.rs" {
+        NOT_A_PORT = "not a port",
+        CAPTURE_UNSUPPORTED = "has no such way",
+        STANDBY_UNSUPPORTED = "only mysql and mariadb",
+    }
+    "actors/connectors/hbase/src/capture/batch.rs" {
+        BATCH_RECEIVED = "a batch has come",
+    }
+    "actors/connectors/kafka/src/client/connector.rs" {
+        HOLDS_PRIVATE_KEY = "holds a private key",
+    }
+    "actors/connectors/kafka/src/client/http.rs" {
+        NOT_TRUSTED = "is not trusted",
+    }
+    "actors/connectors/kafka/src/client/oauth.rs" {
+        TOKEN_ENDPOINT = "token endpoint",
+    }
+    "actors/connectors/kafka/src/client/probe.rs" {
+        PASSWORD_REFUSED = "refuse the password",
+    }
+    "actors/connectors/kafka/src/client/registry.rs" {
+        NO_REGISTRY_LOGIN = "no login for this address",
+    }
+    "actors/connectors/kafka/src/client/topic.rs" {
+        NOT_KAFKA = "not kafka",
+        NOT_A_TOPIC = "is not a topic",
+    }
+    "actors/connectors/mysql/control/src/switchover/listing.rs" {
+        RUN_THERE = "Run there: ",
+    }
+    "actors/connectors/mysql/control/src/write_freeze.rs" {
+        READ_ONLY_IS = "read_only is",
+    }
+    "actors/connectors/mysql/src/binlog/place.rs" {
+        NO_GTIDS = "names no transactions",
+    }
+    "actors/connectors/mysql/src/binlog/start_time.rs" {
+        EARLIEST_START = "the earliest time to start at is",
+    }
+    "actors/connectors/mysql/src/connection/open.rs" {
+        NOT_A_MYSQL_PORT = "not a MySQL port",
+    }
+    "actors/connectors/mysql/src/precheck/log.rs" {
+        BINLOG_FORMAT_IS = "binlog_format is",
+        IS_A_REPLICA = "is a replica",
+        ROW_IMAGE_IS = "binlog_row_image is",
+    }
+    "actors/connectors/mysql/src/replicas/standby.rs" {
+        ERRANT_TRANSACTIONS = "the primary lacks",
+        NOT_A_REPLICA = "is no replica",
+    }
+    "actors/connectors/mysql/src/sink/batch.rs" {
+        PARTIAL_INSERT = "an insert without all columns",
+    }
+    "actors/connectors/mysql/src/sink/definer.rs" {
+        AWAITS_DDL = "waiting for the destination to end",
+    }
+    "actors/connectors/oceanbase/src/binlog/service.rs" {
+        BINLOG_SERVICE_HAS = "the Binlog Service has",
+    }
+    "actors/connectors/oceanbase/src/precheck/polling.rs" {
+        NO_DBA_OBJECTS = "has no oceanbase.DBA_OBJECTS",
+        NEEDS_OCEANBASE_42 = "4.2 or later",
+        SCN_UNIT = "not nanoseconds",
+        POLLING_NEEDS_KEY = "has no key",
+    }
+    "actors/connectors/oceanbase/src/scn.rs" {
+        NO_CURRENT_SCN = "neither current_scn() nor",
+    }
+    "actors/connectors/postgres/src/decoder/mod.rs" {
+        PARTITION_TRUNCATED = "some of its partitions",
+    }
+    "actors/connectors/postgres/src/schema/column.rs" {
+        KEY_TYPE = "type of a key",
+        VALUES_IN_UTC = "type; values are in UTC",
+    }
+    "actors/connectors/postgres/src/schema/table.rs" {
+        SEQUENCE_DEFAULT = "default from a sequence",
+    }
+    "actors/connectors/postgres/src/slot/columns.rs" {
+        RENAMED_TO = "renamed to",
+        TYPE_CHANGED = "changed to",
+        VALUES_NOT_LOGGED = "values were not logged",
+        KEY_CHANGED = "another key",
+    }
+    "actors/connectors/postgres/src/slot/mod.rs" {
+        SLOT_LOST = "was dropped, or did not survive",
+    }
+    "actors/connectors/postgres/src/slot/watch.rs" {
+        TABLE_DROPPED = "was dropped",
+        PARTITION_DROPPED = "lost a partition",
+        PARTITION_ATTACHED = "new partition",
+        TABLE_REWRITTEN = "truncated or rewritten",
+    }
+    "actors/connectors/postgres/src/types/print.rs" {
+        NOT_A_BOOLEAN = "a boolean is 0 or 1",
+    }
+    "actors/connectors/tidb/src/capture/sorter.rs" {
+        BEGINS_AT_TSO = "begins at TSO",
+    }
+    "actors/connectors/tidb/src/changefeed.rs" {
+        CHANGEFEED_INCOMPLETE = "needs all of",
+        BAD_TIME_ZONE = "neither an offset",
+        NO_CHANGEFEED = "names no Kafka",
+        BEGINS_AT_OFFSET = "begins at offset",
+    }
+    "actors/plan/src/check.rs" {
+        NOTHING_SELECTED = "nothing is selected",
+    }
+    "actors/plan/src/ends.rs" {
+        CANNOT_MERGE = "cannot be merged",
+    }
+    "actors/plan/src/reverse/mod.rs" {
+        BIDIRECTIONAL_REFUSED = "both directions run at once only if",
+    }
+    "actors/plan/src/selection/resolve.rs" {
+        EXCLUDED_BY_RULE = "excluded by the rule",
+        NO_RULE_MATCHES = "no rule matches",
+        SAME_DESTINATION = "would both become",
+        RULE_MATCHES_NOTHING = "matches no table or view",
+        ALL_EXCLUDED = "matches is excluded",
+        RULES_DISAGREE = "name different destinations",
+        TABLE_NOT_FOUND = "not found",
+    }
+    "actors/plan/src/selection/transforms.rs" {
+        FILTERED_VIEW = "is a view",
+        DML_NOT_VERIFIABLE = "where changes are left out",
+        DML_NEEDS_KEY = "has no key",
+    }
+    "actors/schema/src/convert/column.rs" {
+        GENERATED_FROM_TYPE = "generated column of type",
+    }
+    "actors/schema/src/convert_ddl/auto_increment.rs" {
+        GETS_AUTO_INCREMENT = "gets AUTO_INCREMENT",
+    }
+    "actors/schema/src/convert_ddl/chosen.rs" {
+        FILTER_COLUMN_CHANGED = "decide which rows",
+    }
+    "actors/src/components/definitions/manual_history.rs" {
+        DDL_REPLICATED_FROM = "is replicated from",
+    }
+    "actors/src/components/definitions/manual_history/statements.rs" {
+        TABLE_CREATED = "was created at the source",
+    }
+    "actors/src/components/definitions/verdict.rs" {
+        DIFFER_IN_CASE = "differ only in case",
+    }
+    "actors/src/components/full_import.rs" {
+        ROWS_KEPT = "kept as they were at the destination",
+    }
+    "actors/src/components/full_verification.rs" {
+        NO_DIFFERENCES = "no differences",
+        NEWLY_DIFFERENT = "equal in the run before, different now",
+    }
+    "actors/src/components/incr_sync/mod.rs" {
+        LOOPED_LEFT_OUT = " of the other direction left out",
+    }
+    "actors/src/components/store.rs" {
+        CAPTURE_STARTED = "capturing from",
+    }
+    "actors/src/components/switchover/reverse.rs" {
+        THE_SOURCE = "the source",
+    }
+    "actors/src/components/switchover/verification.rs" {
+        ALL_ROWS_OF = "all rows of",
+        CHANGED_ROW = "changed row",
+    }
+    "actors/src/supervision/supervisor.rs" {
+        ENDED_AS_FENCED = "ended as fenced",
+    }
+    "actors/transform/src/condition/check.rs" {
+        FLOATING_POINT = "floating point",
+        UNSUPPORTED_FUNCTION = "is not supported",
+        THE_FUNCTION = "the function",
+    }
+    "actors/transform/src/condition/expression.rs" {
+        NOT_AN_INTEGER = "a text is not an integer",
+    }
+    "actors/transform/src/condition/parse.rs" {
+        EXPECTED_TOKEN = "is expected here, not",
+        A_VALUE = "a value",
+        END_OF_FILTER = "the end",
+    }
+    "actors/transform/src/merge/groups.rs" {
+        COLUMN_DIFFERS = "is defined otherwise",
+        MERGED_COLUMN_MISSING = "has no column",
+    }
+    "actors/transform/src/merge/reader.rs" {
+        KEYS_COLLIDE = "keys are in more than one of",
+        AT_LEAST = "at least",
+    }
+    "actors/transform/src/shape/program.rs" {
+        NO_COLUMN = "has no column",
+        KEY_COLUMN_OMITTED = "must move",
+        DUPLICATE_COLUMN = "two columns would be named",
+    }
+    "cli/src/commands/alert.rs" {
+        ALERT_NOT_SENT = "Not sent to",
+    }
+    "cli/src/commands/cluster.rs" {
+        NEXT_REGION = ", else ",
+    }
+    "cli/src/commands/component.rs" {
+        EXACTLY_ONCE = "exactly once",
+    }
+    "cli/src/commands/migrate/project.rs" {
+        OTHER_MIGRATION = "a migration of other databases",
+    }
+    "cli/src/commands/node.rs" {
+        QUOTA_SET = "may run",
+        NODE_LEFT = "has left the cluster",
+    }
+    "cli/src/commands/project/inspect.rs" {
+        REPAIRED = "Repaired",
+        RECOPIED = "Copied again",
+        SAFE_MODE = "Safe mode",
+        SKIPPED = "Skipped",
+    }
+    "cli/src/commands/project/preview.rs" {
+        SAMPLE_INSERT = "An insert into",
+        SAMPLE_VALUES = "with invented values, in",
+    }
+    "cli/src/commands/project/recopy.rs" {
+        WILL_BE_EMPTIED = "will be emptied",
+        WILL_BE_COMPARED = "will be compared",
+    }
+    "cli/src/commands/project/switchover.rs" {
+        SWITCHOVER_DONE = "is done: writes were stopped for",
+    }
+    "cli/src/commands/project/verify.rs" {
+        DESTINATION_ONLY = "only at the destination",
+        STILL_FAILED = "still FAILED",
+        SOURCE_ONLY = "only at the source",
+    }
+    "cli/src/commands/start.rs" {
+        CONSOLE_ADDRESS = "the web console is at",
+        NODE_READY = "omsnode is ready",
+    }
+    "cli/src/error.rs" {
+        CHECK_URL = "'s URL",
+        NO_NODE_ANSWERS = "no omsnode",
+    }
+    "cli/src/output/mod.rs" {
+        ADVICE = "what to do:",
+    }
+    "cli/src/watch/progress.rs" {
+        RETRYING_AFTER = "retrying after",
+    }
+    "cli/src/watch/until.rs" {
+        ARE_EQUAL = "are equal",
+        ALL_EQUAL = "{} in {} are equal",
+    }
+    "deploy/examples/cluster/three-nodes" {
+        EXAMPLE_RUNS = "Ctrl-C stops everything",
+    }
+    "deploy/examples/switchover" {
+        EXAMPLE_BALANCED = "none lost, none doubled",
+    }
+    "deploy/helm/omsnode/files/start" {
+        AWAITS_JOIN_TOKEN = "waiting for a join token",
+        AWAITS_NODE = "waiting for another node",
+    }
+    "node/src/access/authentication.rs" {
+        NO_USERS = "the cluster has no users",
+        NEEDS_LOGIN = "needs a login",
+    }
+    "node/src/agent.rs" {
+        ADDRESSES_CHANGED = "addresses of the source have changed",
+    }
+    "node/src/api/component.rs" {
+        QUOTA_REACHED = "components and may run",
+    }
+    "node/src/api/data_source.rs" {
+        PASSWORD_AGAIN = "give the password again",
+        SETTING_UNSUPPORTED = "does not take it",
+        NO_DATA_SOURCE = "does not exist",
+    }
+    "node/src/api/ocp.rs" {
+        NOT_ASSOCIATED = "is not associated",
+    }
+    "node/src/api/project/changes.rs" {
+        NOTHING_TO_ADD = "nothing is to be added",
+        CAPTURED_TABLES_FIXED = "are captured is fixed",
+    }
+    "node/src/api/project/preview.rs" {
+        ROUTINES_LEFT_OUT = "stored routines and events do not move",
+        TRIGGERS_LEFT_OUT = "triggers are not created",
+    }
+    "node/src/api/project/preview_messages.rs" {
+        EXISTING_ROWS_NOT_SENT = "rows that exist are not sent",
+        VIEW_NOT_SENT = "a view has no rows of its own",
+    }
+    "node/src/api/project/switchover.rs" {
+        NO_SWITCHOVER = "have no switchover",
+        FOR_REVERSE = "for reverse replication",
+    }
+    "node/src/guard.rs" {
+        LEASE_EXPIRED = "the lease has run out",
+    }
+    "node/src/identity.rs" {
+        NEWER_VERSION = "newer version",
+    }
+    "node/src/ocp/client.rs" {
+        NOT_OCP = "the answer is not one of OCP",
+        TRACE_ID = "trace id",
+    }
+    "node/src/ocp/directory.rs" {
+        TENANT_MODE = "in mode",
+        TENANT_LOCKED = "is locked",
+        NO_TENANT = "no tenant",
+        NO_CLUSTER = "no cluster",
+    }
+    "node/src/removal.rs" {
+        REMOVING = "removing",
+    }
+    "node/src/trust/gate.rs" {
+        UNPROVEN_NODE = "calls like a node",
+    }
+    "proto/src/nearest.rs" {
+        DID_YOU_MEAN = "did you mean",
+    }
+    "raft/meta/src/changes/mod.rs" {
+        NO_OBJECT_CHANGE = "no change",
+        NOTHING_REMOVED = "nothing is removed",
+        ALREADY_SELECTED = "the project moves",
+    }
+    "raft/meta/src/data_source.rs" {
+        HOLDS_CHANGEFEED = "the changefeed of data source",
+    }
+    "raft/meta/src/operations/parameters.rs" {
+        OUT_OF_RANGE = "is not between",
+    }
+    "raft/meta/src/operations/users.rs" {
+        NEEDS_ROOT = "needs one of the role root",
+    }
+    "raft/meta/src/reverse.rs" {
+        SWITCHING_OVER = "is switching over",
+    }
+    "raft/meta/src/schedule/placement.rs" {
+        NODE_DOWN = "is down",
+    }
+    "raft/meta/src/schedule/rebalance.rs" {
+        REBALANCED = "components, this one",
+    }
+    "raft/meta/src/setting.rs" {
+        DDL_STAYS_ON = "cannot be turned off",
+    }
+    "raft/meta/src/stops.rs" {
+        BLOCKS_PROJECT = "stops the project",
+    }
+    "raft/meta/src/switchover/begin.rs" {
+        SWITCHED_OVER = "has switched over",
+    }
+    "raft/meta/src/switchover/decide.rs" {
+        FORWARD_ENDED = "stopped for good",
+        AT_STEP = "is at",
+    }
+    "raft/meta/src/tuning.rs" {
+        IMPORT_ENDED = "full import has ended",
+    }
+}
+
+/// The command line's summary of a verification without differences, for counts such as `4 rows` and `1 table`.
+pub(crate) fn all_equal(rows: &str, tables: &str) -> String {
+    ALL_EQUAL.replacen("{}", rows, 1).replacen("{}", tables, 1)
+}
+
+/// Literals that read like prose but are not omsnode's wording.
+const NOT_WORDING: &[&str] = &[
+    // The operating system's message.
+    "No space left",
+    // A test's own texts.
+    "a secret",
+    "the source is read-only",
+    // Names of objects, and precheck items with their sides.
+    "trigger/public.touch on accounts",
+    "unique key",
+    "LOOP_TEST at source",
+    "LOOP_TEST at destination",
+];
+
+/// The string literals of Rust code, each after the code that precedes it. Continued lines are joined; other escapes stay.
+fn literals(code: &str) -> Vec<(&str, String)> {
+    let mut found = Vec::new();
+    let mut at = 0;
+    while let Some(skipped) = code[at..].find(['"', '\'', '/']) {
+        at += skipped;
+        let (before, rest) = code.split_at(at);
+        if rest.starts_with("//") {
+            at += rest.find('\n').unwrap_or(rest.len());
+        } else if rest.starts_with("'\"'") || rest.starts_with("'\\\"'") {
+            at += 3;
+        } else if let Some(body) = rest.strip_prefix('"') {
+            let prefix = before.trim_end_matches('#');
+            let mut end = 0;
+            if prefix.ends_with('r') {
+                end = body.find(&format!("\"{}", &before[prefix.len()..])).unwrap();
+            } else {
+                while body.as_bytes()[end] != b'"' {
+                    end += if body.as_bytes()[end] == b'\\' { 2 } else { 1 };
+                }
+            }
+            let mut lines = body[..end].split("\\\n");
+            let mut text = lines.next().unwrap().to_owned();
+            text.extend(lines.map(str::trim_start));
+            found.push((before, text));
+            at += end + 2;
+        } else {
+            at += 1;
+        }
+    }
+    found
+}
+
+/// The string literals of a Rust file outside its unit tests, one per line, or the whole of a script.
+fn messages(file: &str) -> String {
+    let text = fs::read_to_string(root().join(file)).unwrap_or_else(|e| panic!("{file}: {e}"));
+    if !file.ends_with(".rs") {
+        return text;
+    }
+    let product = text.split("\nmod tests {").next().unwrap();
+    let texts: Vec<String> = literals(product).into_iter().map(|(_, text)| text).collect();
+    texts.join("\n")
+}
+
+/// Whether the text has `count` plain words in a row. SQL keywords, codes, flags and quoted names are not plain words.
+fn has_words(text: &str, count: usize) -> bool {
+    let is_word = |word: &&str| {
+        let word = word.trim_end_matches([',', ';', '.']);
+        let word = word.strip_prefix(char::is_uppercase).unwrap_or(word);
+        !word.is_empty() && word.bytes().all(|b| b.is_ascii_lowercase())
+    };
+    let words: Vec<&str> = text.split(' ').collect();
+    words.windows(count).any(|run| run.iter().all(is_word))
+}
+
+/// The literals of a test that match prose: two words given to a search method of `str`, or, since tables of cases and
+/// assertion functions hide the search, three words anywhere that are part of the product's messages.
+fn matched_prose(code: &str, product: &str) -> Vec<String> {
+    const SEARCHES: &[&str] = &[
+        ".contains(",
+        ".starts_with(",
+        ".ends_with(",
+        ".matches(",
+        ".find(",
+        ".split_once(",
+        ".rsplit_once(",
+        ".strip_prefix(",
+        ".strip_suffix(",
+    ];
+    let mut found = Vec::new();
+    for (before, text) in literals(code) {
+        let call = before.trim_end().trim_end_matches("&format!(").trim_end();
+        let is_searched = SEARCHES.iter().any(|search| call.ends_with(search)) && has_words(&text, 2);
+        let is_quoted = has_words(&text, 3) && product.contains(&text);
+        if is_searched || is_quoted {
+            let is_command = text.starts_with("omsnode ") || product.contains(&format!("omsnode {text}"));
+            if !is_command && !NOT_WORDING.contains(&text.as_str()) {
+                found.push(text);
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn every_phrase_is_in_the_product() {
+    let mut missing = Vec::new();
+    for &(file, phrases) in PHRASES {
+        let printed = messages(file);
+        for &phrase in phrases {
+            if !printed.contains(phrase) {
+                missing.push(format!("{file}: {phrase}"));
+            }
+        }
+    }
+    assert!(
+        missing.is_empty(),
+        "reworded or moved; update wording.rs: {missing:#?}"
+    );
+}
+
+#[test]
+fn no_other_file_matches_prose() {
+    let sources = PHRASES.iter().filter(|(file, _)| file.ends_with(".rs"));
+    let product = sources
+        .map(|(file, _)| messages(file))
+        .collect::<Vec<_>>()
+        .join("\n");
+    let mut paths = Vec::new();
+    files(&root().join("cluster-tests/tests"), ".rs", &mut paths);
+    assert!(paths.len() > 100, "{paths:?}");
+    let mut found = Vec::new();
+    for path in paths.iter().filter(|path| !path.ends_with("wording.rs")) {
+        for text in matched_prose(&fs::read_to_string(path).unwrap(), &product) {
+            found.push(format!("{}: {text}", path.display()));
+        }
+    }
+    assert!(
+        found.is_empty(),
+        "assert a code or a field, or name the phrase in wording.rs: {found:#?}"
+    );
+}
+
+#[test]
+fn prose_is_told_from_codes_and_names() {
+    let code = r##"
+        // log.contains("in a comment")
+        log.contains('"') && log.contains(r#"a "raw" `name`"#);
+        log.contains("OMS-API-0001") && log.contains("DROP TABLE t") && log.contains("column `id`");
+        log.contains(&format!("node {id} has left"));
+        refused("project template list", "is not \
+            known");
+    "##;
+    let product = "{name} is not known; see `omsnode project template list`";
+    assert_eq!(
+        matched_prose(code, product),
+        ["node {id} has left", "is not known"]
+    );
+}

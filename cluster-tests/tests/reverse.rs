@@ -18,6 +18,7 @@ use tokio::task::JoinHandle;
 use tonic::Status;
 
 use crate::wording::{BIDIRECTIONAL_REFUSED, LOOPED_LEFT_OUT, SWITCHING_OVER};
+use crate::stop_advice::sql;
 
 const TABLES: [&str; 3] = ["accounts", "notes", "journal"];
 const ACTIVE: [StepState; 2] = [StepState::Running, StepState::Monitoring];
@@ -574,6 +575,53 @@ async fn changes_come_back_after_a_switchover(destination: ServerKind) {
         assert_eq!(source.query_count(&counted).await.unwrap(), n);
     }
     println!("{destination}: {written} transactions went over, {back} came back; {rows} rows are equal");
+    // Polling keeps no schema history under `ddl: stop`.
+    if !matches!(destination, ServerKind::SeekDb) {
+        Box::pin(undecodable_rows_are_copied_back(&mut scenario, &reverse)).await;
+    }
+}
+
+/// The reverse project has DDL in its backlog and no schema history, as after an upgrade.
+async fn undecodable_rows_are_copied_back(scenario: &mut Scenario, reverse: &ProjectClient) {
+    let recopy = [
+        "project",
+        "recopy",
+        reverse.name.as_str(),
+        "--table",
+        "shop.accounts",
+        "--yes",
+    ];
+    assert!(
+        scenario.node.client(&recopy).is_err(),
+        "a healthy one copies nothing"
+    );
+    scenario.node.kill().unwrap();
+    let forget = "DELETE FROM omsnode_meta.record_v1 WHERE list_name IN ('definitions', 'ddl', 'baseline')";
+    sql(&scenario.source, &[forget]).await;
+    let alter = "ALTER TABLE shop.accounts MODIFY v VARCHAR(30) AFTER id";
+    let backlog = [
+        "INSERT INTO shop.accounts VALUES (-1, 7, 'before')",
+        "INSERT INTO shop.journal VALUES (-1, 'another table')",
+        alter,
+    ];
+    sql(&scenario.destination, &backlog).await;
+    scenario.node.restart().await.unwrap();
+    let (code, message) = reverse.wait_failed(&scenario.node).await.unwrap();
+    assert_eq!(code, "OMS-SCHEMA-0010", "{message}");
+
+    sql(&scenario.source, &[alter]).await;
+    scenario.node.client(&recopy).unwrap();
+    reverse
+        .wait_step(&scenario.node, StepKind::IncrTransfer, &ACTIVE)
+        .await
+        .unwrap();
+    sql(
+        &scenario.destination,
+        &["INSERT INTO shop.accounts VALUES (-3, 'after', 8)"],
+    )
+    .await;
+    reverse.wait_caught_up(&scenario.node).await.unwrap();
+    scenario.assert_equal("shop", &TABLES).await.unwrap();
 }
 
 /// The way back is made by hand afterwards, not before.

@@ -324,4 +324,22 @@ async fn a_stream_has_the_logged_values_or_stops_before_the_row() {
     let (code, message) = late.wait_failed(&bed.node).await.unwrap();
     assert_eq!(code, "OMS-SCHEMA-0010", "{message}");
     assert_eq!(bed.written("late"), 0);
+
+    // The stream has no full import, and gets one to send the row.
+    let resend = ["project", "restart-capture", "late", "--resend", "--yes"];
+    bed.node.client(&resend).unwrap();
+    bed.following(&late).await;
+    sql(&bed.source, &[&row(2)]).await;
+    late.wait_caught_up(&bed.node).await.unwrap();
+    let sent = committed(&bed.bootstrap(), "late");
+    let rows: Vec<(i64, i64)> = sent
+        .values()
+        .flatten()
+        .filter_map(|m| {
+            m["postStruct"]["id"]
+                .as_i64()
+                .zip(m["postStruct"]["price"].as_i64())
+        })
+        .collect();
+    assert_eq!(rows, [(1, 100), (2, 100)]);
 }

@@ -104,6 +104,8 @@ pub enum Feature {
     WholeDatabaseSelection,
     /// The state machine refuses replication cycles.
     CycleCheck,
+    /// A recopy adds full import to a reverse project or a stream whose rows cannot be decoded.
+    LateFullImport,
 }
 
 impl Feature {
@@ -153,6 +155,7 @@ impl Feature {
             | Self::EarlyConfirmation
             | Self::CancelInAnyState
             | Self::WholeDatabaseSelection
+            | Self::LateFullImport
             | Self::CycleCheck => 8,
         }
     }

@@ -278,6 +278,16 @@ async fn canal_json_to_mysql_and_kafka_and_back() {
     let history: Vec<_> = of_first.map(tiny).collect();
     assert_eq!(history, [(None, -128), (Some(-128), -128), (Some(-128), 8)]);
     assert_eq!(sent.len(), 11);
+
+    // A stream from TiDB cannot add a table again, so it recovers by sending all rows.
+    bed.omsnode("project restart-capture messages --resend --until monitoring --timeout 2m")
+        .unwrap();
+    let rows = there
+        .query_count("SELECT COUNT(*) FROM shop.kinds")
+        .await
+        .unwrap();
+    let resent = committed(&bed.kafka.bootstrap(Listener::Plain), "out");
+    assert_eq!(resent.values().flatten().count() as u64, 11 + rows);
     messages.pause(&bed.node).await.unwrap().unwrap();
 
     // DDL stops the project until the user has applied it. TiCDC gives an ENUM by its number, which the second statement changes.

@@ -1,6 +1,7 @@
 //! Tables that are copied again or repaired inside their project. The argument is in `node/docs/design/recopy.md`.
 
 use oms_proto::{
+    Feature,
     meta::{
         ComponentRecord, Desired, ProjectRecord, QualifiedName, Recopy, ReportRecopy, SnapshotPosition,
         StartRecopy,
@@ -69,7 +70,37 @@ pub fn combined_recopy(record: &ProjectRecord, wanted: &Recopy) -> Recopy {
     }
 }
 
+/// Whether a DML filter keeps some changes from the destination.
+fn filters_dml(project: &Project) -> bool {
+    project.spec.as_ref().is_some_and(|spec| {
+        let mut tables = spec.databases.iter().flat_map(|d| &d.tables);
+        spec.incremental.is_some_and(|i| i.dml.is_some()) || tables.any(|t| t.dml.is_some())
+    })
+}
+
 impl MetaState {
+    /// Whether a project without full import may get that step, to replace logged rows that cannot be decoded.
+    fn may_add_import(&self, project: &Project, wanted: &Recopy) -> bool {
+        let undecodable = codes::schema::DEFINITION_UNKNOWN.as_str();
+        self.supports(Feature::LateFullImport)
+            && project.error.as_ref().is_some_and(|e| e.code == undecodable)
+            && (wanted.resend || self.reverses_full_copy(project))
+    }
+
+    /// Whether this is a reverse project whose source got all rows of its destination, so that emptying a table there loses none.
+    fn reverses_full_copy(&self, project: &Project) -> bool {
+        let forward = self
+            .projects
+            .get(&project.reverse_of)
+            .and_then(|r| r.public.as_ref());
+        forward.is_some_and(|forward| {
+            forward_stopped(forward)
+                && !filters_dml(project)
+                && !filters_dml(forward)
+                && (state_of(forward, StepKind::FullTransfer).is_some() || self.reverses_full_copy(forward))
+        })
+    }
+
     /// Why the project cannot begin such a recopy now, with the way out. The tables of `wanted` do not matter.
     pub fn recopy_obstacle(&self, record: &ProjectRecord, wanted: &Recopy) -> Option<String> {
         use ProjectState as S;
@@ -101,7 +132,10 @@ impl MetaState {
             "the destination is no queue; `omsnode project recopy PROJECT --all` copies all rows".to_owned()
         } else if restarts && !wanted.all {
             "capture is being restarted; wait until it runs".to_owned()
-        } else if state_of(project, StepKind::FullTransfer).is_none() && !wanted.capture_only {
+        } else if state_of(project, StepKind::FullTransfer).is_none()
+            && !wanted.capture_only
+            && !self.may_add_import(project, wanted)
+        {
             format!("the project has no full migration; to get one, {NEW_PROJECT}; {RESTART}")
         } else if !state_of(project, StepKind::TransferPrecheck).is_none_or(is_passed) {
             "the project has not passed its precheck, so it has copied nothing".to_owned()
@@ -155,6 +189,9 @@ impl MetaState {
             forget_log(record);
         }
         if let Some(project) = record.public.as_mut() {
+            if !recopy.capture_only {
+                add_import(project);
+            }
             note(project, wanted, now);
         }
         // A shared log stays in the old history for its other readers.
@@ -180,6 +217,23 @@ impl MetaState {
             }
         }
         bump(record, now)
+    }
+}
+
+/// Inserts full import before incremental synchronization, if the project lacks it.
+fn add_import(project: &mut Project) {
+    if state_of(project, StepKind::FullTransfer).is_none()
+        && let Some(at) = project
+            .steps
+            .iter()
+            .position(|s| s.kind() == StepKind::IncrTransfer)
+    {
+        let step = Step {
+            kind: StepKind::FullTransfer as i32,
+            state: StepState::Init as i32,
+            ..Default::default()
+        };
+        project.steps.insert(at, step);
     }
 }
 

@@ -30,5 +30,5 @@ area! {
         "Grant what the message names and retry the object, or exclude the table.";
     DEFINITION_UNKNOWN = "OMS-SCHEMA-0010", StopAndAsk, "the definition under which rows were logged is not known",
         "The schema history lacks the table at this position, because the history began later or a statement could not be parsed, and DDL has changed the table since. None of these rows was applied.",
-        "Drop the table at the destination, then `omsnode project recopy PROJECT --table DB.TABLE` (from TiDB: `--all`). Where tables cannot be copied again, take it out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume; `project objects add` brings it back.";
+        "Alter the destination's table to match the source's (with the step `schema`, you can drop it instead), then `omsnode project recopy PROJECT --table DB.TABLE` (from TiDB: `--all`). To a queue: `omsnode project restart-capture PROJECT --resend`. If that is refused, `omsnode project restart-capture PROJECT` skips the unapplied changes of all tables, and `omsnode project objects remove PROJECT --table DB.TABLE` gives up this table.";
 }

@@ -64,6 +64,8 @@ schema:
   # where tables have 50,000 rows or more on average.
   postpone_indexes: true
   indexes_with_tables: false
+  # Leave generated columns generated, even if the destination may compute other values than the source.
+  keep_generated_columns: false
   # Leave foreign keys or views out.
   omit_foreign_keys: false
   omit_views: false

@@ -104,6 +104,8 @@ pub enum Feature {
     WholeDatabaseSelection,
     /// The state machine refuses replication cycles.
     CycleCheck,
+    /// Generated columns that the destination computes differently take the source's values.
+    CopiedGeneratedColumns,
     /// A recopy adds full import to a reverse project or a stream whose rows cannot be decoded.
     LateFullImport,
 }
@@ -156,6 +158,7 @@ impl Feature {
             | Self::CancelInAnyState
             | Self::WholeDatabaseSelection
             | Self::LateFullImport
+            | Self::CopiedGeneratedColumns
             | Self::CycleCheck => 8,
         }
     }

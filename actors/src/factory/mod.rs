@@ -16,7 +16,9 @@ use oms_connector::{DataSource, SourceOptions};
 use oms_core::{ComponentId, ComponentKind, Failure};
 use oms_meta::{direction_ended, prepares_constraints};
 use oms_plan::{
-    mappings, message_options, options::incremental::applies_partial_rows, server_id, spec_of, table_name,
+    mappings, message_options,
+    options::{incremental::applies_partial_rows, schema::restrict_to_level},
+    server_id, spec_of, table_name,
 };
 use oms_proto::{
     meta::{ComponentRecord, ProjectRecord},
@@ -64,12 +66,14 @@ impl ComponentFactory {
         component: &ComponentRecord,
     ) -> Result<Arc<dyn Behavior>, Failure> {
         let state = self.metadata.state()?;
+        let mut spec = spec_of(project);
+        restrict_to_level(&mut spec, state.feature_level());
         let assignment = Assignment {
             factory: self,
             id,
             project,
             component,
-            spec: spec_of(project),
+            spec,
             source: self.metadata.data_source(&state, &project.source_id)?,
             destination: self.metadata.data_source(&state, &project.destination_id)?,
         };

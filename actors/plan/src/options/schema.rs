@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use oms_core::{ColumnType, TableName};
 use oms_proto::{
+    Feature,
     meta::SelectedObject,
     v1::{self, ConstraintMoment, LossyConversions, ProjectSpec, SchemaOptions},
 };
@@ -35,6 +36,15 @@ pub fn resolved(spec: &ProjectSpec) -> SchemaOptions {
 /// Whether an object waits for the user when its conversion loses something.
 pub fn stops_at_losses(spec: &ProjectSpec) -> bool {
     resolved(spec).lossy() == LossyConversions::Stop
+}
+
+/// Turns off conversions that a node of the cluster lacks: it would report their result as a schema difference.
+///
+/// The changed spec is for planning only and must not be stored.
+pub fn restrict_to_level(spec: &mut ProjectSpec, feature_level: u32) {
+    if feature_level < Feature::CopiedGeneratedColumns.level() {
+        spec.schema.get_or_insert_default().keep_generated_columns = true;
+    }
 }
 
 /// How definitions are converted.
@@ -71,6 +81,9 @@ pub fn convert_options(spec: &ProjectSpec, selection: &[SelectedObject]) -> Conv
             ConstraintMoment::Switchover => CheckPolicy::AtSwitchover,
             ConstraintMoment::Schema | ConstraintMoment::Unspecified => CheckPolicy::WithTable,
         },
+        // Without `incremental` there is no switchover to create the triggers that replace the expressions.
+        keep_generated: schema.keep_generated_columns
+            || spec.steps.is_some_and(|steps| steps.schema && !steps.incremental),
         columns: transforms(spec, selection)
             .into_iter()
             .map(|(name, shape)| (name, column_choice(shape)))
@@ -167,6 +180,31 @@ pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {
                     rule.from
                 ));
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generated_columns_are_kept_beside_older_nodes_and_without_a_switchover() {
+        for (level, incremental, is_kept) in [(8, true, false), (7, true, true), (8, false, true)] {
+            let mut spec = ProjectSpec {
+                steps: Some(v1::Steps {
+                    schema: true,
+                    incremental,
+                    ..Default::default()
+                }),
+                ..Default::default()
+            };
+            restrict_to_level(&mut spec, level);
+            assert_eq!(
+                convert_options(&spec, &[]).keep_generated,
+                is_kept,
+                "{level} {incremental}"
+            );
         }
     }
 }

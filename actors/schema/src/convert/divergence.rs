@@ -183,6 +183,7 @@ impl<'t> Divergences<'t> {
     /// cannot are reported. `computed` names those that an existing table of the destination generates.
     pub(super) fn copied(
         &self,
+        keep_generated: bool,
         computed: &[&str],
         report: &mut Report,
     ) -> Vec<(&'t ColumnDefinition, Divergence<'t>)> {
@@ -198,7 +199,8 @@ impl<'t> Divergences<'t> {
             let Some(&divergence) = self.of(&generated.expression, &column.ty).first() else {
                 continue;
             };
-            if self.source.logged_generated.contains(&generated.kept)
+            if !keep_generated
+                && self.source.logged_generated.contains(&generated.kept)
                 && !self.changes_unlogged(column)
                 && !computed
                     .iter()

@@ -194,4 +194,7 @@ pub struct ConvertOptions {
     pub columns: Vec<(crate::TableName, crate::ColumnChoice)>,
     /// When checks are created.
     pub checks: CheckPolicy,
+    /// Generated columns stay generated, even if the destination may compute other values.
+    #[serde(default)]
+    pub keep_generated: bool,
 }

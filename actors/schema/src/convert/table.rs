@@ -65,7 +65,7 @@ pub(crate) fn convert_existing_table(
         destination,
         charsets: &options.charsets,
     };
-    let divergent = divergences.copied(computed, &mut report);
+    let divergent = divergences.copied(options.keep_generated, computed, &mut report);
     let (definition, postponed) =
         time_zone::split(definition, &divergent, destination, options.checks, &mut report);
     let definition = &definition;

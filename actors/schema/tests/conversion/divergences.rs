@@ -1,8 +1,11 @@
 //! Generated columns that the destination would compute differently.
 
-use oms_schema::ConvertOptions;
+use oms_schema::{ConvertOptions, TableDefinition, convert_table};
 
-use crate::conversion::case::{MY, TAIL, converted};
+use crate::conversion::{
+    case::{MY, TAIL, converted},
+    support,
+};
 
 const COLUMNS: &str = "`n` int, `d` decimal(9,3), `f` float, `at` datetime(3), `j` json, `plain` varchar(9), \
     `latin` varchar(9) CHARACTER SET latin1, `modern` varchar(9) COLLATE utf8mb4_0900_ai_ci, `owner` varchar(9) CHARACTER SET latin1";
@@ -42,5 +45,41 @@ fn only_divergent_columns_take_the_values_of_the_source() {
             .iter()
             .filter(|s| s.sql.starts_with("CREATE TRIGGER"));
         assert_eq!(triggers.count(), 2 * usize::from(is_copied), "{expression}");
+    }
+}
+
+#[test]
+fn a_divergent_column_that_stays_generated_is_reported() {
+    let text =
+        format!("CREATE TABLE `t` ({COLUMNS}, `g` char(32) GENERATED ALWAYS AS (md5(latin)) STORED{TAIL}");
+    let table = TableDefinition::parse(&text).unwrap();
+    let destination = support::destination_traits("seekdb");
+    for keep_generated in [true, false] {
+        let mut source = support::source_traits("mysql-9.7", MY);
+        if !keep_generated {
+            // As MariaDB 11.
+            source.logged_generated.clear();
+        }
+        let options = ConvertOptions {
+            keep_generated,
+            ..ConvertOptions::default()
+        };
+        let result = convert_table(&table, "d", &source, &destination, &options);
+        assert!(
+            result
+                .notes
+                .iter()
+                .any(|note| note.lossy && note.object == "column `g`")
+        );
+        assert!(result.zone_dependent.is_empty());
+        assert!(
+            result
+                .definition
+                .unwrap()
+                .column("g")
+                .unwrap()
+                .generated
+                .is_some()
+        );
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures::{StreamExt as _, stream};
 use oms_connector::DataSource;
 use oms_core::{CatalogObject, Failure, SqlDialect, TableName};
-use oms_plan::{check_spec, summary, transforms};
+use oms_plan::{check_spec, options::schema::restrict_to_level, summary, transforms};
 use oms_proto::v1::{ChosenRows, ObjectKind, PreviewItem, ProjectSpec, UnselectedObject};
 use oms_transform::{Shape, TableShape};
 
@@ -28,6 +28,7 @@ impl Projects {
         let (source, destination) = self.ends(&state, &spec)?;
         let selecting = Selecting::of(&spec, &source).await?;
         selecting.choose_index_step(&mut spec, state.feature_level());
+        restrict_to_level(&mut spec, state.feature_level());
         let Selecting { resolved, existing } = selecting;
         let shapes = check_transforms(&spec, &source, &resolved.selected).await?;
         let listed = transforms(&spec, &resolved.selected);

@@ -127,14 +127,11 @@ impl FamilyDestination {
             schema::existing(&mut server.catalog(), selection, &options.renames).await?;
         let mut plan = plan(PlanRequest {
             objects,
-            source: &crate::traits::for_project(
-                SourceTraits {
-                    flavor: Flavor::MySql,
-                    default_collations: BTreeMap::new(),
-                    logged_generated: source.logged_generated(),
-                },
-                spec,
-            ),
+            source: &SourceTraits {
+                flavor: Flavor::MySql,
+                default_collations: BTreeMap::new(),
+                logged_generated: source.logged_generated(),
+            },
             destination: &destination,
             options: &options,
             existing_tables: &existing_tables,

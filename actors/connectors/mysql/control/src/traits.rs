@@ -28,15 +28,6 @@ pub(crate) async fn source_traits(conn: &mut Conn, info: &ServerInfo) -> Result<
     })
 }
 
-/// The traits under which a project creates its tables. One that only copies has no switchover, which would create the triggers for
-/// generated columns that take the source's values; so these stay generated.
-pub(crate) fn for_project(mut traits: SourceTraits, spec: &oms_proto::v1::ProjectSpec) -> SourceTraits {
-    if spec.steps.is_some_and(|steps| steps.schema && !steps.incremental) {
-        traits.logged_generated.clear();
-    }
-    traits
-}
-
 fn logged_generated(info: &ServerInfo) -> Vec<oms_core::Generated> {
     use oms_core::Generated::{Stored, Virtual};
     match info.flavor {

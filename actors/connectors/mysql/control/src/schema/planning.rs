@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     routines::Target,
-    traits::{destination_traits, for_project, source_traits},
+    traits::{destination_traits, source_traits},
 };
 
 /// Plans the objects of a spec. Reads both sides, changes neither.
@@ -36,7 +36,7 @@ impl SchemaPlanning {
         let mut destination = connect(&self.destination, Side::Destination).await?;
         let info = ServerInfo::probe(&mut source, Side::Source).await?;
         let to_info = ServerInfo::probe(&mut destination, Side::Destination).await?;
-        let from = for_project(source_traits(&mut source, &info).await?, &self.spec);
+        let from = source_traits(&mut source, &info).await?;
         let to = destination_traits(&mut destination, &to_info).await?;
         let mut options = convert_options(&self.spec, &self.selection);
         options.renames.lower_case = to.lower_case_names;

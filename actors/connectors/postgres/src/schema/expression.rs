@@ -101,6 +101,17 @@ pub(super) fn generated(text: &str, column: &Attribute, columns: &Columns) -> Op
         .map(|(sql, _)| sql)
 }
 
+/// Whether a translated expression may compare text or change its case. The servers differ in that: trailing spaces, and letters
+/// outside ASCII.
+pub(super) fn depends_on_collation(sql: &str, columns: &Columns) -> bool {
+    let operations = ["lower(", "upper(", " = ", " <> ", " IN (", " LIKE "];
+    operations.into_iter().any(|operation| sql.contains(operation))
+        && columns
+            .0
+            .iter()
+            .any(|(name, class)| *class == Class::Text && sql.contains(&quote_identifier(name)))
+}
+
 /// What both are, if they can be compared.
 fn common(a: Class, b: Class) -> Option<Class> {
     match (a, b) {
@@ -317,5 +328,25 @@ impl<'a> Translator<'a> {
         let (value, of) = self.expression()?;
         self.tokens.expect("END")?;
         Some((format!("({sql} ELSE {value} END)"), common(class, of)?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn case_and_comparisons_of_text_depend_on_the_collation() {
+        let columns = Columns([("s".to_owned(), Class::Text), ("n".to_owned(), Class::Exact)].into());
+        for (text, depends) in [
+            ("upper(s)", true),
+            ("(s = 'a'::text)", true),
+            ("(s || 'a'::text)", false),
+            ("length(s)", false),
+            ("(n = 1)", false),
+        ] {
+            let (sql, _) = whole(text, &columns, None).unwrap();
+            assert_eq!(depends_on_collation(&sql, &columns), depends, "{sql}");
+        }
     }
 }

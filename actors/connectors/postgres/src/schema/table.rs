@@ -71,6 +71,14 @@ pub(super) fn translate(
                     );
                     continue;
                 };
+                if expression::depends_on_collation(&expression, &readable) {
+                    notes.weakened(
+                        &column::label(attribute),
+                        "generated column that compares text or changes its case",
+                        "the source's values",
+                        "the destination's, which verification compares",
+                    );
+                }
                 Some(GeneratedColumn { expression, kept })
             }
             _ => None,

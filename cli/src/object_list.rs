@@ -246,7 +246,7 @@ fn by_database(lines: Vec<Line>, mistakes: &mut Vec<(u64, String)>) -> Vec<Datab
                 name: line.database,
                 rename_to: line.to_database,
                 tables: vec![line.table],
-                exclude: Vec::new(),
+..Default::default()
             }),
         }
     }

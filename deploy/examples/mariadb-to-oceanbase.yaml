@@ -28,6 +28,7 @@ databases:
   # A database under another name, some of its tables, one of them under another name.
   - name: orders
     rename_to: orders_prod
+    all_tables: false # true: tables that are not listed move too
     tables:
       - name: customers
       - name: orders

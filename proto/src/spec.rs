@@ -2,10 +2,17 @@
 
 use prost_types::Timestamp;
 
-use crate::v1::{DdlSynchronization, KafkaOptions, ProjectSpec};
+use crate::v1::{DatabaseSelection, DdlSynchronization, KafkaOptions, ProjectSpec};
 
 /// The zone of `shareplex`'s times unless another is chosen.
 pub const SHAREPLEX_ZONE: &str = "+08:00";
+
+impl DatabaseSelection {
+    /// Whether it selects every table that is not excluded, including tables that are created later.
+    pub fn is_whole(&self) -> bool {
+        self.all_tables || self.tables.is_empty()
+    }
+}
 
 impl ProjectSpec {
     /// Whether columns are added and dropped at the destination as they are at a source that logs no DDL.

@@ -26,12 +26,12 @@ fn names_line_column_field_and_what_was_meant() {
         (
             "a.yaml",
             "name: x\ndatabases:\n  - nam: shop\n",
-            "a.yaml:3:5: databases[0].nam: unknown field `nam`, expected one of `name`, `rename_to`, `tables`, `exclude` (did you mean `name`?)",
+            "a.yaml:3:5: databases[0].nam: unknown field `nam`, expected one of `name`, `rename_to`, `tables`, `exclude`, `all_tables` (did you mean `name`?)",
         ),
         (
             "a.json",
             "{\"name\": \"x\",\n \"databases\": [{\"nam\": \"shop\"}]}",
-            "a.json:2:21: databases[0].nam: unknown field `nam`, expected one of `name`, `rename_to`, `tables`, `exclude` (did you mean `name`?)",
+            "a.json:2:21: databases[0].nam: unknown field `nam`, expected one of `name`, `rename_to`, `tables`, `exclude`, `all_tables` (did you mean `name`?)",
         ),
         (
             "a.yaml",

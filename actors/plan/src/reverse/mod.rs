@@ -335,7 +335,7 @@ fn selected(
                 name: from.database.clone(),
                 rename_to: to.database.clone(),
                 tables: vec![table],
-                exclude: Vec::new(),
+                ..Default::default()
             }),
         }
     }

@@ -7,7 +7,7 @@ use oms_proto::v1::ProjectSpec;
 
 use super::{resolve::destination, rule::Rule};
 
-/// What a spec says of tables that come later: rules select what they match, a database without a list of tables selects
+/// What a spec says of tables that come later: rules select what they match, a whole database selects
 /// all that is not excluded, and a list of names selects nothing else.
 pub struct NewTables {
     include: Vec<Rule>,
@@ -24,7 +24,7 @@ impl NewTables {
             let rules: Result<Vec<Rule>, _> = texts.iter().map(|text| Rule::parse(text)).collect();
             rules.map_err(|e| Failure::new(codes::api::INVALID_ARGUMENT, format!("rules: {e}")))
         };
-        let whole = spec.databases.iter().filter(|d| d.tables.is_empty()).map(|d| {
+        let whole = spec.databases.iter().filter(|d| d.is_whole()).map(|d| {
             let to = if d.rename_to.is_empty() {
                 d.name.clone()
             } else {
@@ -105,6 +105,7 @@ mod tests {
                 name: "d".into(),
                 rename_to: "f".into(),
                 exclude: vec!["no".into()],
+                all_tables: false,
                 tables: tables
                     .iter()
                     .map(|t| TableSelection {
@@ -118,5 +119,8 @@ mod tests {
         assert_eq!(to(names(&[]), "d", "new"), Some("`f`.`new`".into()));
         assert_eq!(to(names(&[]), "d", "no"), None);
         assert_eq!(to(names(&["a"]), "d", "new"), None);
+        let mut whole = names(&["a"]);
+        whole.databases[0].all_tables = true;
+        assert_eq!(to(whole, "d", "new"), Some("`f`.`new`".into()));
     }
 }

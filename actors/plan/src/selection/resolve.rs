@@ -196,9 +196,9 @@ fn by_name(
             resolved.leave(&database.name, object, "excluded by name");
             continue;
         }
-        match (listed.is_empty(), listed.get(name)) {
-            (true, _) => resolved.select(&database.name, object, (to_database.clone(), name.to_owned())),
-            (false, Some(rename)) => {
+        match (database.is_whole(), listed.get(name)) {
+            (true, None) => resolved.select(&database.name, object, (to_database.clone(), name.to_owned())),
+            (_, Some(rename)) => {
                 resolved.select(
                     &database.name,
                     object,
@@ -458,6 +458,25 @@ mod tests {
             object("v", ObjectType::View),
         ];
         BTreeMap::from([("d".to_owned(), many), ("e".to_owned(), vec![table("only")])])
+    }
+
+    #[test]
+    fn all_tables_selects_more_than_the_listed_ones() {
+        let s = spec(DatabaseSelection {
+            name: "d".into(),
+            all_tables: true,
+            tables: vec![TableSelection {
+                name: "syslog".into(),
+                rename_to: "log".into(),
+                ..Default::default()
+            }],
+            exclude: vec!["history_1".into()],
+            ..Default::default()
+        });
+        assert_eq!(
+            names(&resolve(&s, &shards()).unwrap().selected),
+            ["d.order00", "d.order01", "d.orderx", "d.log", "d.v*"]
+        );
     }
 
     #[test]

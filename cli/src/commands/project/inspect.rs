@@ -238,7 +238,7 @@ fn properties(project: &Project, human: &Human) -> Table {
         } else {
             format!(" as {}", d.rename_to)
         };
-        let tables = if d.tables.is_empty() {
+        let tables = if d.is_whole() {
             "all tables".to_owned()
         } else {
             amount(d.tables.len() as u64, "table")

@@ -1,6 +1,7 @@
 //! How the objects of a sub-project join their project: hold, drain, join.
 
 use oms_proto::{
+    Feature,
     meta::{ComponentRecord, JoinObjects, ProjectRecord, SnapshotPosition, command::Body},
     v1::{JoinPhase, ObjectChangeState, Project, ProjectState, StepKind},
 };
@@ -111,7 +112,7 @@ pub(crate) fn restart(record: &mut ProjectRecord, now: i64, settle: bool, behind
 }
 
 /// The objects of the sub-project are the project's from now on; it applies their changes behind the position.
-pub(super) fn take_in(record: &mut ProjectRecord, sub: &ProjectRecord, position: &str) {
+pub(super) fn take_in(record: &mut ProjectRecord, sub: &ProjectRecord, position: &str, keeps_whole: bool) {
     let added = |database: &str, table: &str| {
         sub.selection
             .iter()
@@ -140,7 +141,13 @@ pub(super) fn take_in(record: &mut ProjectRecord, sub: &ProjectRecord, position:
     record.verified_tables.extend(sub.verified_tables.iter().cloned());
     let of_sub = sub.public.as_ref().and_then(|p| p.spec.as_ref());
     if let (Some(spec), Some(of_sub)) = (record.public.as_mut().and_then(|p| p.spec.as_mut()), of_sub) {
-        spec::add_to(spec, &of_sub.databases, &sub.selection, &record.selection);
+        spec::add_to(
+            spec,
+            &of_sub.databases,
+            &sub.selection,
+            &record.selection,
+            keeps_whole,
+        );
     }
 }
 
@@ -163,6 +170,7 @@ impl MetaState {
             return refuse(codes::api::CONFLICT, "the project has changed");
         };
         let sub_id = change.sub_project.clone();
+        let keeps_whole = self.supports(Feature::WholeDatabaseSelection);
         if let Some(record) = self.project_mut(&sub_id) {
             match &next {
                 Move::Hold => {}
@@ -178,7 +186,7 @@ impl MetaState {
             Move::Hold => restart(record, now, true, ""),
             Move::Drain(_) => {}
             Move::Join(position) => {
-                take_in(record, &sub, position);
+                take_in(record, &sub, position, keeps_whole);
                 if !position.is_empty() {
                     restart(record, now, false, "");
                 }

@@ -223,7 +223,7 @@ impl MetaState {
                 let mut databases = project.spec.iter().flat_map(|spec| &spec.databases);
                 known.any(|source| source.database == *name)
                     || (self.supports(Feature::WholeDatabaseSelection)
-                        && databases.any(|d| d.name == *name && d.tables.is_empty()))
+                        && databases.any(|d| d.name == *name && d.is_whole()))
             };
             let sources = sub.selection.iter().filter_map(|o| o.source.as_ref());
             let others: BTreeSet<String> = sources
@@ -256,11 +256,12 @@ impl MetaState {
             ..Default::default()
         };
         if state == S::Init {
+            let keeps_whole = self.supports(Feature::WholeDatabaseSelection);
             end(&mut change, ObjectChangeState::Succeeded, now);
             let Some(record) = self.project_mut(&c.project) else {
                 return refuse(codes::api::INTERNAL, "the project is gone");
             };
-            join::take_in(record, &sub, "");
+            join::take_in(record, &sub, "", keeps_whole);
             if let Some(project) = record.public.as_mut() {
                 remember(project, change);
             }

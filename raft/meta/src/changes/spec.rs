@@ -15,30 +15,44 @@ fn tables_of<'s>(selection: &'s [SelectedObject], database: &'s str) -> impl Ite
 }
 
 /// Selects what `added` selects, too: `objects` of it exist, and `all` are those of the project with them.
+/// With `keeps_whole`, a database that is selected as a whole stays so when a renamed or filtered table is added.
 pub(super) fn add_to(
     spec: &mut ProjectSpec,
     added: &[DatabaseSelection],
     objects: &[SelectedObject],
     all: &[SelectedObject],
+    keeps_whole: bool,
 ) {
     for database in added {
         // Named one by one: a database as a whole would take in what is created later.
-        let tables: Vec<TableSelection> = if database.tables.is_empty() {
-            tables_of(objects, &database.name).map(by_name).collect()
-        } else {
-            database.tables.clone()
-        };
+        let mut tables: Vec<TableSelection> = database.tables.clone();
+        if database.is_whole() {
+            let unlisted = tables_of(objects, &database.name)
+                .filter(|name| !database.tables.iter().any(|t| t.name == *name));
+            tables.extend(unlisted.map(by_name));
+        }
         let Some(present) = spec.databases.iter_mut().find(|d| d.name == database.name) else {
-            spec.databases.push(DatabaseSelection {
-                tables,
-                exclude: Vec::new(),
-                ..database.clone()
+            spec.databases.push(match database.all_tables {
+                true => database.clone(),
+                false => DatabaseSelection {
+                    tables,
+                    exclude: Vec::new(),
+                    ..database.clone()
+                },
             });
             continue;
         };
         let plain = tables.iter().all(|t| *t == by_name(&t.name));
         present.exclude.retain(|e| !tables.iter().any(|t| t.name == *e));
-        if present.tables.is_empty() && !plain {
+        if keeps_whole && present.is_whole() {
+            present.all_tables |= !plain;
+            present
+                .tables
+                .retain(|old| !tables.iter().any(|t| t.name == old.name));
+            present
+                .tables
+                .extend(tables.into_iter().filter(|t| *t != by_name(&t.name)));
+        } else if present.tables.is_empty() && !plain {
             present.exclude.clear();
             present.tables = tables_of(all, &database.name)
                 .filter(|name| !tables.iter().any(|t| t.name == *name))
@@ -47,6 +61,14 @@ pub(super) fn add_to(
             present.tables.extend(tables);
         } else if !present.tables.is_empty() {
             present.tables.extend(tables);
+            if database.all_tables {
+                present.all_tables = true;
+                let excluded = database
+                    .exclude
+                    .iter()
+                    .filter(|name| !present.tables.iter().any(|t| t.name == **name));
+                present.exclude = excluded.cloned().collect();
+            }
         }
     }
 }
@@ -68,18 +90,15 @@ pub(super) fn take_out(
     }
     // First, because a list of tables that has become empty would mean all of them.
     spec.databases
-        .retain(|d| (keeps_whole && d.tables.is_empty()) || tables_of(left, &d.name).next().is_some());
+        .retain(|d| (keeps_whole && d.is_whole()) || tables_of(left, &d.name).next().is_some());
     for object in objects {
         let Some(present) = spec.databases.iter_mut().find(|d| d.name == object.database) else {
             continue;
         };
-        if present.tables.is_empty() {
-            if !present.exclude.contains(&object.table) {
-                present.exclude.push(object.table.clone());
-            }
-        } else {
-            present.tables.retain(|t| t.name != object.table);
+        if present.is_whole() && !present.exclude.contains(&object.table) {
+            present.exclude.push(object.table.clone());
         }
+        present.tables.retain(|t| t.name != object.table);
     }
 }
 
@@ -106,7 +125,7 @@ mod tests {
             .filter(|(d, t)| {
                 spec.databases.iter().any(|s| {
                     s.name == *d
-                        && (s.tables.is_empty() || s.tables.iter().any(|x| x.name == *t))
+                        && (s.is_whole() || s.tables.iter().any(|x| x.name == *t))
                         && !s.exclude.iter().any(|e| e == t)
                 })
             })
@@ -209,13 +228,18 @@ mod tests {
                         }],
                         ..Default::default()
                     };
-                    add_to(&mut spec, &[added], &one, &selected(&now));
+                    add_to(&mut spec, &[added], &one, &selected(&now), keeps_whole);
+                    let mut listed = spec.databases.iter().filter(|s| s.name == d).flat_map(|s| &s.tables);
+                    prop_assert_eq!(listed.any(|x| x.name == t && x.rename_to == "x"), rename);
                 } else if !add && now.contains(&name) && now.len() > 1 {
                     now.remove(&name);
                     let gone = ChangedObject { database: d.into(), table: t.into(), ..Default::default() };
                     take_out(&mut spec, &[gone], &selected(&now), keeps_whole);
                 }
                 prop_assert_eq!(selects(&spec, &EXIST), now.clone());
+                if keeps_whole {
+                    prop_assert_eq!(selects(&spec, &[("a", "later")]).len(), usize::from(whole));
+                }
             }
         }
     }

@@ -1,6 +1,8 @@
 //! Checks that a tenant's past is still the one that was polled. SCNs are times, so a restored tenant answers for the SCNs that it
 //! has lost, with older rows.
 
+use std::time::{Duration, Instant};
+
 use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::{CapturedTables, Failure, ScnPosition, ScnProof, TableName, codes};
 use oms_mysql::connection::{Side, failure};
@@ -9,6 +11,33 @@ use super::{scn, shape};
 
 /// The age in nanoseconds at which the snapshot of a proof is replaced: far below what a tenant keeps.
 pub(super) const RENEWAL: u64 = 60_000_000_000;
+
+/// How long a tenant's SCN may stay below a position. After a restart it stands almost still until the clock has caught up.
+const SCN_TIMEOUT: Duration = Duration::from_secs(60);
+const SCN_POLL: Duration = Duration::from_millis(100);
+
+/// Waits until the tenant can be read at an SCN. Only then does a proof tell a restart from a restore.
+///
+/// # Errors
+/// `OMS-SRC-0035` when the tenant's SCN stays below it.
+pub(super) async fn await_scn(conn: &mut Conn, wanted: u64) -> Result<(), Failure> {
+    let began = Instant::now();
+    while !has_reached(scn::current(conn).await?, wanted, began.elapsed())? {
+        tokio::time::sleep(SCN_POLL).await;
+    }
+    Ok(())
+}
+
+fn has_reached(current: u64, wanted: u64, waited: Duration) -> Result<bool, Failure> {
+    if current < wanted && waited >= SCN_TIMEOUT {
+        let seconds = waited.as_secs();
+        let detail = format!(
+            "the position is SCN {wanted}, and after {seconds} s the source is only at SCN {current}"
+        );
+        return Err(Failure::new(codes::src::LOG_DIVERGED, detail));
+    }
+    Ok(current >= wanted)
+}
 
 /// A proof by the newest row that was written up to an SCN and has not changed since. Scans the tables.
 pub(super) async fn newest_row(conn: &mut Conn, tables: &[TableName], scn: u64) -> Result<ScnProof, Failure> {
@@ -37,6 +66,7 @@ pub(super) async fn newest_row(conn: &mut Conn, tables: &[TableName], scn: u64) 
 /// As [`oms_core::Source::check_continuity`].
 pub(super) async fn check(conn: &mut Conn, tables: &CapturedTables, at: &ScnPosition) -> Result<(), Failure> {
     use codes::src::{LOG_PURGED, REDEFINED, TABLE_MISSING};
+    await_scn(conn, at.scn).await?;
     match difference(conn, tables, at).await {
         Ok(None) => Ok(()),
         Ok(Some(words)) => Err(Failure::new(
@@ -55,9 +85,7 @@ async fn difference(
     at: &ScnPosition,
 ) -> Result<Option<String>, Failure> {
     let Some(proof) = at.proof.0 else { return Ok(None) };
-    if matches!(tables, CapturedTables::These(names) if names.is_empty())
-        || at.scn > scn::current(conn).await?
-    {
+    if matches!(tables, CapturedTables::These(names) if names.is_empty()) {
         return Ok(None);
     }
     let now = shape::read(conn, tables).await?;
@@ -103,4 +131,19 @@ async fn count(conn: &mut Conn, tables: &[TableName], scn: u64, condition: &str)
             .unwrap_or_default();
     }
     Ok(sum)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_earlier_scn_is_a_rewind_only_if_it_lasts() {
+        assert!(!has_reached(6, 7, SCN_TIMEOUT / 2).unwrap());
+        assert!(has_reached(7, 7, SCN_TIMEOUT).unwrap());
+        assert_eq!(
+            has_reached(6, 7, SCN_TIMEOUT).unwrap_err().code(),
+            codes::src::LOG_DIVERGED
+        );
+    }
 }

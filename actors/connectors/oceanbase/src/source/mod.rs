@@ -91,11 +91,7 @@ impl OceanBaseSource {
     async fn can_go_on(&self, from: &ScnPosition) -> Result<(), Failure> {
         let (mut conn, info) = self.open().await?;
         scn::is_of(from, &info)?;
-        let now = scn::current(&mut conn).await?;
-        if from.scn > now {
-            let words = format!("{from} is later than the source's own time, SCN {now}");
-            return Err(Failure::new(codes::src::LOG_PURGED, words));
-        }
+        continuity::await_scn(&mut conn, from.scn).await?;
         let shape = shape::read(&mut conn, &self.tables).await?;
         if self.tables.has_ddl() {
             // What became of them since is found on the way. Whether their rows of then are kept, these tell for all.

@@ -16,7 +16,7 @@ use std::{sync::Arc, time::Duration};
 use disturbance::Disturbance;
 use follower::Follower;
 use ledger::{Ledger, State};
-use oms_core::{CapturedTables, Source as _, TableMap, TableName};
+use oms_core::{CapturedTables, Position, ScnPosition, Source, TableMap, TableName};
 use oms_mysql::connection::{Endpoint, Secret, TlsMode};
 use oms_oceanbase::OceanBaseSource;
 use oms_testbed::{Server, ServerKind, ServerOptions};
@@ -110,6 +110,24 @@ async fn delta_scans_go_on_behind_statements() {
     soak(ServerKind::SeekDb12, Definitions::Follow).await;
 }
 
+/// A healthy server whose SCN is briefly below the position, as after a restart, passes both checks once it has reached it.
+async fn an_earlier_scn_is_awaited(source: &dyn Source) {
+    let ahead_of = |position: Position| {
+        let Position::Scn(at) = position else {
+            panic!("no SCN");
+        };
+        Position::from(ScnPosition {
+            scn: at.scn + 500_000_000,
+            ..ScnPosition::clone(&at)
+        })
+    };
+    let ahead = ahead_of(source.current_position().await.unwrap());
+    source.check_continuity(&ahead).await.unwrap();
+    let now = source.current_position().await.unwrap();
+    assert!(now >= ahead, "{now} is before {ahead}");
+    source.check_position(&ahead_of(now)).await.unwrap();
+}
+
 async fn soak(kind: ServerKind, definitions: Definitions) {
     let seconds: u64 = asked("ROUNDS_SECONDS").unwrap_or(40);
     let seed: u64 = asked("ROUNDS_SEED").unwrap_or_else(rand::random);
@@ -125,6 +143,7 @@ async fn soak(kind: ServerKind, definitions: Definitions) {
     }
     client.query_drop(writer::MARKS).await.unwrap();
     client.close().await.unwrap();
+    an_earlier_scn_is_awaited(&source(&server, definitions)).await;
 
     let ledger = Arc::new(Ledger::new(WRITERS));
     let writers = Arc::new(Writers::new(WRITERS));

@@ -75,6 +75,7 @@ mod online_change;
 mod operations;
 mod packaging;
 mod postgres;
+mod precheck_retry;
 mod recopy;
 mod release;
 mod released;

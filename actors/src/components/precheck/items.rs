@@ -1,6 +1,6 @@
 //! All prechecks of a spec: those of the connectors, and those that hold for every database.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use oms_connector::{DataSource, Route, SourceDatabase, SourceOptions};
 use oms_core::{
@@ -22,7 +22,7 @@ use oms_proto::{
 };
 use oms_transform::Shape;
 
-use super::{cascades, existing_rows, formats, merged_tables};
+use super::{cascades, existing_rows, formats, merged_tables, retry::Retries};
 
 /// Runs all prechecks that change nothing, and gives their items as the API shows them.
 ///
@@ -35,6 +35,30 @@ pub async fn precheck_items(
     selection: &[SelectedObject],
     now_us: i64,
 ) -> Result<Vec<v1::PrecheckItem>, Failure> {
+    let (began, mut retries) = (Instant::now(), Retries::default());
+    let items = loop {
+        // The servers' clocks are compared with this time.
+        let now_us = now_us.saturating_add(i64::try_from(began.elapsed().as_micros()).unwrap_or_default());
+        let items = Box::pin(check_once(spec, source, destination, selection, now_us)).await?;
+        if !retries.should_repeat(&items).await {
+            break items;
+        }
+    };
+    let skipped = spec
+        .precheck
+        .as_ref()
+        .map(|p| p.skip.as_slice())
+        .unwrap_or_default();
+    Ok(items.iter().map(|item| shown(item, skipped)).collect())
+}
+
+async fn check_once(
+    spec: &ProjectSpec,
+    source: &DataSource,
+    destination: &DataSource,
+    selection: &[SelectedObject],
+    now_us: i64,
+) -> Result<Vec<PrecheckItem>, Failure> {
     let plan = plan(spec, selection, now_us);
     let (database, reader) = (source.as_source()?, source.reader()?);
     let mut route = None;
@@ -78,12 +102,7 @@ pub async fn precheck_items(
             item.status = PrecheckStatus::Warning;
         }
     }
-    let skipped = spec
-        .precheck
-        .as_ref()
-        .map(|p| p.skip.as_slice())
-        .unwrap_or_default();
-    Ok(items.iter().map(|item| shown(item, skipped)).collect())
+    Ok(items)
 }
 
 fn plan(spec: &ProjectSpec, selection: &[SelectedObject], now_us: i64) -> PrecheckPlan {

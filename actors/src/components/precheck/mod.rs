@@ -6,6 +6,7 @@ mod existing_rows;
 mod formats;
 mod items;
 mod merged_tables;
+mod retry;
 mod shared_topics;
 
 use async_trait::async_trait;
@@ -23,6 +24,7 @@ pub(crate) use cascades::scope as cascade_scope;
 pub use cycles::refuse_cycles;
 pub use items::precheck_items;
 use items::shown;
+use retry::Retries;
 pub use shared_topics::item as shared_topics;
 
 /// Runs the prechecks of a project and records their items.
@@ -71,11 +73,17 @@ impl Precheck {
         let mut items = Vec::new();
         for (end, side, names) in ends {
             let tables: Vec<TableName> = names.into_iter().flatten().map(table_name).collect();
-            let writer = ClaimToken {
-                component: context.id.clone(),
-                epoch: context.epoch,
+            let mut retries = Retries::default();
+            let item = loop {
+                let writer = ClaimToken {
+                    component: context.id.clone(),
+                    epoch: context.epoch,
+                };
+                let item = end.as_source()?.loop_test(writer, side, &tables).await;
+                if !retries.should_repeat(std::slice::from_ref(&item)).await {
+                    break item;
+                }
             };
-            let item = end.as_source()?.loop_test(writer, side, &tables).await;
             items.push(shown(&item, &[]));
         }
         Ok(items)

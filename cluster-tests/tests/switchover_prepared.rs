@@ -217,6 +217,8 @@ async fn whatever_happens_after_the_verification_is_found_in_the_write_stop() {
     })
     .await;
     assert_eq!(untracked(known(&project)), names([]));
+    assert!(project.verification.is_none() && project.verification_expiry.is_some());
+    assert!(scenario.project.differences(&scenario.node, false).await.is_err());
 
     // The next owner knows that, and what happened while there was none.
     scenario.node.kill().unwrap();

@@ -3,7 +3,7 @@
 use oms_proto::{
     Feature,
     meta::ProjectRecord,
-    v1::{Project, ProjectState, Step, StepKind, StepState, VerificationExpiry},
+    v1::{Project, ProjectState, Step, StepKind, StepState, VerificationExpiry, VerifiedTable},
 };
 
 use crate::{
@@ -35,6 +35,33 @@ impl MetaState {
             }
         }
     }
+
+    /// Expires the earlier verification of both directions because a switchover has found differences. The switchover's own
+    /// verification goes on. With `keeps_tables` the results per table are those that show the differences.
+    pub(crate) fn expire_by_differences(&mut self, now: i64, id: &str, keeps_tables: bool) {
+        const REASON: &str = "a switchover has found differences";
+        if self.feature_level() < VERIFICATIONS_EXPIRE {
+            return;
+        }
+        let says_equal = |p: &Project| p.verification.is_some_and(|result| result.consistent);
+        let project = self.projects.get(id).and_then(|r| r.public.as_ref());
+        let opposite = project
+            .and_then(|p| self.way_back(p))
+            .filter(|r| r.public.as_ref().is_some_and(says_equal))
+            .map(|r| project_id(r).to_owned());
+        if let Some(opposite) = opposite
+            && let Some(record) = self.project_mut(&opposite)
+        {
+            expire(record, now, REASON);
+        }
+        if let Some(record) = self.project_mut(id)
+            && let Some(project) = record.public.as_mut().filter(|p| can_expire(p))
+        {
+            mark_expired(project, now, REASON);
+            verification::reopen_step(project, |step| step.state() != StepState::Skipped);
+            record.verified_tables.retain(|t| keeps_tables || differs(t));
+        }
+    }
 }
 
 /// Whether the project has a verification, finished or under way, that speaks of the present.
@@ -52,19 +79,25 @@ fn can_expire(project: &Project) -> bool {
             || !project.switchovers.is_empty())
 }
 
-fn expire(record: &mut ProjectRecord, now: i64, reason: &str) {
-    let Some(project) = record.public.as_mut().filter(|p| can_expire(p)) else {
-        return;
-    };
+fn mark_expired(project: &mut Project, now: i64, reason: &str) {
     project.verification_expiry = Some(VerificationExpiry {
         reason: reason.to_owned(),
         at_ms: now,
     });
     // Known differences stay: alerts and repairs need them.
     project.verification.take_if(|result| result.consistent);
-    record
-        .verified_tables
-        .retain(|t| t.error.is_some() || [t.source_only, t.destination_only, t.mismatched] != [0; 3]);
+}
+
+fn differs(t: &VerifiedTable) -> bool {
+    t.error.is_some() || [t.source_only, t.destination_only, t.mismatched] != [0; 3]
+}
+
+fn expire(record: &mut ProjectRecord, now: i64, reason: &str) {
+    let Some(project) = record.public.as_mut().filter(|p| can_expire(p)) else {
+        return;
+    };
+    mark_expired(project, now, reason);
+    record.verified_tables.retain(differs);
     let mut steps = project.steps.iter();
     let is_queued = steps.any(|s| s.kind() == StepKind::FullVerifier && s.state() == StepState::Init);
     if !is_queued || under_way(project).is_some() {

@@ -2,7 +2,7 @@
 
 use oms_proto::{
     meta::{Desired, ProjectRecord},
-    v1::{ComponentState, ProjectState, Step, StepKind, StepState, VerifyScope},
+    v1::{ComponentState, Project, ProjectState, Step, StepKind, StepState, VerifyScope},
 };
 use oms_types::{ComponentKind, codes};
 
@@ -96,6 +96,12 @@ pub(crate) fn queue(record: &mut ProjectRecord, wanted: fn(&Step) -> bool) {
     let Some(project) = record.public.as_mut() else {
         return;
     };
+    reopen_step(project, wanted);
+    next_run(record, VerifyScope::All as i32, true);
+}
+
+/// Puts the verification step back to INIT if it is `wanted`, and leaves its component alone.
+pub(crate) fn reopen_step(project: &mut Project, wanted: fn(&Step) -> bool) {
     for step in project
         .steps
         .iter_mut()
@@ -107,7 +113,6 @@ pub(crate) fn queue(record: &mut ProjectRecord, wanted: fn(&Step) -> bool) {
             ..Default::default()
         };
     }
-    next_run(record, VerifyScope::All as i32, true);
 }
 
 fn next_run(record: &mut ProjectRecord, scope: i32, fences: bool) {

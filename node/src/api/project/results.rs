@@ -57,9 +57,11 @@ impl Projects {
                 format!("no verification of project {:?} has begun yet", request.project),
             ));
         };
+        // A switchover's run expires by rows that change later, and no new run is queued.
+        let is_switching = project.switchovers.last().is_some_and(|s| s.finished_at_ms == 0);
         // An empty list of an expired run would pass for "equal".
         if let Some(expiry) = &project.verification_expiry
-            && number < record.verify_run
+            && (number < record.verify_run || is_switching)
             && record.verified_tables.is_empty()
         {
             return Err(Failure::new(codes::verify::EXPIRED, expiry.reason.clone()));

@@ -361,6 +361,9 @@ impl MetaState {
         let Some(next) = due(record, now).filter(|_| current) else {
             return refuse(codes::api::CONFLICT, "the project has changed");
         };
+        let differs = matches!(&next, Move::Fail(e) if e.code == codes::switchover::DIFFERENT.as_str());
+        // A component that fails with that code has found changed rows, which its results per table lack.
+        let has_results = failed_component(record).is_none();
         match next {
             Move::Begin => begin(record, now),
             Move::Done(words) => done(record, now, words),
@@ -394,6 +397,10 @@ impl MetaState {
             Move::StopForward => stop_forward(record, now),
             Move::Finish => finish(record, now),
         }
-        bump(record, now)
+        let version = bump(record, now);
+        if differs {
+            self.expire_by_differences(now, &c.project, has_results);
+        }
+        version
     }
 }

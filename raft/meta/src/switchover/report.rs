@@ -51,7 +51,11 @@ impl MetaState {
                 return refuse(codes::api::CONFLICT, "all rows are compared at rest");
             }
             switchover.change_verification = Some(known.clone());
-            return bump(record, now);
+            let version = bump(record, now);
+            if known.differing_rows > 0 {
+                self.expire_by_differences(now, &c.project, false);
+            }
+            return version;
         }
         let is_present = switchover.state() == SwitchoverState::Running
             && present(switchover).is_some_and(|s| {

@@ -86,6 +86,70 @@ fn a_switchover_takes_the_place_of_the_repeated_verification_until_it_is_cancell
     }
 }
 
+fn with_equal(c: &Cluster) -> Cluster {
+    let equal = VerificationResult {
+        consistent: true,
+        ..Default::default()
+    };
+    changed(c, "p", |p| p.verification = Some(equal))
+}
+
+#[track_caller]
+fn assert_expired(c: &Cluster) {
+    assert_eq!(public(c).verification, None);
+    assert!(public(c).verification_expiry.is_some());
+    assert_eq!(step_state(c, StepKind::FullVerifier), StepState::Init);
+}
+
+#[test]
+fn differences_in_the_write_stop_expire_an_earlier_equal() {
+    let mut c = with_equal(&running());
+    drained(&mut c);
+    says(&mut c, Said::QuietUntil("6".into())).unwrap();
+    verifies(&mut c, false);
+    assert_eq!(at(&c), (K::Verified, S::Failed));
+    assert_expired(&c);
+
+    let mut cancelled = c.clone();
+    decide(&mut cancelled, D::Cancel, K::Unspecified, "").unwrap();
+    assert_expired(&cancelled);
+    cancelled.settle();
+    decide(&mut c, D::Retry, K::Unspecified, "").unwrap();
+    verifies(&mut c, true);
+    assert!(public(&c).verification.unwrap().consistent);
+    for c in [c, cancelled] {
+        assert_eq!(step_state(&c, StepKind::FullVerifier), StepState::Finished);
+        assert_eq!(public(&c).verification_expiry, None);
+    }
+}
+
+#[test]
+fn changed_rows_that_differ_expire_an_earlier_equal_and_stay_tracked() {
+    let mut c = with_equal(&preparing(false));
+    finish_preparing(&mut c);
+    let order = verification_order(&record(&c)).unwrap();
+    let epoch = c.component("p.full-verification").epoch;
+    for differing_rows in [0, 1] {
+        assert!(public(&c).verification.unwrap().consistent);
+        let known = oms_proto::v1::ChangeVerification {
+            differing_rows,
+            ..Default::default()
+        };
+        c.propose(Body::ReportSwitchover(ReportSwitchover {
+            project: "p".into(),
+            epoch,
+            number: order.number,
+            outcome: Some(Said::ChangeVerification(known)),
+            ..Default::default()
+        }))
+        .unwrap();
+        assigned(&mut c);
+    }
+    assert_expired(&c);
+    assert_eq!(verification_order(&record(&c)), Some(order));
+    assert_eq!(c.component("p.full-verification").epoch, epoch);
+}
+
 #[test]
 fn expiry_repeats_the_preparation_or_the_drain() {
     let mut c = preparing(true);

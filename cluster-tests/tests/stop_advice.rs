@@ -131,11 +131,40 @@ async fn a_missing_or_duplicate_row_is_shown_verified_and_repaired() {
     );
 }
 
+/// Whether OMS's HTTP API shows a finished verification step, an equal table, and a count of 0 differences.
+async fn equal_in_oms_api(scenario: &Scenario) -> [bool; 3] {
+    let project = oms_testbed::ProjectClient { name: "p".to_owned() };
+    let id = project.get(&scenario.node).await.unwrap().id;
+    let call = async |action: &str| {
+        let url = format!("http://{}/api/v2?Action={action}", scenario.node.address());
+        let body = serde_json::json!({ "id": id, "projectId": id });
+        let sent = crate::operations::http().post(url).json(&body).send().await;
+        let answer: serde_json::Value = sent.unwrap().json().await.unwrap();
+        assert_eq!(answer["success"], true, "{action}: {answer}");
+        answer["data"].clone()
+    };
+    let steps = call("DescribeProjectSteps").await;
+    let step = steps
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|s| s["name"] == "FULL_VERIFIER");
+    let result = call("ListProjectFullVerifyResult").await;
+    let tables = result["fullVerifyTableStatistics"].as_array().unwrap();
+    let components = call("DescribeProjectComponents").await;
+    [
+        step.unwrap()["status"] == "FINISHED",
+        tables.iter().any(|t| t["resultType"] == "CONSISTENT"),
+        components["fullVerifyComponents"][0]["inconsistentQuantity"] == 0,
+    ]
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_named_transaction_is_skipped_and_that_is_recorded() {
     let scenario = scenario().await;
     let (source, destination) = (&scenario.source, &scenario.destination);
     launch(&scenario, "databases: [d]");
+    assert_eq!(Box::pin(equal_in_oms_api(&scenario)).await, [true; 3]);
     ends(0, &scenario, "project pause p");
     sql(destination, &["INSERT INTO d.orders VALUES (150, 'foreign')"]).await;
     let inserts: Vec<String> = (100..200)
@@ -148,6 +177,7 @@ async fn only_the_named_transaction_is_skipped_and_that_is_recorded() {
     let number: u64 = number.split([' ', ',']).next().unwrap().parse().unwrap();
 
     // The refused row has voided "equal" everywhere.
+    assert_eq!(Box::pin(equal_in_oms_api(&scenario)).await, [false; 3]);
     let json = |words: &str| serde_json::from_str::<serde_json::Value>(&ends(0, &scenario, words)).unwrap();
     let project = json("--output json project show p");
     assert!(

@@ -198,7 +198,37 @@ async fn open_backup(release: Release) {
         .arg(release.fixture("backup"));
     command.arg("--key").arg(folder.path().join("node/secret.key"));
     run(command.arg("--data-dir").arg(&data));
+    Box::pin(raise_epochs(&databases)).await;
     let node = OmsNode::start(&data).await.unwrap();
+    Box::pin(stops_until_accepted(&databases, &node)).await;
     carry_on(&databases, &node).await;
     databases.stop().await;
+}
+
+/// Gives `incr` the fence that a released version leaves when the project is resumed and verified after the backup, or switched over.
+async fn raise_epochs(databases: &Databases) {
+    let mut client = databases.destination.client().await.unwrap();
+    let imported = "SELECT DISTINCT SUBSTRING_INDEX(CAST(component AS CHAR), '.', 1) FROM omsnode_meta.receipt_v1 WHERE source_database = 'at_incr'";
+    let id = client.query_strings(imported).await.unwrap().concat().concat();
+    let raise = format!(
+        "UPDATE omsnode_meta.fence_v1 SET epoch = epoch + 2 WHERE component IN ('{id}.incr-sync', '{id}.full-verification')"
+    );
+    client.query_drop(&raise).await.unwrap();
+}
+
+/// `incr` writes nothing, also after a plain `resume`, until the user says that it has not ended.
+async fn stops_until_accepted(databases: &Databases, node: &OmsNode) {
+    let mut client = databases.destination.client().await.unwrap();
+    for resume in [
+        "project resume incr",
+        "project resume incr --accept-destination --yes",
+    ] {
+        let (code, message) = project("incr").wait_failed(node).await.unwrap();
+        assert_eq!(code, "OMS-APPLY-0018", "{message}");
+        let pending = client
+            .query_strings("SELECT COUNT(*) FROM at_incr.items WHERE id = 1000")
+            .await;
+        assert_eq!(pending.unwrap(), [["0"]]);
+        node.client(&resume.split(' ').collect::<Vec<_>>()).unwrap();
+    }
 }

@@ -40,7 +40,7 @@ impl MetaState {
     /// verification goes on. With `keeps_tables` the results per table are those that show the differences.
     pub(crate) fn expire_by_differences(&mut self, now: i64, id: &str, keeps_tables: bool) {
         const REASON: &str = "a switchover has found differences";
-        if self.feature_level() < VERIFICATIONS_EXPIRE {
+        if !self.supports(Feature::VerificationExpiry) {
             return;
         }
         let says_equal = |p: &Project| p.verification.is_some_and(|result| result.consistent);

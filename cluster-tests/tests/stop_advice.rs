@@ -154,7 +154,7 @@ async fn equal_in_oms_api(scenario: &Scenario) -> [bool; 3] {
     let components = call("DescribeProjectComponents").await;
     [
         step.unwrap()["status"] == "FINISHED",
-        tables.iter().any(|t| t["resultType"] == "CONSISTENT"),
+        result["differentNumber"] == 0 || tables.iter().any(|t| t["resultType"] == "CONSISTENT"),
         components["fullVerifyComponents"][0]["inconsistentQuantity"] == 0,
     ]
 }

@@ -1,7 +1,8 @@
 //! The results of verification.
 
 use oms_proto::v1::{
-    Difference, DifferenceKind, ListDifferencesRequest, ProjectRequest, StepState, VerifiedTable,
+    Difference, DifferenceKind, GetProjectRequest, ListDifferencesRequest, ProjectRequest, StepState,
+    VerifiedTable,
 };
 use serde_json::{Value, json};
 use tonic::Status;
@@ -45,6 +46,12 @@ pub(super) async fn tables(api: &Api, r: Fields<'_>) -> Result<Reply, Status> {
         .iter()
         .filter(|table| matches!(outcome(table).1, "INCONSISTENT" | "RUNTIME_EXCEPTION"))
         .count();
+    let request = GetProjectRequest {
+        project: r.required("projectId")?,
+    };
+    let project = api.projects().get_project(request).await?.into_inner();
+    // Nor must a verification that has expired.
+    let different = (different > 0 || project.verification_expiry.is_none()).then_some(different);
     tables.retain(|t| {
         r.allows("sourceSchemas", &t.database)
             && r.allows("destSchemas", &t.destination_database)

@@ -1,8 +1,7 @@
 //! Everything that is promised of statements and definitions, on its way from a real source: each runs there while the
 //! project follows, and the destination is compared behind it, rows and all.
 //!
-//! The list is that from which the page of what converts how is made. One half of it comes from MariaDB and the other from MySQL;
-//! with `CELLS=all` both give everything, which takes five minutes each.
+//! The list is that from which the page of what converts how is made.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use crate::cells;
@@ -422,13 +421,11 @@ async fn group(scenario: &Scenario, cases: Vec<Case>, seen: &mut Seen) {
 
 async fn everything(source: ServerKind, flavor: Flavor) {
     let mut scenario = Scenario::start(source, ServerKind::SeekDb).await.unwrap();
-    let wants_all = std::env::var("CELLS").is_ok_and(|wanted| wanted == "all");
     let all = cells::tables_of(flavor).into_iter().chain(cells::statements());
     let cases = all
         // The log has it so, and sessions cannot go on behind it: `ddl` creates tables from queries.
         .filter(|cell| cell.section != ELSEWHERE && !cell.statements.join(" ").ends_with("START TRANSACTION"))
         .filter(|cell| flavor != Flavor::MariaDb || cell.statements.last() != Some(&UNCHECKED))
-        .filter(|cell| wants_all || (cell.statements.concat().len() % 2 == 0) == (flavor == Flavor::MariaDb))
         .enumerate()
         .map(|(number, cell)| {
             Case::new(

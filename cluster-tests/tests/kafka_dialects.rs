@@ -116,7 +116,7 @@ impl Bed {
             source: Server::start(ServerKind::MariaDb, ServerOptions::source().gtid(true))
                 .await
                 .unwrap(),
-            kafka: KafkaCluster::start(1).await.unwrap(),
+            kafka: KafkaCluster::shared().await.unwrap(),
             node: OmsNode::start(&folder.path().join("node")).await.unwrap(),
             _folder: folder,
         };
@@ -352,7 +352,7 @@ async fn debeziums_dialect_is_debeziums() {
         ("include.schema.changes", "false"),
     ];
     let mut debezium = Debezium::new(&bed.source, &bootstrap, DATABASE, &settings).unwrap();
-    debezium.start().unwrap();
+    debezium.start_small().unwrap();
     let kafka = KafkaOptions {
         format: MessageFormat::Debezium as i32,
         dialect: MessageDialect::Upstream as i32,

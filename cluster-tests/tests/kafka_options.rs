@@ -21,14 +21,11 @@ const CHANGES: Steps = Steps {
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_are_chosen_by_rule() {
     const STEPS: i64 = 60;
-    let bed = Bed::start(
-        1,
-        &[
-            "CREATE DATABASE shop",
-            "CREATE TABLE shop.a (id INT PRIMARY KEY, n INT NOT NULL)",
-            "CREATE TABLE shop.b (id INT PRIMARY KEY, n INT NOT NULL)",
-        ],
-    )
+    let bed = Bed::shared(&[
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.a (id INT PRIMARY KEY, n INT NOT NULL)",
+        "CREATE TABLE shop.b (id INT PRIMARY KEY, n INT NOT NULL)",
+    ])
     .await;
     let options = |partition: MessagePartition, number| KafkaOptions {
         topic: "all_of_${database}".to_owned(),
@@ -79,8 +76,7 @@ async fn partitions_are_chosen_by_rule() {
 /// destination.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_hold_what_is_chosen() {
-    let bed = Bed::start(
-        1,
+    let bed = Bed::shared(
         &[
             "CREATE DATABASE shop",
             "CREATE TABLE shop.orders (id INT PRIMARY KEY, country CHAR(2) NOT NULL, total INT, secret INT) DEFAULT CHARSET utf8mb4",
@@ -155,8 +151,7 @@ async fn messages_hold_what_is_chosen() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn text_of_multi_byte_character_sets_arrives_as_unicode() {
-    let bed = Bed::start(
-        1,
+    let bed = Bed::shared(
         &[
             "CREATE DATABASE shop",
             "CREATE TABLE shop.t (k VARCHAR(9) PRIMARY KEY, b TEXT CHARSET big5, s CHAR(9) CHARSET sjis) CHARSET gbk",

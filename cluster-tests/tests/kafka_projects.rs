@@ -45,13 +45,14 @@ async fn until(what: &str, so: impl AsyncFn() -> anyhow::Result<()>) {
 /// the source's log no longer has.
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_come_from_a_time_on() {
-    let bed = Bed::start(
-        1,
+    let bed = Bed::shared(
         &[
             "CREATE DATABASE shop",
             "CREATE TABLE shop.orders (id INT PRIMARY KEY, note VARCHAR(20), n INT NOT NULL) DEFAULT CHARSET utf8mb4",
             "CREATE VIEW shop.some AS SELECT id FROM shop.orders",
             "INSERT INTO shop.orders VALUES (1, 'secret', 1), (2, 'secret', 1)",
+            // Times in the log are whole seconds.
+            "DO SLEEP(1.1)",
         ],
     )
     .await;
@@ -160,7 +161,7 @@ async fn objects_come_and_go_and_logs_are_shared() {
         rows("left"),
         rows("come"),
     ];
-    let mut bed = Bed::start(1, &setup.each_ref().map(String::as_str)).await;
+    let mut bed = Bed::shared(&setup.each_ref().map(String::as_str)).await;
     let counting = bed.count(&["kept", "left", "come"]).await;
     let mut projects = Vec::new();
     for name in ["alone", "first", "second"] {
@@ -369,7 +370,7 @@ async fn capture_is_restarted_after_the_source_went_back() {
         "CREATE TABLE shop.t (id INT PRIMARY KEY)",
         "INSERT INTO shop.t VALUES (1)",
     ];
-    let mut bed = Bed::start(1, &setup).await;
+    let mut bed = Bed::shared(&setup).await;
     let mut projects = Vec::new();
     for name in ["skips", "resends"] {
         let mut spec = spec(name, ALL, KafkaOptions::default());

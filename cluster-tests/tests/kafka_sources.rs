@@ -23,7 +23,7 @@ async fn every_source_is_sent() {
         (ServerKind::Mysql97, "MYSQL"),
         (ServerKind::SeekDb, "OB_MYSQL"),
     ];
-    let bed = Bed::start(1, &[]).await;
+    let bed = Bed::shared(&[]).await;
     let mut running = Vec::new();
     for (kind, named) in KINDS {
         let server = Server::start(kind, ServerOptions::source()).await.unwrap();

@@ -39,12 +39,11 @@ struct Bed {
 }
 
 impl Bed {
-    async fn start() -> Self {
+    async fn start(kafka: KafkaCluster) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let source = Server::start(ServerKind::MariaDb, ServerOptions::source().gtid(true))
             .await
             .unwrap();
-        let kafka = KafkaCluster::start(1).await.unwrap();
         let node = OmsNode::start(&folder.path().join("node")).await.unwrap();
         let bed = Self {
             source,
@@ -247,7 +246,7 @@ fn rebuilt(messages: &BTreeMap<i32, Vec<(String, Value)>>) -> Rows {
 /// The rows that exist and changes of all kinds, in every format and dialect: who keeps the last message of each key has the table.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_format_rebuilds_the_table() {
-    let bed = Bed::start().await;
+    let bed = Bed::start(KafkaCluster::shared().await.unwrap()).await;
     let mut client = bed.source.client().await.unwrap();
     for sql in [
         "CREATE DATABASE shop",
@@ -322,7 +321,7 @@ async fn every_format_rebuilds_the_table() {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_change_is_seen_once_and_in_order() {
     const COUNTERS: u64 = 7;
-    let mut bed = Bed::start().await;
+    let mut bed = Bed::start(KafkaCluster::start(1).await.unwrap()).await;
     let mut client = bed.source.client().await.unwrap();
     client.query_drop("CREATE DATABASE shop").await.unwrap();
     client
@@ -479,7 +478,7 @@ pub(crate) async fn moved(d: &Deployment, former: u8, epoch: u64) {
 /// What is wrong at the destination is said before anything is sent, or stops the project with its code.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_wrong_is_named() {
-    let bed = Bed::start().await;
+    let bed = Bed::start(KafkaCluster::start(1).await.unwrap()).await;
     let mut client = bed.source.client().await.unwrap();
     client.query_drop("CREATE DATABASE shop").await.unwrap();
     client
@@ -589,7 +588,7 @@ async fn what_is_wrong_is_named() {
 /// partition once, also when the node is killed meanwhile; rows are written as they are at their place, also of a new table.
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_come_in_their_place() {
-    let mut bed = Bed::start().await;
+    let mut bed = Bed::start(KafkaCluster::shared().await.unwrap()).await;
     let mut client = bed.source.client().await.unwrap();
     for sql in [
         "CREATE DATABASE shop",
@@ -722,7 +721,7 @@ fn rebuilt_where(
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_and_partitions_outlive_a_kill() {
     const ROWS: i64 = 20_000;
-    let mut bed = Bed::start().await;
+    let mut bed = Bed::start(KafkaCluster::shared().await.unwrap()).await;
     let mut client = bed.source.client().await.unwrap();
     for sql in [
         "CREATE DATABASE shop".to_owned(),

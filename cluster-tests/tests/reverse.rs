@@ -17,8 +17,8 @@ use oms_testbed::{Client, OmsNode, ProjectClient, Scenario, Server, ServerKind, 
 use tokio::task::JoinHandle;
 use tonic::Status;
 
-use crate::wording::{BIDIRECTIONAL_REFUSED, LOOPED_LEFT_OUT, SWITCHING_OVER};
 use crate::stop_advice::sql;
+use crate::wording::{BIDIRECTIONAL_REFUSED, LOOPED_LEFT_OUT, SWITCHING_OVER};
 
 const TABLES: [&str; 3] = ["accounts", "notes", "journal"];
 const ACTIVE: [StepState; 2] = [StepState::Running, StepState::Monitoring];

@@ -288,7 +288,7 @@ async fn ddl_during_the_import_and_a_dead_source() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_has_the_logged_values_or_stops_before_the_row() {
     let table = format!("CREATE TABLE d.t {COLUMNS}");
-    let bed = Box::pin(Bed::start(1, &[])).await;
+    let bed = Box::pin(Bed::shared(&[])).await;
     sql(&bed.source, &["CREATE DATABASE d", &table]).await;
     let spec = |name: &str, start_ms: u64| -> ProjectSpec {
         let text = format!(

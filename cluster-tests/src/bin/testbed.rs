@@ -4,7 +4,7 @@ use std::io::Write;
 
 use anyhow::{Context, bail};
 use clap::{Parser, Subcommand, ValueEnum};
-use oms_testbed::{Client, Corpus, Role, Server, ServerKind, ServerOptions};
+use oms_testbed::{Client, Corpus, KafkaCluster, Listener, Role, Server, ServerKind, ServerOptions};
 
 /// Starts the database servers that `deploy/servers` installed.
 #[derive(Parser)]
@@ -38,6 +38,12 @@ enum Command {
     },
     /// Make a database with a column of every type and objects of every shape, and fill it.
     Fill(Fill),
+    /// Run a Kafka broker that tests share, until Ctrl-C or the end of standard input.
+    Kafka {
+        /// Gets the broker's port. Tests find this file by TESTBED_KAFKA.
+        #[arg(long)]
+        file: std::path::PathBuf,
+    },
 }
 
 #[derive(clap::Args)]
@@ -142,6 +148,14 @@ async fn fill(f: &Fill) -> anyhow::Result<()> {
     Ok(())
 }
 
+async fn share_kafka(file: &std::path::Path) -> anyhow::Result<()> {
+    let kafka = KafkaCluster::start(1).await?;
+    let staged = file.with_extension("new");
+    std::fs::write(&staged, kafka.port(0, Listener::Plain)?.to_string())?;
+    std::fs::rename(staged, file)?;
+    end_asked(true).await
+}
+
 async fn end_asked(until_eof: bool) -> anyhow::Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate())?;
@@ -221,6 +235,7 @@ fn main() -> anyhow::Result<()> {
             set,
             until_eof,
         } => runtime.block_on(up(&servers, format, file, &set, until_eof)),
+        Command::Kafka { file } => runtime.block_on(share_kafka(&file)),
         Command::Fill(f) => runtime.block_on(fill(&f)),
     };
     runtime.shutdown_background();

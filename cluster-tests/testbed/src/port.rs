@@ -22,7 +22,8 @@ pub struct PortLease {
 impl PortLease {
     /// Takes the next free port.
     pub fn take() -> Result<Self> {
-        let folder = std::env::temp_dir().join("omsnode-testbed-ports");
+        // Not under TMPDIR, which differs between runs.
+        let folder = std::path::PathBuf::from("/tmp/omsnode-testbed-ports");
         std::fs::create_dir_all(&folder).map_err(TestbedError::file(&folder))?;
         // Start at different places, so that test processes that start together do not walk over each other.
         let span = LAST - FIRST + 1;

@@ -37,20 +37,32 @@ pub(crate) struct Bed {
 }
 
 impl Bed {
-    /// The statements are run before the brokers start, which takes some seconds.
+    /// With brokers of its own. The statements are run at the source.
     pub(crate) async fn start(brokers: usize, statements: &[&str]) -> Self {
         Self::start_release(KafkaRelease::V3_9, brokers, statements).await
     }
 
+    /// With [`KafkaCluster::shared`].
+    pub(crate) async fn shared(statements: &[&str]) -> Self {
+        Self::start_with(
+            KafkaCluster::shared().await.unwrap(),
+            KafkaRelease::V3_9,
+            statements,
+        )
+        .await
+    }
+
     pub(crate) async fn start_release(release: KafkaRelease, brokers: usize, statements: &[&str]) -> Self {
+        let kafka = KafkaCluster::start_release(release, brokers, Ipv4Addr::LOCALHOST).await;
+        Self::start_with(kafka.unwrap(), release, statements).await
+    }
+
+    async fn start_with(kafka: KafkaCluster, release: KafkaRelease, statements: &[&str]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let source = Server::start(ServerKind::MariaDb, ServerOptions::source())
             .await
             .unwrap();
         source.client().await.unwrap().run_all(statements).await.unwrap();
-        let kafka = KafkaCluster::start_release(release, brokers, Ipv4Addr::LOCALHOST)
-            .await
-            .unwrap();
         let node = OmsNode::start(&folder.path().join("node")).await.unwrap();
         let bed = Self {
             source,

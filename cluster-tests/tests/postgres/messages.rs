@@ -107,7 +107,7 @@ fn judge(format: &str, messages: &[Value]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_format_reaches_kafka() {
-    let kafka = KafkaCluster::start(1).await.unwrap();
+    let kafka = KafkaCluster::shared().await.unwrap();
     let bootstrap = kafka.bootstrap(Listener::Plain);
     send(
         Connection {

@@ -122,7 +122,7 @@ impl Bed {
         let data = folder.path().join("node");
         let (tidb, kafka, destination, node) = tokio::join!(
             Box::pin(Cluster::start(release, Ipv4Addr::LOCALHOST)),
-            Box::pin(KafkaCluster::start(1)),
+            Box::pin(KafkaCluster::shared()),
             Box::pin(Server::start(destination, options)),
             Box::pin(OmsNode::start(&data)),
         );

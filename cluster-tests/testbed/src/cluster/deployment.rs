@@ -67,7 +67,7 @@ pub struct Deployment {
 impl Deployment {
     /// Starts servers and nodes and registers the data sources `src` and `dst`.
     pub async fn start(options: DeploymentOptions) -> anyhow::Result<Self> {
-        let root = std::env::var_os("OMSNODE_TESTBED_DIR").map_or_else(std::env::temp_dir, Into::into);
+        let root = crate::server::scratch::root();
         let folder = tempfile::Builder::new()
             .prefix("omsnode-cluster-")
             .tempdir_in(root)?;

@@ -74,11 +74,7 @@ impl Debezium {
         own: impl FnOnce(&Path, u16) -> String,
         more: &[(&str, &str)],
     ) -> Result<Self> {
-        let root = std::env::var_os("OMSNODE_TESTBED_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
-        let folder = tempfile::Builder::new()
-            .prefix("omsnode-testbed-")
-            .tempdir_in(&root)
-            .map_err(TestbedError::file(&root))?;
+        let folder = super::scratch::folder()?;
         let port = PortLease::take()?;
         let state = folder.path().join("state");
         std::fs::create_dir(&state).map_err(TestbedError::file(&state))?;
@@ -115,9 +111,18 @@ impl Debezium {
 
     /// Starts it. It works some seconds later.
     pub fn start(&mut self) -> Result<()> {
+        self.start_with(&JAVA)
+    }
+
+    /// [`Debezium::start`] where its speed is not measured.
+    pub fn start_small(&mut self) -> Result<()> {
+        self.start_with(super::jvm::QUICK_START)
+    }
+
+    fn start_with(&mut self, options: &[&str]) -> Result<()> {
         let folder = self.folder.path();
         let mut command = Command::new("java");
-        command.args(JAVA).arg("-cp").arg(self.jars.join("*"));
+        command.args(options).arg("-cp").arg(self.jars.join("*"));
         command.arg("org.apache.kafka.connect.cli.ConnectStandalone");
         command.arg(&self.worker).arg(&self.connector);
         self.process = Some(ServerProcess::spawn(NAME, &command, folder, &self.log())?);

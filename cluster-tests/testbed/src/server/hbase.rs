@@ -103,14 +103,11 @@ pub struct HbaseCluster {
 /// Java with the class path.
 pub(super) fn java(class_path: &str, heap_megabytes: u32) -> Command {
     let mut java = Command::new("java");
-    java.args([
-        "-XX:TieredStopAtLevel=1",
-        "-XX:+UseSerialGC",
-        "-Djava.net.preferIPv4Stack=true",
-    ])
-    .args(OPENS.map(|package| format!("--add-opens=java.base/{package}=ALL-UNNAMED")))
-    .arg(format!("-Xmx{heap_megabytes}m"))
-    .args(["-cp", class_path]);
+    java.args(super::jvm::QUICK_START)
+        .arg("-Djava.net.preferIPv4Stack=true")
+        .args(OPENS.map(|package| format!("--add-opens=java.base/{package}=ALL-UNNAMED")))
+        .arg(format!("-Xmx{heap_megabytes}m"))
+        .args(["-cp", class_path]);
     java
 }
 
@@ -121,11 +118,8 @@ fn write(file: &Path, text: &str) -> Result<()> {
 impl HbaseCluster {
     /// Starts it with so many region servers, and returns when it serves.
     pub async fn start(release: HbaseRelease, region_servers: usize) -> Result<Self> {
-        let root = std::env::var_os("OMSNODE_TESTBED_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
-        let folder = tempfile::Builder::new()
-            .prefix("omsnode-testbed-")
-            .tempdir_in(&root)
-            .map_err(TestbedError::file(&root))?;
+        let _timer = super::StartTimer::new(NAME);
+        let folder = super::scratch::folder()?;
         let home = folder.path();
         let class_path = format!("{}:{}/*", home.display(), release.jars()?.display());
         write(&home.join("log4j.properties"), LOG4J)?;

@@ -9,21 +9,16 @@ use rand::Rng;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
+use super::jvm::QUICK_START;
+use super::kafka_lease::BrokerLease;
 use super::kafka_wire::{known_brokers, sasl_plain};
 use super::process::{ServerProcess, log_end};
 use super::zookeeper::ZooKeeper;
-use super::{Authority, KafkaRelease, START_BOUND, STOP_BOUND};
+use super::{Authority, KafkaRelease, START_BOUND, STOP_BOUND, scratch};
 use crate::error::{Result, TestbedError};
 use crate::port::PortLease;
 
 const NAME: &str = "kafka";
-/// Small heaps and the quick compiler: a broker is ready in about three seconds.
-const SMALL: &[&str] = &[
-    "-Xmx256m",
-    "-Xms64m",
-    "-XX:TieredStopAtLevel=1",
-    "-XX:+UseSerialGC",
-];
 /// As Kafka's own scripts start a broker: both compilers, a GiB of heap.
 const LARGE: &[&str] = &["-Xmx1g", "-Xms1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"];
 /// The same for all clusters of the testbed: they never meet.
@@ -85,6 +80,8 @@ impl Listener {
 #[derive(Debug)]
 pub struct KafkaCluster {
     brokers: Vec<Broker>,
+    /// Stands in place of brokers of its own.
+    shared: Option<BrokerLease>,
     release: KafkaRelease,
     zookeeper: Option<ZooKeeper>,
     authority: Authority,
@@ -117,12 +114,39 @@ impl KafkaCluster {
 
     /// [`KafkaCluster::start_at`] of any release.
     pub async fn start_release(release: KafkaRelease, brokers: usize, host: Ipv4Addr) -> Result<Self> {
-        Self::start_with(release, brokers, host, SMALL).await
+        Self::start_with(release, brokers, host, QUICK_START).await
     }
 
     /// One broker as it is set up where it has much to do.
     pub async fn start_large() -> Result<Self> {
         Self::start_with(KafkaRelease::V3_9, 1, Ipv4Addr::LOCALHOST, LARGE).await
+    }
+
+    /// One broker without topics: the shared one if it is free. Only for tests that need no more than
+    /// [`KafkaCluster::bootstrap`] of the plain listener, and that leave the broker's settings and rights alone.
+    pub async fn shared() -> Result<Self> {
+        let Some(lease) = BrokerLease::take().await? else {
+            return Self::start(1).await;
+        };
+        Ok(Self {
+            shared: Some(lease),
+            ..Self::without_brokers(KafkaRelease::V3_9, Ipv4Addr::LOCALHOST, QUICK_START)?
+        })
+    }
+
+    fn without_brokers(release: KafkaRelease, host: Ipv4Addr, java: &'static [&'static str]) -> Result<Self> {
+        let password = rand::rng().sample_iter(rand::distr::Alphanumeric).take(20);
+        Ok(Self {
+            brokers: Vec::new(),
+            shared: None,
+            release,
+            zookeeper: None,
+            authority: Authority::new("authority of tests")?,
+            host,
+            java,
+            password: password.map(char::from).collect(),
+            folder: scratch::folder()?,
+        })
     }
 
     async fn start_with(
@@ -131,37 +155,21 @@ impl KafkaCluster {
         host: Ipv4Addr,
         java: &'static [&'static str],
     ) -> Result<Self> {
-        let root = std::env::var_os("OMSNODE_TESTBED_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
-        let new_folder = || {
-            tempfile::Builder::new()
-                .prefix("omsnode-testbed-")
-                .tempdir_in(&root)
-                .map_err(TestbedError::file(&root))
-        };
-        let password: String = {
-            let mut rng = rand::rng();
-            (0..20)
-                .map(|_| char::from(rng.sample(rand::distr::Alphanumeric)))
-                .collect()
-        };
-        let mut cluster = Self {
-            brokers: Vec::new(),
-            release,
-            zookeeper: None,
-            authority: Authority::new("authority of tests")?,
-            host,
-            java,
-            password,
-            folder: new_folder()?,
-        };
+        let _timer = super::StartTimer::new(NAME);
+        let mut cluster = Self::without_brokers(release, host, java)?;
         match release.needs_zookeeper() {
-            true => cluster.zookeeper = Some(ZooKeeper::start(release.java(SMALL)?, cluster.folder.path())?),
+            true => {
+                cluster.zookeeper = Some(ZooKeeper::start(
+                    release.java(QUICK_START)?,
+                    cluster.folder.path(),
+                )?)
+            }
             false => cluster.certify()?,
         }
         for _ in 0..brokers.max(1) {
             cluster.brokers.push(Broker {
                 process: None,
-                folder: new_folder()?,
+                folder: scratch::folder()?,
                 listeners: Listener::ALL
                     .iter()
                     .map(|_| PortLease::take())
@@ -176,7 +184,7 @@ impl KafkaCluster {
                 continue;
             }
             let file = cluster.write_properties(number)?;
-            let mut command = release.java(SMALL)?;
+            let mut command = release.java(QUICK_START)?;
             command
                 .args(["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"])
                 .arg(&file);
@@ -293,7 +301,7 @@ impl KafkaCluster {
         let mut text = format!(
             "process.roles=broker,controller\nnode.id={}\ncontroller.quorum.voters={voters}\nlisteners={}\n\
              advertised.listeners={}\nlistener.security.protocol.map={}\ninter.broker.listener.name=PLAIN\ncontroller.listener.names=CONTROLLER\n\
-             log.dirs={}\noffsets.topic.num.partitions=1\n\
+             log.dirs={}\nlog.cleaner.dedupe.buffer.size=8388608\noffsets.topic.num.partitions=1\n\
              transaction.state.log.num.partitions=1\noffsets.topic.replication.factor={copies}\n\
              transaction.state.log.replication.factor={copies}\ntransaction.state.log.min.isr={in_sync}\n\
              min.insync.replicas={in_sync}\ngroup.initial.rebalance.delay.ms=0\n\
@@ -338,6 +346,7 @@ impl KafkaCluster {
         let broker = self.broker_mut(number)?;
         let folder = broker.folder.path();
         command.arg("-Dorg.slf4j.simpleLogger.showDateTime=true");
+        command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn");
         command.arg("kafka.Kafka").arg(folder.join("server.properties"));
         let process = ServerProcess::spawn(NAME, &command, folder, &folder.join("server.log"))?;
         broker.process = Some(process);
@@ -388,16 +397,19 @@ impl KafkaCluster {
 
     /// How many brokers it has, running or not.
     pub fn len(&self) -> usize {
-        self.brokers.len()
+        self.brokers.len() + usize::from(self.shared.is_some())
     }
 
     /// Whether it has none, which never is.
     pub fn is_empty(&self) -> bool {
-        self.brokers.is_empty()
+        self.len() == 0
     }
 
     /// A broker's port, counted from 0; the same for the whole life of this value.
     pub fn port(&self, number: usize, listener: Listener) -> Result<u16> {
+        if let (Some(shared), 0, Listener::Plain) = (&self.shared, number, listener) {
+            return Ok(shared.port);
+        }
         let at = Listener::ALL.iter().position(|l| *l == listener);
         let lease = at.and_then(|i| self.broker(number).ok()?.listeners.get(i));
         lease.map(PortLease::port).ok_or(TestbedError::NotRunning)
@@ -410,7 +422,7 @@ impl KafkaCluster {
         } else {
             Ipv4Addr::LOCALHOST
         };
-        (0..self.brokers.len())
+        (0..self.len())
             .filter_map(|i| self.port(i, listener).ok())
             .map(|port| format!("{host}:{port}"))
             .collect::<Vec<_>>()
@@ -425,7 +437,7 @@ impl KafkaCluster {
     /// Grants rights and takes them back, in the words of Kafka's own tool, for example `--add --allow-principal User:guest
     /// --operation Read --topic orders`. Takes as long as a Java program takes to start.
     pub async fn change_rights(&self, arguments: &[&str]) -> Result<()> {
-        let mut command = self.release.java(SMALL)?;
+        let mut command = self.release.java(QUICK_START)?;
         command
             .args(["kafka.admin.AclCommand", "--force", "--bootstrap-server"])
             .arg(self.bootstrap(Listener::Plain))

@@ -36,7 +36,7 @@ impl KafkaRelease {
         self < Self::V3_9
     }
 
-    /// Java with these settings and this release's jars.
+    /// Java with this release's jars, and a small heap unless the settings say otherwise.
     pub(super) fn java(self, settings: &[&str]) -> Result<Command> {
         let jars = self.installed(match self {
             Self::V0_9 => "kafka-0.9.0.1/libs",
@@ -50,7 +50,11 @@ impl KafkaRelease {
             true => Command::new(self.installed("openjdk-8/bin/java")?),
             false => Command::new("java"),
         };
-        command.args(settings).arg("-cp").arg(jars.join("*"));
+        command
+            .arg("-Xmx256m")
+            .args(settings)
+            .arg("-cp")
+            .arg(jars.join("*"));
         Ok(command)
     }
 

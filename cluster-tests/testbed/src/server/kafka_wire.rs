@@ -7,12 +7,13 @@ use tokio::net::TcpStream;
 
 use super::KafkaRelease;
 
-/// Metadata and SASL of Kafka's protocol, by number and version (<https://kafka.apache.org/protocol>).
+/// Requests of Kafka's protocol, by number and version (<https://kafka.apache.org/protocol>).
 const METADATA: (i16, i16) = (3, 1);
+const DELETE_TOPICS: (i16, i16) = (20, 1);
 const SASL_HANDSHAKE: (i16, i16) = (17, 1);
 const SASL_AUTHENTICATE: (i16, i16) = (36, 0);
 
-type Wire<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+pub(super) type Wire<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// Sends a request and returns the body of its answer.
 async fn ask(stream: &mut TcpStream, (key, version): (i16, i16), body: &[u8]) -> Wire<Vec<u8>> {
@@ -44,20 +45,63 @@ pub(super) async fn known_brokers(address: (Ipv4Addr, u16), release: KafkaReleas
         return Ok(Some(usize::try_from(answer.as_slice().read_i32().await?)?));
     }
     let answer = ask(&mut stream, METADATA, &0i32.to_be_bytes()).await?;
-    let mut rest = answer.as_slice();
+    read_brokers(&mut answer.as_slice()).await
+}
+
+/// The names of all topics but Kafka's own.
+pub(super) async fn topics(port: u16) -> Wire<Vec<String>> {
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+    let answer = ask(&mut stream, METADATA, &(-1i32).to_be_bytes()).await?;
+    let rest = &mut answer.as_slice();
+    read_brokers(rest).await?;
+    let mut names = Vec::new();
+    for _ in 0..rest.read_i32().await? {
+        let _error = rest.read_i16().await?;
+        let name = read_string(rest).await?;
+        let is_internal = rest.read_u8().await? != 0;
+        names.extend((!is_internal).then_some(name));
+        for _partition in 0..rest.read_i32().await? {
+            // Error, index and leader; then the lists of replicas and in-sync replicas.
+            rest.read_exact(&mut [0; 10]).await?;
+            for _list in 0..2 {
+                for _ in 0..rest.read_i32().await? {
+                    rest.read_i32().await?;
+                }
+            }
+        }
+    }
+    Ok(names)
+}
+
+/// Asks for the deletion of topics; [`topics`] shows when they are gone.
+pub(super) async fn delete_topics(port: u16, names: &[String]) -> Wire<()> {
+    const TIMEOUT_MS: i32 = 60_000;
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+    let mut body = i32::try_from(names.len())?.to_be_bytes().to_vec();
+    for name in names {
+        body.extend(i16::try_from(name.len())?.to_be_bytes());
+        body.extend(name.as_bytes());
+    }
+    body.extend(TIMEOUT_MS.to_be_bytes());
+    ask(&mut stream, DELETE_TOPICS, &body).await.map(drop)
+}
+
+/// Reads metadata up to its topics, and returns the number of brokers if there is a controller.
+async fn read_brokers(rest: &mut &[u8]) -> Wire<Option<usize>> {
     let count = rest.read_i32().await?;
     for _ in 0..count {
-        rest.read_i32().await?;
-        let host = rest.read_i16().await?;
-        rest = rest.get(usize::try_from(host)?..).ok_or("a short answer")?;
-        rest.read_i32().await?;
-        let rack = rest.read_i16().await?;
-        rest = rest
-            .get(usize::try_from(rack.max(0))?..)
-            .ok_or("a short answer")?;
+        let _id_and_host = (rest.read_i32().await?, read_string(rest).await?);
+        let _port_and_rack = (rest.read_i32().await?, read_string(rest).await?);
     }
     let controller = rest.read_i32().await?;
     Ok((controller >= 0).then_some(usize::try_from(count)?))
+}
+
+/// A null string is read as an empty one.
+async fn read_string(rest: &mut &[u8]) -> Wire<String> {
+    let mut bytes = vec![0; usize::try_from(rest.read_i16().await?.max(0))?];
+    rest.read_exact(&mut bytes).await?;
+    Ok(String::from_utf8(bytes)?)
 }
 
 pub(super) async fn sasl_plain(port: u16, user: &str, password: &str) -> Wire<bool> {

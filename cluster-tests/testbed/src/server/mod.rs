@@ -5,7 +5,9 @@ mod debezium;
 mod hbase;
 mod hbase_client;
 mod https;
+mod jvm;
 mod kafka;
+mod kafka_lease;
 mod kafka_release;
 mod kafka_wire;
 mod kind;
@@ -17,9 +19,11 @@ mod postgres;
 pub(crate) mod process;
 mod registry;
 mod rocketmq;
+pub(crate) mod scratch;
 mod seekdb;
 mod seekdb12;
 mod seekdb_template;
+mod start_timer;
 mod template;
 mod token_endpoint;
 mod unpacked;
@@ -52,6 +56,7 @@ use crate::error::{Result, TestbedError};
 use crate::port::PortLease;
 use launch::{Accounts, Launch};
 use process::{ServerProcess, log_end};
+use start_timer::StartTimer;
 
 // Generous: a start takes some seconds on an idle machine, and minutes where many others build and test.
 const START_BOUND: Duration = Duration::from_secs(120);
@@ -81,11 +86,11 @@ impl Server {
     /// Starts a server and returns when it has answered a query as `root`.
     pub async fn start(kind: ServerKind, options: ServerOptions) -> Result<Self> {
         let program = kind.program()?;
-        let root = std::env::var_os("OMSNODE_TESTBED_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
-        let folder = tempfile::Builder::new()
-            .prefix("omsnode-testbed-")
-            .tempdir_in(&root)
-            .map_err(TestbedError::file(&root))?;
+        let _timer = StartTimer::new(kind.name());
+        let folder = match kind {
+            ServerKind::SeekDb12 => scratch::folder_on_disk()?,
+            _ => scratch::folder()?,
+        };
         let password: String = {
             let mut rng = rand::rng();
             (0..20)

@@ -55,11 +55,8 @@ impl Postgres {
                 argument,
             });
         }
-        let root = std::env::var_os("OMSNODE_TESTBED_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
-        let folder = tempfile::Builder::new()
-            .prefix("omsnode-testbed-")
-            .tempdir_in(&root)
-            .map_err(TestbedError::file(&root))?;
+        let _timer = super::StartTimer::new("postgres");
+        let folder = super::scratch::folder()?;
         let password = format!("{:032x}", rand::random::<u128>());
         let mut server = Self {
             process: None,

@@ -1,6 +1,5 @@
 //! A schema registry that keeps everything in memory.
 
-use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -42,18 +41,13 @@ impl SchemaRegistry {
                 argument: NAME,
             });
         }
-        let root = std::env::var_os("OMSNODE_TESTBED_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
-        let folder = tempfile::Builder::new()
-            .prefix("omsnode-testbed-")
-            .tempdir_in(&root)
-            .map_err(TestbedError::file(&root))?;
+        let _timer = super::StartTimer::new(NAME);
+        let folder = super::scratch::folder()?;
         let port = PortLease::take()?;
         let mut command = Command::new("java");
-        command.args([
-            "-Xmx256M",
-            "-XX:TieredStopAtLevel=1",
-            "-Dquarkus.http.host=127.0.0.1",
-        ]);
+        command
+            .args(super::jvm::QUICK_START)
+            .args(["-Xmx256M", "-Dquarkus.http.host=127.0.0.1"]);
         command.arg(format!("-Dquarkus.http.port={}", port.port()));
         command.arg("-cp").arg(format!("{0}/*:{0}/lib/*", home.display()));
         command.arg("io.quarkus.runner.GeneratedMain");

@@ -23,12 +23,9 @@ const READY: &[u8] = b"boot success";
 /// Asks a name server for its brokers.
 const CLUSTER_INFO: &str =
     r#"{"code":106,"flag":0,"language":"JAVA","opaque":1,"serializeTypeCurrentRPC":"JSON","version":0}"#;
-/// Small heaps and the quick compiler, and what Java 17 keeps from RocketMQ unless it is told.
+/// Small heaps, and what Java 17 keeps from RocketMQ unless it is told.
 const JAVA: &[&str] = &[
     "-Xmx256m",
-    "-Xms64m",
-    "-XX:TieredStopAtLevel=1",
-    "-XX:+UseSerialGC",
     "-XX:MaxDirectMemorySize=128m",
     "--add-exports=java.base/jdk.internal.ref=ALL-UNNAMED",
     "--add-opens=java.base/java.nio=ALL-UNNAMED",
@@ -95,11 +92,7 @@ struct Server {
 
 impl Server {
     fn new(class: &'static str, port: PortLease, more: Vec<PortLease>) -> Result<Self> {
-        let root = std::env::var_os("OMSNODE_TESTBED_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
-        let folder = tempfile::Builder::new()
-            .prefix("omsnode-testbed-")
-            .tempdir_in(&root)
-            .map_err(TestbedError::file(&root))?;
+        let folder = super::scratch::folder()?;
         let server = Self {
             process: None,
             class,
@@ -134,6 +127,7 @@ impl Server {
         let from = std::fs::metadata(&log).map_or(0, |m| m.len());
         let mut command = Command::new("java");
         command
+            .args(super::jvm::QUICK_START)
             .args(JAVA)
             .arg(format!("-Duser.home={}", self.folder.path().display()))
             .arg("-cp")
@@ -208,6 +202,7 @@ impl RocketmqCluster {
     }
 
     async fn start_with(release: RocketmqRelease, brokers: usize, accounts: bool) -> Result<Self> {
+        let _timer = super::StartTimer::new(NAME);
         let secret: String = {
             let mut rng = rand::rng();
             (0..20)
@@ -312,7 +307,8 @@ impl RocketmqCluster {
     pub fn tool(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new("java");
         command
-            .args(["-Xmx128m", "-XX:TieredStopAtLevel=1", "-cp"])
+            .args(super::jvm::QUICK_START)
+            .args(["-Xmx128m", "-cp"])
             .arg(self.release.jars()?.join("*"))
             .arg("org.apache.rocketmq.tools.command.MQAdminStartup")
             .args(arguments)

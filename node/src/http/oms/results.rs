@@ -1,8 +1,7 @@
 //! The results of verification.
 
 use oms_proto::v1::{
-    Difference, DifferenceKind, GetProjectRequest, ListDifferencesRequest, ProjectRequest, StepState,
-    VerifiedTable,
+    Difference, DifferenceKind, ListDifferencesRequest, ProjectRequest, StepState, VerifiedTable,
 };
 use serde_json::{Value, json};
 use tonic::Status;
@@ -46,10 +45,7 @@ pub(super) async fn tables(api: &Api, r: Fields<'_>) -> Result<Reply, Status> {
         .iter()
         .filter(|table| matches!(outcome(table).1, "INCONSISTENT" | "RUNTIME_EXCEPTION"))
         .count();
-    let request = GetProjectRequest {
-        project: r.required("projectId")?,
-    };
-    let project = api.projects().get_project(request).await?.into_inner();
+    let project = api.project(&r.required("projectId")?).await?;
     // Nor must a verification that has expired.
     let different = (different > 0 || project.verification_expiry.is_none()).then_some(different);
     tables.retain(|t| {

@@ -218,12 +218,12 @@ async fn tables_join_under_load(destination: ServerKind) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_join_mariadb() {
-    tables_join_under_load(ServerKind::MariaDb).await;
+    Box::pin(tables_join_under_load(ServerKind::MariaDb)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_join_seekdb() {
-    tables_join_under_load(ServerKind::SeekDb).await;
+    Box::pin(tables_join_under_load(ServerKind::SeekDb)).await;
 }
 
 /// Nodes die while a table is imported and while it joins; others go on.

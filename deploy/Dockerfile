@@ -9,7 +9,7 @@ ENV PATH=/opt/nodejs/bin:$PATH
 WORKDIR /src
 COPY . .
 RUN (cd node/console && node install.js)
-RUN cargo build --release --locked -p oms-cli && strip -o /omsnode target/release/omsnode
+RUN cargo build --profile dist --locked -p oms-cli && strip -o /omsnode target/dist/omsnode
 
 FROM debian:bookworm-slim
 RUN apt-get update \

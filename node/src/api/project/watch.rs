@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::{Stream, TryStreamExt as _, future::join_all, stream};
 use oms_actors::ProjectDestination;
+use oms_connector::SourceOptions;
 use oms_core::{Failure, Position, codes};
 use oms_proto::v1::{
     CaughtUpProgress, ListProjectsRequest, Project, ProjectSnapshot, ProjectSnapshots, ProjectState,
@@ -138,8 +139,13 @@ impl Projects {
                 ),
             ));
         }
-        let source = self.0.data_source(&state, &record.source_id)?.reader()?;
-        let target = source.current_position().await?;
+        let data_source = self.0.data_source(&state, &record.source_id)?;
+        let target = data_source.reader()?.current_position().await?;
+        // A polled source proves its continuity by the rows of the captured tables.
+        let source = data_source.as_source()?.source(SourceOptions {
+            tables: oms_plan::captured_tables(record),
+            ..SourceOptions::default()
+        })?;
         let projects = self.clone();
         let state = (projects, project.id, source, target, true);
         let stream = stream::unfold(Some(state), |seat| async move {

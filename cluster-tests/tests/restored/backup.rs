@@ -67,6 +67,10 @@ async fn a_recopy_and_a_forced_release_outlast_a_backup() {
     );
     restore(&mut s.node, &early).await;
     run(&s.node, "project watch p --until verified --timeout 2m");
+    // The same backup again, after the first restored cluster has claimed a later epoch.
+    run(&s.node, "project verify p --wait --timeout 2m");
+    restore(&mut s.node, &early).await;
+    run(&s.node, "project watch p --until verified --timeout 2m");
     back_up(&s.node, &backup);
 
     // The backup has brought the slow rate back.

@@ -59,13 +59,12 @@ impl MetaState {
         );
         self.last_node_id = self.last_node_id.max(id);
         self.tokens = Arc::default();
+        // The state does not know of earlier restores of it, so the clock orders them.
+        let lowest_epoch = u64::try_from(now_ms / 1000).unwrap_or(0).saturating_mul(EPOCHS);
         for project in self.projects.values_mut() {
-            let frozen =
-                |p: &oms_proto::meta::ProjectRecord| p.components.iter().any(|c| !c.frozen_reason.is_empty());
-            if frozen(project) {
-                for component in &mut Arc::make_mut(project).components {
-                    component.frozen_reason.clear();
-                }
+            for component in &mut Arc::make_mut(project).components {
+                component.frozen_reason.clear();
+                component.epoch = component.epoch.max(lowest_epoch);
             }
         }
         // It only refuses to raise by zero.

@@ -85,6 +85,23 @@ fn the_survivor_is_the_only_node_and_every_epoch_is_out_of_reach() {
 }
 
 #[test]
+fn a_later_restore_of_the_same_state_fences_the_earlier_one() {
+    let epochs = |now_ms| {
+        let mut state = before();
+        state.recover(now_ms, node(2));
+        let components = &state.project("p").unwrap().components;
+        components.iter().map(|c| c.epoch).collect::<Vec<_>>()
+    };
+    let (first, second) = (epochs(1_800_000_000_000), epochs(1_800_000_001_000));
+    assert_eq!(first.len(), 2);
+    for (first, second) in first.into_iter().zip(second) {
+        assert!(second >= first + (1 << 20), "{first} {second}");
+        // Readers of JSON keep such a number exact.
+        assert!(second < 1 << 53);
+    }
+}
+
+#[test]
 fn a_new_folder_gets_an_id_that_nobody_had() {
     let mut state = before();
     let id = state.recover(100, NodeRecord { id: 0, ..node(1) });

@@ -1,7 +1,7 @@
 //! Backup files of the metadata.
 
 use oms_core::{Failure, codes};
-use oms_meta::MetaState;
+use oms_meta::{FEATURE_LEVEL, MetaState};
 use oms_proto::meta::BackupFile;
 use prost::Message as _;
 use ring::digest::{SHA256, digest};
@@ -48,12 +48,42 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(BackupFile, MetaState), Failure> {
         return Err(invalid("its checksum does not match".to_owned()));
     }
     let state = MetaState::restore(&file.state).map_err(|e| invalid(e.to_string()))?;
+    // Decoding has dropped the fields of later levels.
+    if state.feature_level() > FEATURE_LEVEL {
+        return Err(invalid(format!(
+            "it has feature level {}, this binary reads up to {FEATURE_LEVEL}; restore it with omsnode {} or later",
+            state.feature_level(),
+            file.software_version
+        )));
+    }
     Ok((file, state))
 }
 
 #[cfg(test)]
 mod tests {
+    use oms_proto::meta::{NodeRecord, State};
+
     use super::*;
+
+    #[test]
+    fn a_backup_of_a_later_feature_level_is_refused() {
+        let decoded = |feature_level| {
+            let state = State {
+                version: oms_meta::VERSION,
+                nodes: vec![NodeRecord {
+                    id: 1,
+                    feature_level,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            };
+            let state = MetaState::restore(&state.encode_to_vec()).unwrap();
+            decode(&encode(&state, "c1", 7, 1_000))
+        };
+        assert!(decoded(FEATURE_LEVEL).is_ok());
+        let refusal = decoded(FEATURE_LEVEL + 1).unwrap_err();
+        assert_eq!(refusal.code(), codes::cluster::BACKUP_INVALID);
+    }
 
     #[test]
     fn only_the_whole_file_is_read_back() {

@@ -136,6 +136,21 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
     );
 
     let mut there = destination.client().await.unwrap();
+    if !to.is_oceanbase() {
+        let existing = [
+            "CREATE TABLE shop2.keyless (v INT) ENGINE=MyISAM",
+            "CREATE TABLE shop2.keyed (v INT PRIMARY KEY) ENGINE=MyISAM",
+        ];
+        there.run_all(&existing).await.unwrap();
+        for (table, status) in [
+            ("keyless", PrecheckStatus::Failed),
+            ("keyed", PrecheckStatus::Warning),
+        ] {
+            let items = run(&s, &d, &plan(&[("n", table)], &[])).await;
+            let named = |i: &&PrecheckItem| i.key == "DB_ENGINE" && i.message.contains(table);
+            assert_eq!(items.iter().find(named).map(|i| i.status), Some(status));
+        }
+    }
     there
         .run_all(&[
             "CREATE USER poor IDENTIFIED BY 'poor'",

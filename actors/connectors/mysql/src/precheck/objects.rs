@@ -93,7 +93,7 @@ pub(super) async fn source(
     let is_readable = |name: &&TableName| !unreadable.iter().any(|c| c.starts_with(&format!("{name}.")));
     let readable: Vec<TableName> = readable.iter().filter(is_readable).cloned().collect();
     let tables = catalog.load_tables(&readable).await?;
-    engines::check(catalog, &tables, plan, ledger).await?;
+    engines::source(catalog, &tables, plan, ledger).await?;
     keys(&tables, info, plan, ledger);
 
     foreign_keys::check(catalog, plan, fold, ledger).await?;
@@ -327,6 +327,7 @@ pub(super) async fn destination(
     }
     let names: Vec<TableName> = existing.iter().map(|(_, d)| d.clone()).collect();
     let loaded = catalog.load_tables(&names).await?;
+    engines::destination(&loaded, ledger);
     let mut different = Vec::new();
     for ((from, _), definition) in existing.iter().zip(loaded) {
         let Some(table) = source.tables.iter().find(|t| t.name == *from) else {

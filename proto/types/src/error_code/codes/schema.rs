@@ -8,7 +8,7 @@ area! {
         "The destination has no type that holds the values of the source's type exactly.",
         "Exclude the table, or create it by hand with a suitable type and skip the object.";
     ENGINE_NOT_SUPPORTED = "OMS-SCHEMA-0003", StopAndAsk, "a storage engine is not supported",
-        "The engine is not InnoDB, MyISAM, Aria or MEMORY, or the table needs transactions for reverse replication.",
+        "The engine is not InnoDB, MyISAM, Aria or MEMORY, or the table needs transactions: for reverse replication, or as a destination table without a key.",
         "Convert the table to InnoDB or exclude it.";
     STATEMENT_NOT_UNDERSTOOD = "OMS-SCHEMA-0004", StopAndAsk, "a table definition is not understood",
         "The source's definition holds a construct that the converter does not know.",

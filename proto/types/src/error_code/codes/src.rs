@@ -54,7 +54,7 @@ area! {
         "Give the authority's certificate in `tls_ca_pem`, and as `host` a name or address that the server's certificate holds; `tls: require` encrypts without checking.";
     KEYS_COLLIDE = "OMS-SRC-0018", StopAndAsk, "keys are in several of the tables that are merged into one",
         "Rows of different source tables have the same key, and go to the same destination table: it can hold only one of them.",
-        "Give the rows other keys at the source, move the tables to tables of their own, or leave rows out with `filter`; then resume and verify: a row whose key another one gave up since the project began may be missing and is reported.";
+        "Give the rows other keys at the source, then resume and verify: a row whose key another one gave up since the project began may be missing and is reported. Or create the project again, with separate destination tables or a `filter`.";
     REDEFINED = "OMS-SRC-0019", StopAndAsk, "a table was redefined while it was captured",
         "A source that is polled compares the rows at two SCNs. Between them a table or a partition of it was truncated, dropped, rebuilt or renamed, or its columns were changed: the difference of the rows would not be what happened.",
         "Everything up to the position is captured and is applied. Give the destination's tables the new definition, if columns changed; then `omsnode project set PROJECT incremental.lost_changes=reconcile` and `omsnode project resume PROJECT`: all rows are compared, and the project goes on from there.";

@@ -10,7 +10,7 @@ area! {
          stop of writes skips the precheck by name; nothing is lost by that, because the drain waits for everything.";
     SOURCE_WRITTEN = "OMS-SWITCH-0002", StopAndAsk, "the source was written after its writes had been stopped",
         "The source's log holds changes of the project's tables after the stop position: somebody still writes there. The \
-         message names tables and positions. Synchronization goes on, so that these changes arrive, too.",
+         message names tables and positions. These changes arrive, too, unless forward replication has already stopped.",
         "Find and stop the writer (jobs, events, consoles), then confirm again: `omsnode project switchover confirm PROJECT \
          writes-stopped`, or `retry` where the source is set read-only.";
     DIFFERENT = "OMS-SWITCH-0003", StopAndAsk, "both sides differ",

@@ -1,4 +1,4 @@
-//! Storage engines of the source's tables.
+//! Storage engines of the tables at both ends.
 
 use oms_core::{Engine, Failure, PrecheckPlan, PrecheckSide, TableSchema, codes};
 
@@ -14,21 +14,54 @@ use crate::{
 const KEY: &str = "DB_ENGINE";
 const SIDE: PrecheckSide = PrecheckSide::Source;
 
-/// Adds the items about engines.
-pub(super) async fn check(
+fn named(tables: &[&TableSchema]) -> String {
+    let names: Vec<String> = tables
+        .iter()
+        .map(|t| format!("{} ({})", t.name, t.engine))
+        .collect();
+    listed(&names)
+}
+
+/// Adds items for existing destination tables whose rows do not roll back with the checkpoint.
+pub(super) fn destination(tables: &[TableSchema], ledger: &mut Ledger) {
+    const ACTION: &str = "Convert them with ALTER TABLE ... ENGINE=InnoDB at the destination.";
+    let (keyless, keyed): (Vec<_>, Vec<_>) = tables
+        .iter()
+        .filter(|t| Engine::of(&t.engine) == Engine::TableLocks)
+        .partition(|t| t.row_key_columns().is_none());
+    if !keyless.is_empty() {
+        ledger.failed_skippable(
+            KEY,
+            PrecheckSide::Destination,
+            Some(codes::schema::ENGINE_NOT_SUPPORTED),
+            format!(
+                "after an interruption, tables without transactions and without a key would get rows twice: {}",
+                named(&keyless)
+            ),
+            ACTION,
+        );
+    }
+    if !keyed.is_empty() {
+        ledger.warning(
+            KEY,
+            PrecheckSide::Destination,
+            format!(
+                "after an interruption, tables without transactions may stop the project at a duplicate or missing row: {}",
+                named(&keyed)
+            ),
+            ACTION,
+        );
+    }
+}
+
+/// Adds the items about the source's engines.
+pub(super) async fn source(
     catalog: &mut Catalog<'_>,
     tables: &[TableSchema],
     plan: &PrecheckPlan,
     ledger: &mut Ledger,
 ) -> Result<(), Failure> {
     let of = |engine| tables.iter().filter(move |t| Engine::of(&t.engine) == engine);
-    let named = |tables: &[&TableSchema]| {
-        let names: Vec<String> = tables
-            .iter()
-            .map(|t| format!("{} ({})", t.name, t.engine))
-            .collect();
-        listed(&names)
-    };
     let unsupported: Vec<_> = of(Engine::Unsupported).collect();
     let (keyless, keyed): (Vec<_>, Vec<_>) =
         of(Engine::TableLocks).partition(|t| plan.steps.full && t.row_key_columns().is_none());

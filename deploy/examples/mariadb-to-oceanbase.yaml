@@ -34,7 +34,7 @@ databases:
       - name: orders
       - name: order_lines
         rename_to: order_items
-        # Only some rows, columns or changes of a table, or columns of other names (node/docs/design/row-and-column-filters.md):
+        # Only some rows, columns or changes of a table, or columns of other names (node/docs/guide/select.md):
         # filter: state = 'open' AND id < 1000000
         # columns: [id, order_id, total, state]
         # omit_columns: [note]
@@ -52,7 +52,7 @@ databases:
 #   include: ["orders.*", "audit.log_20[0-9][0-9]", "audit.people=archive.persons"]
 #   exclude: ["orders.tmp_*"]
 
-# Tables that get the same name at the destination become one table there (node/docs/design/merged-tables.md); otherwise they are
+# Tables that get the same name at the destination become one table there (node/docs/guide/select.md); otherwise they are
 # refused.
 merge_tables: false
 

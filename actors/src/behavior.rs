@@ -1,4 +1,4 @@
-//! What a component does.
+//! The trait that every component implements.
 
 use async_trait::async_trait;
 use oms_core::Failure;
@@ -7,7 +7,7 @@ use crate::Context;
 
 /// How a run ended without an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Completion {
+pub enum RunCompletion {
     /// All work is done; one line about the result.
     Done(String),
     /// It was asked to stop and has stopped.
@@ -16,19 +16,19 @@ pub enum Completion {
 
 /// The work of one component.
 ///
-/// `run` may be called again after it ended with an error: it must find out by itself, from what is
-/// durable, where to continue. It watches [`Context::cancel`] and returns soon after it is
-/// cancelled. Dropping the future must leave nothing half-written that a later run cannot fix.
+/// `run` may be called again after it ended with an error, and must then determine from durable state alone where to
+/// resume. It must watch [`Context::cancel`] and return soon after cancellation. Dropping the future must leave no
+/// partial write that a later run cannot repair.
 #[async_trait]
 pub trait Behavior: Send + Sync + 'static {
     /// Runs until done, cancelled or failed.
-    async fn run(&self, context: &Context) -> Result<Completion, Failure>;
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure>;
 
-    /// Removes everything that the component keeps (files, rows of its own at a destination).
-    /// Called when it is not running; idempotent.
+    /// Deletes all of the component's state (files, its own rows at a destination). Called only while the component is
+    /// not running. Must be idempotent.
     async fn remove(&self, context: &Context) -> Result<(), Failure>;
 
-    /// In words for the user: what stays, and where, when removing is given up.
+    /// Describes for the user what is left over, and where, if removal is abandoned.
     fn keeps(&self, context: &Context) -> String {
         format!("what {} keeps", context.id)
     }

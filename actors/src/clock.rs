@@ -1,8 +1,8 @@
-//! Wall-clock time as a seam.
+//! A wall clock that tests can replace.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Tells the time of day. Everything that measures spans uses tokio's clock instead.
+/// Provides wall-clock time. Durations are measured with tokio's clock instead.
 pub trait Clock: Send + Sync + 'static {
     /// Milliseconds since the Unix epoch.
     fn now_ms(&self) -> i64;

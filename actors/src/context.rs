@@ -1,4 +1,4 @@
-//! What a running component is given.
+//! The context passed to a running component.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Clock, ComponentLog, ProgressCell, Reporter};
 
-/// What a running component is given. Cheap to clone.
+/// The identity, cancellation token and services of a running component. Cheap to clone.
 #[derive(Clone)]
 pub struct Context {
     /// Who it is.

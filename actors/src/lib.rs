@@ -23,18 +23,19 @@ mod supervision;
 
 mod components;
 
-pub use behavior::{Behavior, Completion};
+pub use behavior::{Behavior, RunCompletion};
 pub use clock::{Clock, SystemClock};
 pub use components::{
-    Alone, AsOf, DdlDecision, DdlEntry, DdlPosition, EntryState, EntryStep, FailedChange, FollowSettings,
-    FollowedSelection, FullImport, FullImportSettings, FullVerification, FullVerificationSettings, History,
-    IncrSync, IncrSyncSettings, Interventions, LogConsumer, LogReaders, LogRegistry, LogStart, LogStream,
-    LoopCount, NewTables, OpenLog, OtherNodes, Reconciling, Registration, Settle, SharedStore, Store,
-    StoreSettings, StoreSite, load_pairs_each, log_consumer,
+    AsOfSourceFactory, DdlDecision, DdlEntry, DdlPosition, DdlReplicationSettings, EntryState, EntryStep,
+    FailedChange, FollowedSelection, FullImport, FullImportSettings, FullVerification,
+    FullVerificationSettings, IncrSync, IncrSyncSettings, LogConsumer, LogReaders, LogRegistration,
+    LogRegistry, LogStart, LogStream, LoopCount, NewTables, NoOtherNodes, OpenLog, OtherNodes,
+    ReconcileSettings, SchemaHistoryReader, SettleTarget, SharedStore, Store, StoreSettings, StoreSite,
+    UserInterventions, load_pairs_each, log_consumer,
 };
 pub use components::{
-    Ends, PrimaryWatch, precheck_items, refuse_cycles, reverse_missing, shared_topics, sub_step,
-    untracked_plan,
+    PrimaryWatch, SwitchoverDatabases, precheck_items, refuse_cycles, reverse_missing, shared_topics,
+    sub_step, untracked_plan,
 };
 pub use context::Context;
 pub use destination::{PendingEnds, ProjectDestination};
@@ -42,6 +43,8 @@ pub use factory::ComponentFactory;
 pub use live::Live;
 pub use log::{ComponentLog, LogLevel, LogLine};
 pub use metadata::{Metadata, MetadataStore};
-pub use observation::{Observation, Progress, ProgressCell, Retrying, RunState, Trouble};
-pub use reporter::{Blocker, Facts, Reporter};
+pub use observation::{
+    ComponentObservation, ErrorStreakSummary, Progress, ProgressCell, RetriedError, RunState,
+};
+pub use reporter::{ReportedFact, Reporter, SyncBlocker};
 pub use supervision::{ComponentHost, HostError, RestartPolicy};

@@ -2,7 +2,8 @@
 
 use std::{fmt, sync::Arc};
 
-/// Says what an option is now. Cheap to clone and to ask, and never blocks: components ask several times per second.
+/// Reads the current value of an option. Cheap to clone and to read, and never blocks: components read it several times
+/// per second.
 pub struct Live<T>(Arc<dyn Fn() -> T + Send + Sync>);
 
 impl<T> Live<T> {

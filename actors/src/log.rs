@@ -14,7 +14,7 @@ const KEPT: usize = 2_000;
 /// Lines a slow follower may fall behind before it loses some.
 const FOLLOW: usize = 512;
 
-/// How serious a line is.
+/// The severity of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LogLevel {
     /// Normal.
@@ -36,7 +36,7 @@ impl LogLevel {
     }
 }
 
-/// A line.
+/// One line of a component's log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LogLine {
     /// When, in milliseconds since the epoch.

@@ -1,4 +1,4 @@
-//! The lines of a component's log that outlive the process: JSON, one a line.
+//! Persists a component's log in files, as JSON lines.
 
 use std::{
     collections::VecDeque,
@@ -14,7 +14,7 @@ use crate::LogLine;
 /// A file that has so many bytes becomes the older one of the two.
 const ROTATE: u64 = 256 << 10;
 
-/// Not synced: a crash of the machine may lose the last lines.
+/// The files of one component's log. They are not synced, so a machine crash may lose the last lines.
 pub(crate) struct LogFile {
     newer: PathBuf,
     older: PathBuf,

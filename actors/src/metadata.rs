@@ -1,4 +1,4 @@
-//! The replicated metadata, as components see it.
+//! The interface through which components read and change the replicated metadata.
 
 use std::sync::Arc;
 
@@ -8,33 +8,33 @@ use oms_connector::DataSource;
 use oms_core::Failure;
 use oms_meta::{MetaCommand, MetaState};
 
-/// The replicated metadata, as components see it.
+/// Gives components access to the replicated metadata.
 #[async_trait]
 pub trait MetadataStore: Send + Sync {
-    /// This node's copy, which may be late. Does not block.
+    /// Returns this node's copy of the state, which may be stale. Does not block.
     fn state(&self) -> Result<Arc<MetaState>, Failure>;
 
-    /// The state with everything that was committed before the call.
+    /// Returns a state that includes everything committed before the call.
     async fn latest(&self) -> Result<Arc<MetaState>, Failure>;
 
-    /// Returns when the command is committed and applied here.
+    /// Proposes a command, and returns when it is committed and applied on this node.
     ///
     /// # Errors
-    /// The state machine's refusal; a transient one without a leader.
+    /// The state machine's rejection of the command; a transient error if there is no leader.
     async fn propose(&self, command: MetaCommand) -> Result<(), Failure>;
 
-    /// Resolves at the first change after this call; with `false` when the node ends.
+    /// Resolves at the first change after this call, or with `false` when the node shuts down.
     fn next_change(&self) -> BoxFuture<'static, bool>;
 
-    /// The stored data source of this name or id.
+    /// Opens the stored data source with this name or id.
     ///
     /// # Errors
-    /// When there is none, or this node cannot open it.
+    /// If it does not exist, or this node cannot open it.
     fn data_source(&self, state: &MetaState, id: &str) -> Result<DataSource, Failure>;
 
     /// Milliseconds since the Unix epoch.
     fn now_ms(&self) -> i64;
 }
 
-/// The metadata, shared.
+/// A shared handle to the [`MetadataStore`].
 pub type Metadata = Arc<dyn MetadataStore>;

@@ -1,4 +1,4 @@
-//! What can be seen of a component without asking its worker.
+//! The state and progress of a component, readable without involving its worker.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -50,19 +50,19 @@ pub struct Progress {
     /// idle or waits by design.
     pub work: Option<u64>,
     /// The error after which it tries again, until it works.
-    pub retrying: Option<Retrying>,
+    pub retrying: Option<RetriedError>,
 }
 
-/// An error after which a component tries again.
+/// An error that a component is retrying.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Retrying {
+pub struct RetriedError {
     /// Its code.
     pub code: ErrorCode,
     /// Its text, without the code.
     pub message: String,
 }
 
-impl From<&Failure> for Retrying {
+impl From<&Failure> for RetriedError {
     fn from(failure: &Failure) -> Self {
         Self {
             code: failure.code(),
@@ -131,7 +131,7 @@ impl ProgressCell {
     }
 }
 
-/// Where a component is in its life on this node.
+/// The lifecycle state of a component on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RunState {
     /// Its worker runs, or waits to run again.
@@ -144,18 +144,18 @@ pub enum RunState {
     Completed,
 }
 
-/// Errors that follow each other without progress between them.
+/// A streak of consecutive errors without progress between them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Trouble {
+pub struct ErrorStreakSummary {
     /// From the first of them to the newest, on this machine's monotonic clock.
     pub lasting: Duration,
     /// The last of them.
     pub code: ErrorCode,
 }
 
-/// A reading of a component.
+/// A snapshot of a component's state, progress and errors.
 #[derive(Clone, Debug)]
-pub struct Observation {
+pub struct ComponentObservation {
     /// Its state.
     pub state: RunState,
     /// Its progress.
@@ -171,5 +171,5 @@ pub struct Observation {
     /// How often each error has ended a run, by its code.
     pub errors: BTreeMap<&'static str, u64>,
     /// It runs and gets nowhere.
-    pub trouble: Option<Trouble>,
+    pub trouble: Option<ErrorStreakSummary>,
 }

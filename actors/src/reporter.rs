@@ -1,14 +1,14 @@
-//! Where durable facts of a component go.
+//! The interface through which a component records its state and results in the metadata.
 
 use async_trait::async_trait;
-use oms_core::{Failure, Mapping, Position, TableName};
+use oms_core::{Failure, Position, TableName, TableNameMapping};
 use oms_verify::{RunSummary, TableResult};
 
 use crate::{DdlPosition, RunState};
 
-/// Facts that later steps, later owners or users need.
+/// A result or milestone of a component that later steps, later owners or users need.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Facts {
+pub enum ReportedFact {
     /// The Store has made this start position durable.
     StoreStart(Position),
     /// The Store of a project that reads a change log with others: this start position is in it. Refused with
@@ -30,12 +30,12 @@ pub enum Facts {
     /// Incremental synchronization: followed statements made these tables part of the project, or took them out of it.
     Tables {
         /// Tables that are followed now.
-        added: Vec<Mapping>,
+        added: Vec<TableNameMapping>,
         /// Tables that are gone.
         gone: Vec<TableName>,
     },
     /// Incremental synchronization is about to fail at this.
-    Blocked(Blocker),
+    Blocked(SyncBlocker),
     /// Incremental synchronization has caught up once.
     CaughtUp,
     /// Rows that were found equal may differ, for this reason, which holds no row values. Voids the last verification and
@@ -50,9 +50,10 @@ pub enum Facts {
     },
 }
 
-/// What incremental synchronization cannot pass without a decision. Descriptions hold no row values.
+/// A transaction or DDL statement that blocks incremental synchronization until the user decides about it. Descriptions
+/// contain no row values.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Blocker {
+pub enum SyncBlocker {
     /// The destination refuses a change of this transaction.
     Transaction {
         /// Its number in the component.
@@ -77,12 +78,12 @@ pub enum Blocker {
 /// fails with `OMS-APPLY-0004`.
 #[async_trait]
 pub trait Reporter: Send + Sync {
-    /// The component's state changed.
+    /// Records a change of the component's state.
     async fn state(&self, state: &RunState, summary: &str) -> Result<(), Failure>;
 
-    /// A fact was found.
-    async fn facts(&self, facts: Facts) -> Result<(), Failure>;
+    /// Records a result or milestone.
+    async fn facts(&self, facts: ReportedFact) -> Result<(), Failure>;
 
-    /// Everything that the component kept was removed.
+    /// Records that all of the component's state has been deleted.
     async fn removed(&self) -> Result<(), Failure>;
 }

@@ -10,7 +10,8 @@ use std::{
 
 use async_trait::async_trait;
 use oms_actors::{
-    Behavior, Completion, ComponentHost, Context, Facts, Reporter, RestartPolicy, RunState, SystemClock,
+    Behavior, ComponentHost, Context, ReportedFact, Reporter, RestartPolicy, RunCompletion, RunState,
+    SystemClock,
 };
 use oms_core::{ComponentId, Epoch, Failure, codes};
 use parking_lot::Mutex;
@@ -33,7 +34,7 @@ impl Reporter for Recorder {
         self.seen.send(state.clone()).await.unwrap();
         Ok(())
     }
-    async fn facts(&self, _: Facts) -> Result<(), Failure> {
+    async fn facts(&self, _: ReportedFact) -> Result<(), Failure> {
         Ok(())
     }
     async fn removed(&self) -> Result<(), Failure> {
@@ -50,14 +51,14 @@ struct Scripted {
 
 #[async_trait]
 impl Behavior for Scripted {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let n = self.runs.fetch_add(1, Ordering::SeqCst) + 1;
         assert!(n > self.crash_until, "scripted crash");
         if let Some(failure) = (self.script)(n) {
             return Err(failure);
         }
         context.cancel.cancelled().await;
-        Ok(Completion::Stopped)
+        Ok(RunCompletion::Stopped)
     }
     async fn remove(&self, _: &Context) -> Result<(), Failure> {
         Ok(())
@@ -181,13 +182,13 @@ struct Flaky(AtomicU32);
 
 #[async_trait]
 impl Behavior for Flaky {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         if self.0.fetch_add(1, Ordering::SeqCst) < 2 {
             return Err(Failure::new(codes::src::UNREACHABLE, "gone"));
         }
         context.progress.update(|p| p.rows += 1);
         context.cancel.cancelled().await;
-        Ok(Completion::Stopped)
+        Ok(RunCompletion::Stopped)
     }
     async fn remove(&self, _: &Context) -> Result<(), Failure> {
         Ok(())
@@ -224,7 +225,7 @@ struct Stubborn;
 
 #[async_trait]
 impl Behavior for Stubborn {
-    async fn run(&self, _: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, _: &Context) -> Result<RunCompletion, Failure> {
         std::future::pending().await
     }
     async fn remove(&self, _: &Context) -> Result<(), Failure> {
@@ -351,13 +352,13 @@ struct Slow {
 
 #[async_trait]
 impl Behavior for Slow {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         self.runs.fetch_add(1, Ordering::SeqCst);
         for second in 0..self.takes {
             context.progress.update(|p| p.work = (self.work)(second));
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        Ok(Completion::Done(String::new()))
+        Ok(RunCompletion::Done(String::new()))
     }
     async fn remove(&self, _: &Context) -> Result<(), Failure> {
         Ok(())
@@ -420,9 +421,9 @@ struct LongLived(AtomicU32);
 
 #[async_trait]
 impl Behavior for LongLived {
-    async fn run(&self, _: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, _: &Context) -> Result<RunCompletion, Failure> {
         if self.0.fetch_add(1, Ordering::SeqCst) > 0 {
-            return Ok(Completion::Done(String::new()));
+            return Ok(RunCompletion::Done(String::new()));
         }
         tokio::time::sleep(2 * RestartPolicy::default().window).await;
         Err(Failure::new(codes::src::UNREACHABLE, "gone"))

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bed::*;
-use oms_actors::Facts;
+use oms_actors::ReportedFact;
 use oms_apply::testing::{MemorySink, MemorySource};
 use oms_changelog::{LogSeq, ReadFrom};
 use oms_core::{
@@ -46,7 +46,7 @@ async fn begins(node: &Node) -> Position {
 }
 
 fn note_applied(node: &Node, position: Position) {
-    node.meta.facts.lock().push(Facts::Applied(position));
+    node.meta.facts.lock().push(ReportedFact::Applied(position));
 }
 
 fn said(node: &Node, words: &str) -> bool {
@@ -70,7 +70,7 @@ async fn the_log_that_is_there_goes_on() {
     captured(&node, &source).await;
     assert!(!said(&node, "discarded"));
     let starts: Vec<_> = meta.facts.lock().iter().cloned().collect();
-    let same = |f: &Facts| matches!(f, Facts::StoreStart(p) if Some(p) == meta.start_position().as_ref());
+    let same = |f: &ReportedFact| matches!(f, ReportedFact::StoreStart(p) if Some(p) == meta.start_position().as_ref());
     assert!(starts.iter().all(same), "the start never changes: {starts:?}");
 }
 

@@ -1,4 +1,4 @@
-//! What the daemon keeps of memory that it no longer needs.
+//! Tunes the allocator and the MySQL driver's buffer pool so that the daemon releases unused memory promptly.
 
 use std::{env, os::unix::process::CommandExt as _, process::Command};
 

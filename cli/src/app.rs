@@ -1,4 +1,4 @@
-//! From arguments to an exit code.
+//! Parses the command line, runs the command and returns its exit code.
 
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 

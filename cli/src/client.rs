@@ -1,4 +1,4 @@
-//! The connection to a daemon, and what every command needs.
+//! The context that every command receives, and its gRPC connections to a daemon.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(20);
 /// Largest message: definitions and statements of many objects.
 const MAX_MESSAGE: usize = 64 << 20;
 
-/// What every command needs: where the daemon is, where output goes, and whether to ask.
+/// The context of a command: the daemon's address, the output, and whether to ask for confirmation.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) server: String,

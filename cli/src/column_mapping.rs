@@ -1,4 +1,4 @@
-//! The cell of a list of objects that says which columns move.
+//! Parses and writes the `column_mapping` cell of a CSV object list, which selects and renames columns.
 
 use oms_proto::v1::{NameRule, TableSelection};
 

@@ -1,4 +1,4 @@
-//! Asking before something is lost.
+//! Asks for confirmation before a destructive action.
 
 use std::io::IsTerminal as _;
 

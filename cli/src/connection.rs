@@ -1,4 +1,4 @@
-//! A connection to a data source, from options or a URL.
+//! Builds the connection settings of a data source from options or a URL.
 
 use std::path::PathBuf;
 

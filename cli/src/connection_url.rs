@@ -1,4 +1,4 @@
-//! Data sources as URLs, and hosts with ports.
+//! Parses data source URLs and `HOST:PORT` addresses.
 
 use oms_proto::v1::{DataSourceKind, TlsMode};
 use percent_encoding::percent_decode_str;

@@ -1,4 +1,4 @@
-//! What a client on another machine shows to the cluster's nodes.
+//! Client TLS credentials, for connecting to the cluster's nodes from another machine.
 
 use std::path::Path;
 
@@ -11,8 +11,8 @@ const NODE: &str = "node.omsnode";
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----";
 const KEY: &str = "-----BEGIN PRIVATE KEY-----";
 
-/// A file that `omsnode admin credentials` wrote: the client's certificate, its key, and the certificate by which it
-/// knows the nodes.
+/// A file written by `omsnode admin credentials`: the client's certificate, its key, and the CA certificate that
+/// verifies the nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct Credentials(ClientTlsConfig);
 

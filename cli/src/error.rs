@@ -1,4 +1,4 @@
-//! Why a command failed.
+//! The error type of commands.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! How the command ends.
+//! The process's exit codes.
 
 use std::process::ExitCode;
 

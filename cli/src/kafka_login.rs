@@ -1,4 +1,4 @@
-//! Options for the logins that only Kafka has.
+//! Kafka authentication options: client certificate, OAuth and schema registry login.
 
 use clap::Args;
 use oms_proto::v1::{Connection, UpdateDataSourceRequest};
@@ -32,7 +32,7 @@ pub(crate) struct KafkaLoginArgs {
     registry_password_env: Option<String>,
 }
 
-/// The secrets beside the password, where options name them.
+/// Kafka secrets other than the password, if options name them.
 pub(crate) struct KafkaSecrets {
     pub(crate) tls_key_pem: Option<String>,
     pub(crate) registry_password: Option<String>,

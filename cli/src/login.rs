@@ -1,4 +1,4 @@
-//! The token that proves who runs a command.
+//! Finds and stores the API token, and attaches it to requests.
 
 use std::{
     fs::{self, DirBuilder, File},

@@ -1,4 +1,4 @@
-//! Values of the API's enums as arguments.
+//! Parses command-line arguments into the API's enum values.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 

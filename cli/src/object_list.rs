@@ -1,4 +1,4 @@
-//! Lists of objects as CSV: which tables and views move, and to where.
+//! Parses and writes CSV object lists: the tables and views to migrate, and their destination names.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -20,8 +20,8 @@ const COLUMNS: [&str; 6] = [
     "filter",
 ];
 
-/// What a list selects: rules that take each object by its name, or, where something is chosen of a table, the same by
-/// database.
+/// The selection that an object list makes: rules that match each object by name or, if any table has a filter or a
+/// column mapping, the same objects grouped by database.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ObjectList {
     /// For a spec's `rules`.
@@ -43,7 +43,7 @@ impl ObjectList {
 /// Mistakes that are shown; a list in a wrong format has one in every line.
 const SHOWN: usize = 50;
 
-/// All mistakes of a list.
+/// All errors found in an object list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectListError {
     /// The file, as the user named it.

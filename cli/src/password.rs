@@ -1,4 +1,4 @@
-//! Where a password comes from.
+//! Reads a password from an option, an environment variable, standard input or a terminal prompt.
 
 use std::io::{self, IsTerminal as _, Read as _};
 

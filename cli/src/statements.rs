@@ -1,9 +1,9 @@
-//! A file of SQL statements, as the user edits it.
+//! Splits a user-edited file of SQL into statements.
 
 use oms_sql::{Dialect, LexError, Lexer};
 use thiserror::Error;
 
-/// Why a text is not a list of statements.
+/// An error in splitting a text into statements.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum StatementError {
     /// A quote or comment that is not closed.

@@ -1,10 +1,10 @@
-//! The characters of a file that a user saved.
+//! Decodes a user's text file as UTF-8, or as UTF-16 with a byte order mark.
 
 use std::borrow::Cow;
 
-/// Where a file stops being text.
+/// The position of the first invalid character in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NotText {
+pub(crate) struct TextDecodeError {
     /// From 1.
     pub(crate) line: usize,
     /// From 1.
@@ -13,7 +13,7 @@ pub(crate) struct NotText {
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which Windows writes. Code pages are not guessed: a wrong guess would
 /// change names and filters.
-pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextDecodeError> {
     match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes).map(Cow::Owned),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes).map(Cow::Owned),
@@ -23,7 +23,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     }
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, TextDecodeError> {
     let mut text = String::new();
     let pairs = bytes.chunks_exact(2).filter_map(|pair| pair.try_into().ok());
     for character in char::decode_utf16(pairs.map(unit)) {
@@ -37,9 +37,9 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
     }
 }
 
-fn after(valid: &[u8]) -> NotText {
+fn after(valid: &[u8]) -> TextDecodeError {
     let lines = valid.split(|byte| *byte == b'\n');
-    NotText {
+    TextDecodeError {
         line: lines.clone().count(),
         column: lines.clone().next_back().map_or(0, <[u8]>::len) + 1,
     }

@@ -124,7 +124,7 @@ fn options() -> Vec<String> {
 
 #[test]
 fn the_configuration_shows_the_defaults() {
-    let source = oms_config::Source {
+    let source = oms_config::ConfigSources {
         file: Some(examples().join("omsnode.toml")),
         ..Default::default()
     };

@@ -1,4 +1,4 @@
-//! The node's loop: runs what the state assigns to this node, stops everything else.
+//! The node agent: a reconciliation loop that runs the components assigned to this node and stops all others.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -16,22 +16,22 @@ use oms_types::ProjectId;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    guard::Permission,
+    guard::StartPermission,
     metadata::Metadata,
-    removal::{Removal, Removals},
+    removal::{ComponentRemoval, RemovalRunner},
     reporter::MetaReporter,
 };
 
 /// How long a component may take to stop before it is ended where it stands.
 const STOP: Duration = Duration::from_secs(5);
 
-/// Brings the components of this node in line with the state.
+/// Reconciles the components on this node with the replicated state.
 pub(crate) struct Agent {
     pub(crate) metadata: Metadata,
     pub(crate) host: Arc<ComponentHost>,
     pub(crate) factory: ComponentFactory,
-    pub(crate) removals: Removals,
-    pub(crate) permission: Permission,
+    pub(crate) removals: RemovalRunner,
+    pub(crate) permission: StartPermission,
 }
 
 /// What the state wants of this node.
@@ -249,7 +249,7 @@ impl Agent {
             progress: Arc::new(ProgressCell::default()),
             clock,
         };
-        self.removals.begin(Removal {
+        self.removals.begin(ComponentRemoval {
             context,
             component: w.component.clone(),
             forced: w.project.release_forced,

@@ -1,4 +1,4 @@
-//! Backup files of the metadata.
+//! Encodes and decodes metadata backup files.
 
 use oms_core::{Failure, codes};
 use oms_meta::{FEATURE_LEVEL, MetaState};

@@ -1,4 +1,4 @@
-//! The leader's loop: proposes what should happen next.
+//! The controller: the leader's scheduling loop, which proposes the next changes to the metadata.
 
 use std::{sync::Arc, time::Duration};
 

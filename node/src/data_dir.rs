@@ -1,4 +1,4 @@
-//! What lies in a node's data directory, and who may read it.
+//! The entries of a node's data directory and their file permissions.
 
 use std::{
     fs::{self, DirBuilder, Permissions},

@@ -1,4 +1,4 @@
-//! Small files that are there completely or not at all.
+//! Atomic, durable replacement of small files.
 
 use std::{
     io::Write as _,

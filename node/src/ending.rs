@@ -1,21 +1,21 @@
-//! Why a node must end although nobody asked it to.
+//! Signals a fatal error that forces the node to shut down.
 
 use std::sync::Arc;
 
 use oms_core::{ErrorCode, Failure};
 use tokio::sync::watch;
 
-/// The first reason why this node cannot be part of its cluster any more. Cheap to clone.
+/// Holds the first error that forces this node to shut down. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Ending(Arc<watch::Sender<Option<(ErrorCode, String)>>>);
+pub(crate) struct FatalErrorSignal(Arc<watch::Sender<Option<(ErrorCode, String)>>>);
 
-impl Default for Ending {
+impl Default for FatalErrorSignal {
     fn default() -> Self {
         Self(Arc::new(watch::Sender::new(None)))
     }
 }
 
-impl Ending {
+impl FatalErrorSignal {
     /// Asks for the end; later reasons change nothing.
     pub(crate) fn ask(&self, failure: &Failure) {
         self.0.send_if_modified(|reason| {

@@ -11,14 +11,14 @@ use crate::lease::Lease;
 /// While there is no lease, it is looked this often whether something runs all the same.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Whether components may be started: the lease is held, and nothing is left of what ran before it was lost.
+/// Whether components may be started: the lease is held, and everything that ran before it was lost has stopped.
 #[derive(Clone)]
-pub(crate) struct Permission {
+pub(crate) struct StartPermission {
     lease: Arc<Lease>,
     open: watch::Receiver<bool>,
 }
 
-impl Permission {
+impl StartPermission {
     /// Whether components may be started now.
     pub(crate) fn is_given(&self) -> bool {
         *self.open.borrow() && self.lease.held(Instant::now())
@@ -32,9 +32,8 @@ impl Permission {
     }
 }
 
-/// Watches the lease. When it is lost, everything is stopped at once, and whatever hangs is ended where it
-/// stands.
-pub(crate) struct Guard {
+/// Watches the lease. When it is lost, all components are stopped at once, and those that hang are aborted.
+pub(crate) struct LeaseGuard {
     lease: Arc<Lease>,
     host: Arc<ComponentHost>,
     /// How long components may take to stop by themselves when the lease is lost.
@@ -42,11 +41,15 @@ pub(crate) struct Guard {
     open: watch::Sender<bool>,
 }
 
-impl Guard {
+impl LeaseGuard {
     /// The leader waits a fifth of the lease longer than the lease lasts. Half of that is given to components.
-    pub(crate) fn new(lease: Arc<Lease>, host: Arc<ComponentHost>, length: Duration) -> (Self, Permission) {
+    pub(crate) fn new(
+        lease: Arc<Lease>,
+        host: Arc<ComponentHost>,
+        length: Duration,
+    ) -> (Self, StartPermission) {
         let (open, receiver) = watch::channel(false);
-        let permission = Permission {
+        let permission = StartPermission {
             lease: lease.clone(),
             open: receiver,
         };
@@ -93,7 +96,9 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use async_trait::async_trait;
-    use oms_actors::{Behavior, Completion, Context, Facts, Reporter, RestartPolicy, RunState, SystemClock};
+    use oms_actors::{
+        Behavior, Context, ReportedFact, Reporter, RestartPolicy, RunCompletion, RunState, SystemClock,
+    };
     use oms_core::{ComponentId, Epoch, Failure};
 
     use super::*;
@@ -105,7 +110,7 @@ mod tests {
         async fn state(&self, _: &RunState, _: &str) -> Result<(), Failure> {
             Ok(())
         }
-        async fn facts(&self, _: Facts) -> Result<(), Failure> {
+        async fn facts(&self, _: ReportedFact) -> Result<(), Failure> {
             Ok(())
         }
         async fn removed(&self) -> Result<(), Failure> {
@@ -129,7 +134,7 @@ mod tests {
 
     #[async_trait]
     impl Behavior for Hanging {
-        async fn run(&self, _: &Context) -> Result<Completion, Failure> {
+        async fn run(&self, _: &Context) -> Result<RunCompletion, Failure> {
             self.running.fetch_add(1, Ordering::SeqCst);
             let _counted = Counted(self.running.clone());
             std::future::pending().await
@@ -145,7 +150,7 @@ mod tests {
         let host = ComponentHost::start(Arc::new(SystemClock), RestartPolicy::default());
         let host = Arc::new(host.await.unwrap());
         let lease = Arc::new(Lease::new(LEASE, || false));
-        let (guard, mut permission) = Guard::new(lease.clone(), host.clone(), LEASE);
+        let (guard, mut permission) = LeaseGuard::new(lease.clone(), host.clone(), LEASE);
         assert!(!permission.is_given());
         let cancel = CancellationToken::new();
         let guard = tokio::spawn(guard.run(cancel.clone()));

@@ -1,9 +1,9 @@
-//! Whether this node can answer, for probes and gRPC's health service.
+//! Liveness and readiness checks, for HTTP probes and the gRPC health service.
 
 use std::{pin::Pin, time::Duration};
 
 use futures::{Stream, stream};
-use oms_raft::Role;
+use oms_raft::RaftRole;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::{
     HealthCheckRequest, HealthCheckResponse,
@@ -37,7 +37,7 @@ const REPLICATED: [&str; 10] = [
 
 /// False if only a restart helps.
 pub(crate) fn is_live(metadata: &Metadata) -> bool {
-    metadata.watch().borrow().role != Role::Stopped
+    metadata.watch().borrow().role != RaftRole::Stopped
 }
 
 /// Whether a read that a majority confirms succeeds now.

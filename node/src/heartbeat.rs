@@ -1,4 +1,4 @@
-//! The node's side of its lease: registers, then tells the leader again and again that it is alive.
+//! The node's side of the lease protocol: registers the node, then sends periodic heartbeats to the leader.
 
 use std::{
     collections::BTreeSet,
@@ -27,9 +27,9 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    ending::Ending,
+    ending::FatalErrorSignal,
     lease::Lease,
-    liveness::{Heard, LivenessTable},
+    liveness::{LivenessTable, ReceivedHeartbeat},
     load::LoadMeter,
     metadata::Metadata,
     peer::PeerChannels,
@@ -56,15 +56,15 @@ struct Report {
     troubles: Vec<Trouble>,
 }
 
-/// Keeps this node's lease.
-pub(crate) struct Heart {
+/// Sends the heartbeats that renew this node's lease.
+pub(crate) struct HeartbeatSender {
     pub(crate) metadata: Metadata,
     pub(crate) lease: Arc<Lease>,
     pub(crate) liveness: Arc<LivenessTable>,
     pub(crate) peers: Arc<PeerChannels>,
     pub(crate) connect: NodeConnect,
     pub(crate) host: Arc<ComponentHost>,
-    pub(crate) ending: Ending,
+    pub(crate) ending: FatalErrorSignal,
     pub(crate) cluster_id: String,
     /// What this node says about itself.
     pub(crate) record: NodeRecord,
@@ -76,14 +76,14 @@ pub(crate) struct Heart {
 }
 
 /// Tells the leader that this node is about to stop.
-pub(crate) struct Leave {
+pub(crate) struct ShutdownNotifier {
     metadata: Metadata,
     peers: Arc<PeerChannels>,
     generation: Arc<AtomicU64>,
     cluster_id: String,
 }
 
-impl Leave {
+impl ShutdownNotifier {
     /// Says so, if there is another node that leads. From then on nothing is given to this node, and what it
     /// has goes elsewhere at once. Without an answer it takes until its lease is over.
     pub(crate) async fn say(&self) {
@@ -111,10 +111,10 @@ impl Leave {
     }
 }
 
-impl Heart {
+impl HeartbeatSender {
     /// What says goodbye.
-    pub(crate) fn leave(&self) -> Leave {
-        Leave {
+    pub(crate) fn leave(&self) -> ShutdownNotifier {
+        ShutdownNotifier {
             metadata: self.metadata.clone(),
             peers: self.peers.clone(),
             generation: self.generation.clone(),
@@ -326,7 +326,7 @@ impl Heart {
         self.lease.renew(sent, self.liveness.lease(), now);
         self.liveness.hear(
             request.node,
-            Heard {
+            ReceivedHeartbeat {
                 at: now,
                 generation: request.generation,
                 applied_index: request.applied_index,

@@ -1,4 +1,4 @@
-//! Who this node is: kept in its data directory, made once.
+//! The node's identity (cluster id and node id), created once and stored in its data directory.
 
 use std::path::{Path, PathBuf};
 
@@ -21,10 +21,10 @@ const HARMLESS: &[&str] = &[
     "lost+found",
 ];
 
-/// Who a node is.
+/// The identity of a node, stored in its data directory.
 ///
-/// A directory is *founded*: it began a cluster of its own as node 1; or it *joined*: the cluster gave it its id.
-/// While a join is under way, only the directory's own id is known.
+/// A directory is either *founded* (it began its own cluster as node 1) or *joined* (the cluster assigned its id).
+/// While a join is in progress, only the directory's own id is known.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Identity {

@@ -1,4 +1,4 @@
-//! Asking a cluster to be let in.
+//! The client side of the join handshake: asks seed nodes to admit this node to their cluster.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::{
     identity::Identity,
     peer::{JOIN_VERSION, PeerChannels, TokenSecret, fresh_nonce},
     secrets::KEY_LEN,
-    trust::Foreign,
+    trust::ForeignNodeError,
 };
 
 /// How long nodes that do not answer are asked again.
@@ -25,7 +25,7 @@ const ASK: Duration = Duration::from_secs(10);
 const PROBE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(300);
 
-/// How a node becomes part of a cluster.
+/// Options for joining a cluster.
 #[derive(Clone)]
 pub struct JoinOptions {
     /// Nodes of the cluster, `HOST:PORT`; one that answers is enough.
@@ -46,8 +46,8 @@ impl std::fmt::Debug for JoinOptions {
     }
 }
 
-/// What the cluster gave a node that it let in.
-pub(crate) struct Admission {
+/// The ids, key and feature level that the cluster gives a node that it has admitted.
+pub(crate) struct JoinAdmission {
     pub(crate) cluster: String,
     pub(crate) node: u64,
     /// Opens sealed passwords.
@@ -56,8 +56,8 @@ pub(crate) struct Admission {
     pub(crate) feature_level: u32,
 }
 
-/// Where and what a newcomer is.
-pub(crate) struct Newcomer<'a> {
+/// The identity, address and location of a node that asks to join.
+pub(crate) struct JoiningNode<'a> {
     pub(crate) identity: &'a Identity,
     pub(crate) address: &'a str,
     pub(crate) region: &'a str,
@@ -71,9 +71,9 @@ pub(crate) struct Newcomer<'a> {
 /// What the cluster refused with, at once; `OMS-CLUSTER-0032` when no seed could answer for ten seconds.
 pub(crate) async fn ask(
     options: &JoinOptions,
-    newcomer: &Newcomer<'_>,
+    newcomer: &JoiningNode<'_>,
     peers: &PeerChannels,
-) -> Result<Admission, Failure> {
+) -> Result<JoinAdmission, Failure> {
     let (token_id, secret) = TokenSecret::parse(&options.token)?;
     let mut request = JoinRequest {
         version: JOIN_VERSION,
@@ -128,7 +128,7 @@ async fn ask_one(
     request: &JoinRequest,
     secret: &TokenSecret,
     peers: &PeerChannels,
-) -> Result<Admission, Failure> {
+) -> Result<JoinAdmission, Failure> {
     let mut client = peers.client(seed)?;
     let mut message = tonic::Request::new(request.clone());
     message.set_timeout(ASK);
@@ -157,7 +157,7 @@ async fn ask_one(
             "it does not know the token's secret",
         ));
     }
-    Ok(Admission {
+    Ok(JoinAdmission {
         key: secret.open_key(request, &response)?,
         cluster: response.cluster_id,
         node: response.node_id,
@@ -203,7 +203,7 @@ pub(crate) async fn check_cluster(
 fn is_foreign(status: &Status) -> bool {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(status);
     while let Some(error) = cause {
-        if error.is::<Foreign>() {
+        if error.is::<ForeignNodeError>() {
             return true;
         }
         cause = error.source();

@@ -1,23 +1,24 @@
-//! The leader's own time in office: when it hands over, and how.
+//! Leadership transfer: when the leader hands over, and how.
 //!
-//! A handover must cost nothing but a moment without a leader. With a lease of `L` and the times that are derived from it:
-//! the leader has itself confirmed (0), and falls silent; every voter accepts another leader after at most 0.47 `L`; the
-//! chosen one is elected within a round trip and, at once, has itself confirmed and renews the nodes' leases, which last
-//! until `L`. If nothing has come of it after 0.7 `L` the leader goes on, and renews them itself. So no lease ends on the
-//! way, and nothing has to stop or move. See `node/docs/design/leadership.md`.
+//! A transfer must cost no more than a brief period without a leader. With a lease of `L` and the timeouts derived from
+//! it: a majority confirms the leader (time 0), which then stops sending; every voter accepts another leader after at
+//! most 0.47 `L`; the successor is elected within a round trip, is confirmed at once and renews the nodes' leases,
+//! which last until `L`. If the transfer has not succeeded after 0.7 `L`, the old leader resumes and renews them
+//! itself. So no lease expires during a transfer, and no component has to stop or move. See
+//! `node/docs/design/leadership.md`.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use oms_core::{Failure, codes};
-use oms_meta::{Handover, LeadershipPolicy, Tenure, successor};
+use oms_meta::{HandoverTarget, LeaderTenure, LeadershipPolicy, successor};
 use oms_proto::peer::StandForElectionRequest;
 use tokio::time::Instant;
 
 use crate::{lease::Lease, liveness::LivenessTable, metadata::Metadata, peer::PeerChannels};
 
-/// What it takes to hand over.
+/// Transfers leadership to another voter.
 #[derive(Clone)]
-pub(crate) struct Deed {
+pub(crate) struct LeadershipTransfer {
     pub(crate) metadata: Metadata,
     pub(crate) liveness: Arc<LivenessTable>,
     pub(crate) lease: Arc<Lease>,
@@ -25,7 +26,7 @@ pub(crate) struct Deed {
     pub(crate) cluster_id: String,
 }
 
-impl Deed {
+impl LeadershipTransfer {
     /// Hands leadership to a voter; returns when another node leads.
     ///
     /// # Errors
@@ -107,9 +108,9 @@ impl Deed {
     }
 }
 
-/// Follows who should lead, on the leader.
-pub(crate) struct Leadership {
-    deed: Deed,
+/// Runs on the leader: decides which node should lead, and starts a transfer when one is due.
+pub(crate) struct LeadershipBalancer {
+    deed: LeadershipTransfer,
     policy: LeadershipPolicy,
     failures: u32,
     tried: Option<Instant>,
@@ -117,8 +118,8 @@ pub(crate) struct Leadership {
     steady: BTreeMap<u64, Instant>,
 }
 
-impl Leadership {
-    pub(crate) fn new(deed: Deed) -> Self {
+impl LeadershipBalancer {
+    pub(crate) fn new(deed: LeadershipTransfer) -> Self {
         let lease_ms = u64::try_from(deed.liveness.lease().as_millis()).unwrap_or(u64::MAX);
         Self {
             policy: LeadershipPolicy::of_lease(lease_ms),
@@ -131,7 +132,7 @@ impl Leadership {
 
     /// To be called often while this node leads: hands over when that is due.
     pub(crate) async fn look(&mut self) {
-        let Some(Handover { to, because }) = self.due(Instant::now()) else {
+        let Some(HandoverTarget { to, because }) = self.due(Instant::now()) else {
             return;
         };
         tracing::info!(to, because, "handing leadership over");
@@ -156,14 +157,14 @@ impl Leadership {
 
     /// Whether leadership shall go before this node loses its vote: a few attempts are worth waiting for.
     pub(crate) fn is_about_to_hand_over(&self) -> bool {
-        let anytime = Tenure {
+        let anytime = LeaderTenure {
             led_ms: u64::MAX,
-            ..Tenure::default()
+            ..LeaderTenure::default()
         };
         self.failures < 3 && self.decide(Instant::now(), anytime).is_some()
     }
 
-    fn due(&mut self, now: Instant) -> Option<Handover> {
+    fn due(&mut self, now: Instant) -> Option<HandoverTarget> {
         let led = self.deed.liveness.led(now)?;
         let members = self.deed.metadata.members();
         let view = self.deed.liveness.view(members.voters.iter().copied(), now);
@@ -171,7 +172,7 @@ impl Leadership {
         for id in members.voters.iter().filter(|id| view.is_alive(**id)) {
             self.steady.entry(*id).or_insert(now);
         }
-        let tenure = Tenure {
+        let tenure = LeaderTenure {
             led_ms: millis(led),
             failures: self.failures,
             tried_ms: self.tried.map(|at| millis(now.saturating_duration_since(at))),
@@ -179,7 +180,7 @@ impl Leadership {
         self.decide(now, tenure)
     }
 
-    fn decide(&self, now: Instant, tenure: Tenure) -> Option<Handover> {
+    fn decide(&self, now: Instant, tenure: LeaderTenure) -> Option<HandoverTarget> {
         let metadata = &self.deed.metadata;
         let members = metadata.members();
         let view = self.deed.liveness.view(members.voters.iter().copied(), now);

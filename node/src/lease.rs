@@ -1,15 +1,15 @@
-//! The node's permission to run components, on its own monotonic clock.
+//! The node's lease: its time-limited permission to run components, measured on its own monotonic clock.
 
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::watch, time::Instant};
 
-/// How long this node may run components without hearing from the leader again.
+/// The time for which this node may run components without hearing from the leader again.
 ///
-/// A renewal counts from the moment the question was *sent*, not from the moment it was answered: the leader
-/// counts from when it heard, which is later, so it never takes a node for lost that still holds its lease
-/// (see `node/docs/design/membership.md`). Only monotonic time is used; setting the clock has no effect.
+/// A renewal counts from when the heartbeat was *sent*, not from when it was answered. The leader counts from when it
+/// received the heartbeat, which is later, so it never considers a node lost that still holds its lease (see
+/// `node/docs/design/membership.md`). Only monotonic time is used; setting the clock has no effect.
 ///
 /// The lease of a sole voter does not expire: it is its own majority, so no other node can take over.
 pub(crate) struct Lease {

@@ -1,4 +1,5 @@
-//! Change logs that a Store left on this node when it went to another, and the logs and history of what is gone.
+//! Deletes orphaned files: change logs of Stores that moved to another node, and the logs and history of deleted
+//! projects and removed nodes.
 
 use std::{
     collections::BTreeMap,
@@ -28,15 +29,15 @@ pub(crate) fn logs_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("store")
 }
 
-/// Removes logs of which this node's Stores have no more use.
+/// Removes change logs and other files that this node no longer needs.
 #[derive(Clone)]
-pub(crate) struct Leftovers {
+pub(crate) struct OrphanFileCleaner {
     pub(crate) metadata: Metadata,
     pub(crate) host: Arc<ComponentHost>,
     pub(crate) data_dir: PathBuf,
 }
 
-impl Leftovers {
+impl OrphanFileCleaner {
     /// Sweeps until cancelled.
     pub(crate) async fn run(self, cancel: CancellationToken) {
         let mut useless: BTreeMap<PathBuf, Instant> = BTreeMap::new();

@@ -46,6 +46,6 @@ pub use crate::http::has_console;
 pub use access::LOCAL_TOKEN_FILE;
 pub use daemon::{Daemon, DaemonError, StopReason};
 pub use join::JoinOptions;
-pub use recovery::{Recovered, force_recover, restore_backup};
+pub use recovery::{RecoverySummary, force_recover, restore_backup};
 pub use registry::CONNECTORS;
 pub use trust::issue_credentials;

@@ -1,16 +1,16 @@
-//! Which nodes are there, as the leader knows from their heartbeats.
+//! The leader's failure detector: tracks which nodes are alive from their heartbeats.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use oms_meta::{ClusterView, Liveness, NodeView};
 use oms_proto::{peer::Trouble, v1::NodeLoad};
-use oms_raft::{RaftStatus, Role};
+use oms_raft::{RaftRole, RaftStatus};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// What a node said in its last heartbeat.
+/// The last heartbeat received from a node.
 #[derive(Clone, Debug)]
-pub(crate) struct Heard {
+pub(crate) struct ReceivedHeartbeat {
     /// When it arrived.
     pub(crate) at: Instant,
     pub(crate) generation: u64,
@@ -25,17 +25,17 @@ pub(crate) struct Heard {
 
 #[derive(Debug)]
 struct Entry {
-    last: Heard,
+    last: ReceivedHeartbeat,
     /// When it was last heard to hold its lease. `None`: never, so it may not hear this leader.
     leased: Option<Instant>,
 }
 
-/// The leader's memory of heartbeats. Empty on every other node, and empty again with every new leadership.
+/// The leader's record of heartbeats. Empty on every other node, and cleared with every new leadership.
 ///
-/// A node counts as lost when 1.2 leases have passed since it was last heard, or since it last held a lease: where
-/// only its own messages come through, it has stopped everything and waits in vain for answers. A leader that has led for less
-/// cannot tell about nodes that it has not heard, because an earlier leader may have renewed their leases.
-/// A leader that was itself asleep for a lease begins anew: nobody could have been heard meanwhile.
+/// A node counts as lost when 1.2 leases have passed since its last heartbeat, or since it last held a lease: if only
+/// its outgoing messages get through, it has stopped everything and gets no replies. A leader that has led for a
+/// shorter time cannot judge nodes that it has not heard from, because an earlier leader may have renewed their leases.
+/// A leader that was itself suspended for a lease restarts the count, since it could not receive heartbeats meanwhile.
 #[derive(Debug)]
 pub(crate) struct LivenessTable {
     me: u64,
@@ -79,7 +79,7 @@ impl LivenessTable {
     /// Follows consensus: what was heard under another leadership is forgotten. True while this node leads.
     pub(crate) fn observe(&self, status: &RaftStatus, now: Instant) -> bool {
         let mut table = self.table.lock();
-        let leads = status.role == Role::Leader && status.leader == Some(self.me);
+        let leads = status.role == RaftRole::Leader && status.leader == Some(self.me);
         if !leads {
             *table = Table::default();
         } else if table.leading.as_ref().is_none_or(|l| l.term != status.term) {
@@ -130,7 +130,7 @@ impl LivenessTable {
     }
 
     /// A heartbeat arrived. Ignored unless this node leads.
-    pub(crate) fn hear(&self, node: u64, heard: Heard) {
+    pub(crate) fn hear(&self, node: u64, heard: ReceivedHeartbeat) {
         let mut table = self.table.lock();
         if table.leading.is_none() {
             return;
@@ -154,7 +154,7 @@ impl LivenessTable {
     }
 
     /// What a node said last, on the leader.
-    pub(crate) fn heard(&self, node: u64) -> Option<Heard> {
+    pub(crate) fn heard(&self, node: u64) -> Option<ReceivedHeartbeat> {
         self.table.lock().heard.get(&node).map(|e| e.last.clone())
     }
 
@@ -234,15 +234,19 @@ mod tests {
 
     fn status(leader: u64, term: u64) -> RaftStatus {
         RaftStatus {
-            role: if leader == 1 { Role::Leader } else { Role::Follower },
+            role: if leader == 1 {
+                RaftRole::Leader
+            } else {
+                RaftRole::Follower
+            },
             term,
             leader: Some(leader),
             applied: 0,
         }
     }
 
-    fn beat(now: Instant) -> Heard {
-        Heard {
+    fn beat(now: Instant) -> ReceivedHeartbeat {
+        ReceivedHeartbeat {
             at: now,
             generation: 1,
             applied_index: 7,
@@ -284,7 +288,7 @@ mod tests {
         // One that was heard by an earlier process of the node must not hide a newer one.
         table.hear(
             2,
-            Heard {
+            ReceivedHeartbeat {
                 generation: 2,
                 ..beat(at(t, 4_100))
             },
@@ -300,7 +304,7 @@ mod tests {
         table.hear(2, beat(at(t, 1_000)));
         table.hear(
             2,
-            Heard {
+            ReceivedHeartbeat {
                 leaving: true,
                 ..beat(at(t, 1_100))
             },
@@ -309,7 +313,7 @@ mod tests {
         assert!(matches!(table.liveness(2, at(t, 1_200)), Liveness::Lost { .. }));
         table.hear(
             2,
-            Heard {
+            ReceivedHeartbeat {
                 generation: 2,
                 ..beat(at(t, 1_300))
             },
@@ -321,7 +325,7 @@ mod tests {
     fn who_speaks_and_hears_nothing_is_lost() {
         let t = Instant::now();
         let table = leader(t, 6_000);
-        let deaf = |ms| Heard {
+        let deaf = |ms| ReceivedHeartbeat {
             without_lease: true,
             ..beat(at(t, ms))
         };
@@ -337,7 +341,7 @@ mod tests {
         table.hear(2, beat(at(t, 4_500)));
         assert_eq!(table.liveness(2, at(t, 4_500)), Liveness::Alive);
         // Started anew it is as it was for a moment, and nobody moves away from it or to it for that.
-        let anew = Heard {
+        let anew = ReceivedHeartbeat {
             generation: 2,
             ..deaf(5_000)
         };
@@ -355,7 +359,7 @@ mod tests {
         table.confirm(3, at(t, 60_000), at(t, 60_000));
         for ms in (60_250..=63_250).step_by(250) {
             table.confirm(3, at(t, ms), at(t, ms));
-            let deaf = Heard {
+            let deaf = ReceivedHeartbeat {
                 without_lease: true,
                 ..beat(at(t, ms))
             };
@@ -419,7 +423,7 @@ mod tests {
         };
         table.hear(
             2,
-            Heard {
+            ReceivedHeartbeat {
                 troubles: vec![trouble],
                 ..beat(at(t, 600))
             },

@@ -1,10 +1,10 @@
-//! How busy this machine is, from /proc and the file system.
+//! Measures the machine's load from /proc and the file system.
 
 use std::path::Path;
 
 use oms_proto::v1::NodeLoad;
 
-/// Takes readings; processor use is measured between two of them.
+/// Samples the machine's load; CPU usage is measured between two samples.
 #[derive(Debug, Default)]
 pub(crate) struct LoadMeter {
     /// Busy and all processor time at the last reading.

@@ -1,4 +1,4 @@
-//! The leader's care for who takes part in consensus.
+//! The leader's loop that manages Raft membership: adds learners, chooses voters and drops removed nodes.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -9,7 +9,7 @@ use oms_raft::NodeInfo;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::{leadership::Leadership, liveness::LivenessTable, metadata::Metadata};
+use crate::{leadership::LeadershipBalancer, liveness::LivenessTable, metadata::Metadata};
 
 /// How often it is looked whether a change is due.
 const LOOK: Duration = Duration::from_millis(250);
@@ -25,7 +25,7 @@ const LATE: u64 = 1_000;
 pub(crate) async fn run(
     metadata: Metadata,
     liveness: Arc<LivenessTable>,
-    mut leadership: Leadership,
+    mut leadership: LeadershipBalancer,
     cancel: CancellationToken,
 ) {
     loop {
@@ -54,7 +54,11 @@ pub(crate) async fn run(
     }
 }
 
-async fn step(metadata: &Metadata, liveness: &LivenessTable, leadership: &Leadership) -> Result<(), Failure> {
+async fn step(
+    metadata: &Metadata,
+    liveness: &LivenessTable,
+    leadership: &LeadershipBalancer,
+) -> Result<(), Failure> {
     let state = metadata.state()?;
     let metrics = metadata.metrics();
     let newcomer = state

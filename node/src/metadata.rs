@@ -1,27 +1,27 @@
-//! The replicated metadata as the rest of the daemon sees it.
+//! The daemon's handle to the replicated metadata, and the Raft state machine that holds it.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use oms_actors::{Clock, SystemClock};
 use oms_core::{ErrorCode, Failure, codes};
-use oms_meta::{Followers, Members, MetaCommand, MetaState, command_of, level_of};
+use oms_meta::{FollowerProgress, MetaCommand, MetaState, RaftMembers, command_of, level_of};
 use oms_proto::{meta::Reply, v1::NodeState};
 use oms_raft::{
-    NodeInfo, RaftError, RaftHandle, RaftMetrics, RaftStatus, RestoreError, Silence, StateMachine,
+    HandoverGuard, NodeInfo, RaftError, RaftHandle, RaftMetrics, RaftStatus, RestoreError, StateMachine,
 };
 use prost::Message as _;
 use tokio::sync::watch;
 
 use crate::access::Principal;
 
-/// The state machine behind consensus. Readers share an immutable copy.
+/// The Raft state machine of the metadata. Readers share an immutable copy.
 #[derive(Default)]
-pub(crate) struct Machine {
+pub(crate) struct MetaStateMachine {
     state: MetaState,
     view: Arc<MetaState>,
 }
 
-impl StateMachine for Machine {
+impl StateMachine for MetaStateMachine {
     type View = Arc<MetaState>;
 
     fn apply(&mut self, _index: u64, command: &[u8]) -> Vec<u8> {
@@ -48,12 +48,12 @@ impl StateMachine for Machine {
 /// Reads and changes the metadata. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Metadata {
-    raft: RaftHandle<Machine>,
+    raft: RaftHandle<MetaStateMachine>,
     clock: Arc<dyn Clock>,
 }
 
 impl Metadata {
-    pub(crate) fn new(raft: RaftHandle<Machine>) -> Self {
+    pub(crate) fn new(raft: RaftHandle<MetaStateMachine>) -> Self {
         Self {
             raft,
             clock: Arc::new(SystemClock),
@@ -155,11 +155,11 @@ impl Metadata {
     }
 
     /// Who takes part in consensus, as far as this node knows.
-    pub(crate) fn members(&self) -> Members {
+    pub(crate) fn members(&self) -> RaftMembers {
         let metrics = self.raft.metrics();
         let learners = metrics.members.keys().copied();
         let mut sets = metrics.voter_sets;
-        Members {
+        RaftMembers {
             learners: learners.filter(|id| !metrics.voters.contains(id)).collect(),
             voters: sets.pop().unwrap_or_default(),
             former: sets,
@@ -172,17 +172,17 @@ impl Metadata {
     }
 
     /// On the leader: how far the others' logs are. Who has been there for how long, the caller adds.
-    pub(crate) fn followers(&self) -> Followers {
+    pub(crate) fn followers(&self) -> FollowerProgress {
         let metrics = self.raft.metrics();
-        Followers {
+        FollowerProgress {
             last_log: metrics.last_log,
             matched: metrics.matched,
-            ..Followers::default()
+            ..FollowerProgress::default()
         }
     }
 
     /// Begins to hand leadership to a voter; see [`RaftHandle::fall_silent`].
-    pub(crate) async fn fall_silent(&self, to: u64, within: Duration) -> Result<Silence, Failure> {
+    pub(crate) async fn fall_silent(&self, to: u64, within: Duration) -> Result<HandoverGuard, Failure> {
         let silence = self.raft.fall_silent(to, within).await;
         silence.map_err(|e| failure_of(&e))
     }

@@ -1,21 +1,21 @@
-//! What components are doing, as the API shows it.
+//! Collects the status and progress of local and remote components for the API.
 
 use std::sync::Arc;
 
-use oms_actors::{ComponentHost, Observation};
+use oms_actors::{ComponentHost, ComponentObservation};
 use oms_core::{ApplyCheckpoint, ComponentId, ComponentKind, Position};
 use oms_proto::{
     meta::{ComponentRecord, ProjectRecord},
     v1::{Component, ErrorInfo, Project, StepProgress, StepState},
 };
 
-use crate::peer::Elsewhere;
+use crate::peer::RemoteComponents;
 
-/// Reads the components of all nodes: those of this one from their host, others by asking the node they
-/// are assigned to, which may not answer. Then nothing is shown, and nobody waits longer than a second.
-pub(crate) struct Observer {
+/// Reads the status of components: local ones from their host, remote ones from their assigned node. If that node does
+/// not answer, nothing is shown, and no caller waits longer than a second.
+pub(crate) struct ComponentObserver {
     pub(crate) host: Arc<ComponentHost>,
-    pub(crate) elsewhere: Arc<Elsewhere>,
+    pub(crate) elsewhere: Arc<RemoteComponents>,
 }
 
 /// What only the node of a component knows.
@@ -26,7 +26,7 @@ struct Seen {
     last_retry: String,
 }
 
-impl Observer {
+impl ComponentObserver {
     /// Progress of every step that has begun, in order.
     pub(crate) async fn progress(&self, record: &ProjectRecord) -> Vec<StepProgress> {
         let Some(project) = record.public.as_ref() else {
@@ -141,7 +141,7 @@ fn guarantee(kind: ComponentKind) -> &'static str {
 }
 
 /// Progress as the API shows it; whose step it is, the caller adds.
-pub(crate) fn step_progress(o: &Observation) -> StepProgress {
+pub(crate) fn step_progress(o: &ComponentObservation) -> StepProgress {
     let p = &o.progress;
     let left = p.total_rows.saturating_sub(p.rows);
     // A component that fails again and again publishes nothing new.

@@ -1,4 +1,5 @@
-//! The leader's look at data sources with failover hosts. Stores look too, but not every data source has one that runs.
+//! The leader's loop that tracks the primary of each data source with failover hosts. Stores do this too, but not every
+//! data source has a running Store.
 
 use std::sync::Arc;
 
@@ -6,13 +7,13 @@ use futures::{StreamExt as _, stream};
 use oms_actors::PrimaryWatch;
 use tokio_util::sync::CancellationToken;
 
-use crate::wiring::Wiring;
+use crate::wiring::NodeMetadataStore;
 
 /// Data sources that are looked at together.
 const AT_ONCE: usize = 16;
 
 /// Keeps their addresses at their primaries, while this node leads.
-pub(crate) async fn follow(wiring: Arc<Wiring>, cancel: CancellationToken) {
+pub(crate) async fn follow(wiring: Arc<NodeMetadataStore>, cancel: CancellationToken) {
     let rounds = async {
         loop {
             tokio::time::sleep(PrimaryWatch::PAUSE).await;
@@ -36,7 +37,7 @@ pub(crate) async fn follow(wiring: Arc<Wiring>, cancel: CancellationToken) {
     cancel.run_until_cancelled(rounds).await;
 }
 
-fn watched(wiring: &Wiring) -> Vec<String> {
+fn watched(wiring: &NodeMetadataStore) -> Vec<String> {
     let leads = wiring.metadata.leader() == Some(wiring.metadata.node_id());
     let Some(state) = wiring.metadata.state().ok().filter(|_| leads) else {
         return Vec::new();

@@ -1,7 +1,7 @@
-//! New clusters out of what is left of old ones: from a backup file, or from one node's directory.
+//! Disaster recovery: creates a new cluster from a backup file or from one surviving node's data directory.
 //!
-//! Both work on a directory that no process uses. Until the last step the directory is as it was; a crash between the
-//! last two leaves one that refuses to start, and the command can be repeated.
+//! Both need a directory that no process uses. The directory is unchanged until the last step; a crash between the last
+//! two steps leaves one that refuses to start, and the command can be repeated.
 
 use std::{
     path::{Path, PathBuf},
@@ -14,16 +14,16 @@ use oms_core::{Failure, codes};
 use oms_kv::{KvEngine, SledEngine};
 use oms_meta::{FEATURE_LEVEL, MetaState};
 use oms_proto::meta::NodeRecord;
-use oms_raft::{NodeInfo, RaftConfig, RaftError, Salvaged, StateMachine as _, salvage, seed};
+use oms_raft::{NodeInfo, RaftConfig, RaftError, SalvagedState, StateMachine as _, salvage, seed};
 
-use crate::{DaemonError, backup, identity::Identity, metadata::Machine, secrets::Vault};
+use crate::{DaemonError, backup, identity::Identity, metadata::MetaStateMachine, secrets::Vault};
 
 /// Directory of the metadata in the data directory.
 const META: &str = "meta";
 
-/// What came out of a recovery.
+/// The result of a recovery or a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Recovered {
+pub struct RecoverySummary {
     /// The new cluster.
     pub cluster_id: String,
     /// The cluster before.
@@ -50,11 +50,11 @@ pub struct Recovered {
 ///
 /// # Errors
 /// `OMS-CLUSTER-0003` while a process uses the directory, `OMS-CLUSTER-0002` when it does not hold together.
-pub fn force_recover(config: &NodeConfig) -> Result<Recovered, DaemonError> {
+pub fn force_recover(config: &NodeConfig) -> Result<RecoverySummary, DaemonError> {
     Ok(recover_folder(config)?)
 }
 
-fn recover_folder(config: &NodeConfig) -> Result<Recovered, Failure> {
+fn recover_folder(config: &NodeConfig) -> Result<RecoverySummary, Failure> {
     let dir = &config.data_dir;
     let identity = Identity::read(dir)?.filter(Identity::is_member).ok_or_else(|| {
         Failure::new(
@@ -73,7 +73,7 @@ fn recover_folder(config: &NodeConfig) -> Result<Recovered, Failure> {
             format!("{} does not exist", old.display()),
         ));
     }
-    let Salvaged {
+    let SalvagedState {
         machine,
         cluster_id: former,
         node_id,
@@ -81,7 +81,7 @@ fn recover_folder(config: &NodeConfig) -> Result<Recovered, Failure> {
         committed_index,
     } = {
         let engine = open(&old)?;
-        salvage(&engine, Machine::default()).map_err(consensus)?
+        salvage(&engine, MetaStateMachine::default()).map_err(consensus)?
     };
     let mut state = MetaState::clone(&machine.view());
     let known = state.node(node_id).cloned().unwrap_or_default();
@@ -109,7 +109,7 @@ fn recover_folder(config: &NodeConfig) -> Result<Recovered, Failure> {
     )
     .map_err(|e| io(&fresh, &e.into()))?;
     sync(dir)?;
-    Ok(Recovered {
+    Ok(RecoverySummary {
         former_cluster_id: former,
         uncommitted: last_index.saturating_sub(committed_index),
         kept: Some(fresh),
@@ -129,11 +129,11 @@ pub fn restore_backup(
     config: &NodeConfig,
     file: &[u8],
     key: Option<&[u8]>,
-) -> Result<Recovered, DaemonError> {
+) -> Result<RecoverySummary, DaemonError> {
     Ok(restore_folder(config, file, key)?)
 }
 
-fn restore_folder(config: &NodeConfig, file: &[u8], key: Option<&[u8]>) -> Result<Recovered, Failure> {
+fn restore_folder(config: &NodeConfig, file: &[u8], key: Option<&[u8]>) -> Result<RecoverySummary, Failure> {
     let dir = &config.data_dir;
     let (backup, mut state) = backup::decode(file)?;
     std::fs::create_dir_all(dir).map_err(|e| io(dir, &e))?;
@@ -161,7 +161,7 @@ fn restore_folder(config: &NodeConfig, file: &[u8], key: Option<&[u8]>) -> Resul
     sync(dir)?;
     // Last: a directory with metadata and no identity refuses to start.
     next.write(dir)?;
-    Ok(Recovered {
+    Ok(RecoverySummary {
         former_cluster_id: backup.cluster_id,
         has_key: key.is_some(),
         ..summary(&next, &state)
@@ -176,8 +176,8 @@ fn renewed(identity: &Identity, node_id: u64) -> Identity {
     next
 }
 
-fn summary(identity: &Identity, state: &MetaState) -> Recovered {
-    Recovered {
+fn summary(identity: &Identity, state: &MetaState) -> RecoverySummary {
+    RecoverySummary {
         cluster_id: identity.cluster.clone(),
         former_cluster_id: String::new(),
         node_id: identity.node,

@@ -1,9 +1,9 @@
-//! The connectors of this binary. No other file of the node names their crates.
+//! The registry of connectors linked into this binary. No other file of the node names their crates.
 
-use oms_connector::Registry;
+use oms_connector::ConnectorRegistry;
 
 /// The connectors of this binary.
-pub const CONNECTORS: Registry = Registry(&[
+pub const CONNECTORS: ConnectorRegistry = ConnectorRegistry(&[
     &oms_mysql_control::MYSQL,
     &oms_mysql_control::MARIADB,
     &oms_oceanbase::OceanBaseConnector,

@@ -1,4 +1,4 @@
-//! Removing what a released component keeps.
+//! Removes the stored state of released components in the background.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -16,16 +16,15 @@ use crate::metadata::Metadata;
 /// Between two attempts to remove what one component keeps.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Removals under way on this node, beside its other work: a database that does not answer holds up nothing
-/// else.
+/// Runs removals in the background, so that an unresponsive database blocks no other work of this node.
 #[derive(Clone)]
-pub(crate) struct Removals {
+pub(crate) struct RemovalRunner {
     metadata: Metadata,
     under_way: Arc<Mutex<BTreeSet<ComponentId>>>,
 }
 
 /// A component that is to be removed.
-pub(crate) struct Removal {
+pub(crate) struct ComponentRemoval {
     pub(crate) context: Context,
     pub(crate) component: ComponentRecord,
     /// What cannot be removed is given up.
@@ -34,7 +33,7 @@ pub(crate) struct Removal {
     pub(crate) behavior: Result<Arc<dyn Behavior>, Failure>,
 }
 
-impl Removals {
+impl RemovalRunner {
     /// None is under way.
     pub(crate) fn new(metadata: Metadata) -> Self {
         Self {
@@ -49,7 +48,7 @@ impl Removals {
     }
 
     /// Makes one attempt and records its outcome: removed, the failure, or what was given up.
-    pub(crate) fn begin(&self, removal: Removal) {
+    pub(crate) fn begin(&self, removal: ComponentRemoval) {
         let id = removal.context.id.clone();
         if !self.under_way.lock().insert(id.clone()) {
             return;
@@ -68,7 +67,7 @@ impl Removals {
     }
 
     /// `true`: there is nothing more to do.
-    async fn attempt(&self, removal: &Removal) -> Result<bool, Failure> {
+    async fn attempt(&self, removal: &ComponentRemoval) -> Result<bool, Failure> {
         let id = &removal.context.id;
         let mut report = ReportComponent {
             project: id.project().to_string(),

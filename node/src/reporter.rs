@@ -1,8 +1,8 @@
-//! Facts of components into the metadata.
+//! Writes the state and results that components report to the metadata.
 
 use async_trait::async_trait;
-use oms_actors::{Blocker, Facts, Reporter, RunState};
-use oms_core::{ComponentId, ComponentKind, Epoch, ErrorCode, Failure, Mapping, TableName, codes};
+use oms_actors::{ReportedFact, Reporter, RunState, SyncBlocker};
+use oms_core::{ComponentId, ComponentKind, Epoch, ErrorCode, Failure, TableName, TableNameMapping, codes};
 use oms_meta::MetaCommand;
 use oms_proto::{
     meta::{
@@ -76,12 +76,12 @@ impl MetaReporter {
     }
 
     /// Records which tables came and went, in commands of bounded size.
-    async fn followed(&self, added: Vec<Mapping>, gone: Vec<TableName>) -> Result<(), Failure> {
+    async fn followed(&self, added: Vec<TableNameMapping>, gone: Vec<TableName>) -> Result<(), Failure> {
         let name = |table: &TableName| QualifiedName {
             database: table.database.clone(),
             table: table.table.clone(),
         };
-        let command = |added: &[Mapping], gone: &[TableName]| SetFollowedTables {
+        let command = |added: &[TableNameMapping], gone: &[TableName]| SetFollowedTables {
             project: self.id.project().to_string(),
             epoch: self.epoch.0,
             added: added
@@ -109,9 +109,9 @@ impl MetaReporter {
     }
 
     /// Records what stops the project. A cluster with older nodes cannot, and offers no decision about it either.
-    async fn blocked(&self, blocker: Blocker) -> Result<(), Failure> {
+    async fn blocked(&self, blocker: SyncBlocker) -> Result<(), Failure> {
         let blocker = match blocker {
-            Blocker::Transaction {
+            SyncBlocker::Transaction {
                 number,
                 table,
                 description,
@@ -124,7 +124,7 @@ impl MetaReporter {
                 }),
                 ..Default::default()
             },
-            Blocker::Ddl { at, description } => meta::Blocker {
+            SyncBlocker::Ddl { at, description } => meta::Blocker {
                 description,
                 position: at.position.encode(),
                 in_transaction: at.in_transaction,
@@ -226,20 +226,20 @@ impl Reporter for MetaReporter {
         .await
     }
 
-    async fn facts(&self, facts: Facts) -> Result<(), Failure> {
+    async fn facts(&self, facts: ReportedFact) -> Result<(), Failure> {
         let facts = match facts {
-            Facts::Tables { added, gone } => return self.followed(added, gone).await,
-            Facts::Blocked(blocker) => return self.blocked(blocker).await,
-            Facts::StoreStart(position) => ComponentFacts {
+            ReportedFact::Tables { added, gone } => return self.followed(added, gone).await,
+            ReportedFact::Blocked(blocker) => return self.blocked(blocker).await,
+            ReportedFact::StoreStart(position) => ComponentFacts {
                 store_start: position.encode(),
                 ..Default::default()
             },
-            Facts::SharedStart(position) => ComponentFacts {
+            ReportedFact::SharedStart(position) => ComponentFacts {
                 store_start: position.encode(),
                 shares_log: true,
                 ..Default::default()
             },
-            Facts::Verified { summary, tables } => {
+            ReportedFact::Verified { summary, tables } => {
                 self.tables(&tables).await?;
                 let verification = VerificationResult {
                     run: summary.run,
@@ -256,24 +256,24 @@ impl Reporter for MetaReporter {
                     ..Default::default()
                 }
             }
-            Facts::Applied(position) => ComponentFacts {
+            ReportedFact::Applied(position) => ComponentFacts {
                 applied: position.encode(),
                 ..Default::default()
             },
-            Facts::Settled(position) => ComponentFacts {
+            ReportedFact::Settled(position) => ComponentFacts {
                 settled: position.encode(),
                 applied: position.encode(),
                 ..Default::default()
             },
-            Facts::VerificationExpired(reason) => ComponentFacts {
+            ReportedFact::VerificationExpired(reason) => ComponentFacts {
                 verification_expired: reason,
                 ..Default::default()
             },
-            Facts::CaughtUp => ComponentFacts {
+            ReportedFact::CaughtUp => ComponentFacts {
                 caught_up: true,
                 ..Default::default()
             },
-            Facts::Imported {
+            ReportedFact::Imported {
                 safe_until,
                 snapshots,
             } => ComponentFacts {

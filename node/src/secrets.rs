@@ -1,4 +1,4 @@
-//! Sealing of passwords before they enter the replicated log.
+//! Encrypts passwords before they enter the replicated log.
 
 use std::path::Path;
 
@@ -16,9 +16,9 @@ use crate::durable_file;
 pub(crate) const KEY_LEN: usize = 32;
 const FILE: &str = "secret.key";
 
-/// Seals and opens passwords with a key that lies beside the metadata, readable by the owner only.
+/// Encrypts and decrypts passwords with a key that is stored beside the metadata, readable by the owner only.
 ///
-/// A sealed text is bound to the id of its data source: it does not open for another one.
+/// A ciphertext is bound to the id of its data source: it cannot be decrypted for another one.
 pub(crate) struct Vault {
     key: LessSafeKey,
     bytes: [u8; KEY_LEN],

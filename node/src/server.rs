@@ -1,4 +1,4 @@
-//! Everything that the node's port serves.
+//! The server on the node's port, with all its gRPC services and HTTP routes.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -12,9 +12,9 @@ use tonic::{service::Routes, transport::Server};
 use crate::{
     api::{self, Backend},
     health, http,
-    metadata::Machine,
+    metadata::MetaStateMachine,
     peer,
-    trust::{Connection, Gate},
+    trust::{AcceptedConnection, AccessGate},
 };
 
 /// How long a connection may be silent before it is asked, and how long the answer may take.
@@ -22,10 +22,10 @@ const KEEPALIVE: Duration = Duration::from_secs(20);
 
 /// Serves until cancelled.
 pub(crate) fn serve(
-    connections: impl Stream<Item = Result<Connection, Infallible>> + Send + 'static,
-    gate: Gate,
+    connections: impl Stream<Item = Result<AcceptedConnection, Infallible>> + Send + 'static,
+    gate: AccessGate,
     backend: Backend,
-    raft: &RaftHandle<Machine>,
+    raft: &RaftHandle<MetaStateMachine>,
     cancel: CancellationToken,
 ) -> JoinHandle<Result<(), tonic::transport::Error>> {
     let reflection = tonic_reflection::server::Builder::configure()

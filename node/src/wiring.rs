@@ -1,25 +1,25 @@
-//! The metadata and the connectors, as components and the API use them.
+//! Gives components and the API access to the metadata and to data sources with decrypted credentials.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use oms_actors::MetadataStore;
-use oms_connector::{DataSource, Descriptor, Login};
+use oms_connector::{ConnectorDescriptor, DataSource, DataSourceLogin};
 use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, MetaState};
 use oms_proto::{meta::DataSourceCapabilities, v1::Connection};
 
 use crate::{CONNECTORS, metadata::Metadata, secrets::Vault};
 
-/// The metadata, with the key that opens the passwords in it.
-pub(crate) struct Wiring {
+/// The metadata, with the key that decrypts the passwords in it.
+pub(crate) struct NodeMetadataStore {
     pub(crate) metadata: Metadata,
     pub(crate) vault: Arc<Vault>,
 }
 
 #[async_trait]
-impl MetadataStore for Wiring {
+impl MetadataStore for NodeMetadataStore {
     fn state(&self) -> Result<Arc<MetaState>, Failure> {
         self.metadata.state()
     }
@@ -67,7 +67,7 @@ pub(crate) fn changefeed_login(
     state: &MetaState,
     vault: &Vault,
     connection: &Connection,
-) -> Result<Option<Box<Login>>, Failure> {
+) -> Result<Option<Box<DataSourceLogin>>, Failure> {
     let name = &connection.changefeed_kafka;
     if name.is_empty() {
         return Ok(None);
@@ -77,14 +77,14 @@ pub(crate) fn changefeed_login(
         let words = format!("changefeed_kafka: data source {name:?} does not exist");
         return Err(Failure::new(codes::api::NOT_FOUND, words));
     };
-    Ok(Some(Box::new(Login {
+    Ok(Some(Box::new(DataSourceLogin {
         connection: public.connection.clone().unwrap_or_default(),
         credentials: vault.unseal_credentials(&public.id, record)?,
     })))
 }
 
 /// What the state machine is told of a kind of data source.
-pub(crate) fn stored_capabilities(descriptor: &Descriptor) -> DataSourceCapabilities {
+pub(crate) fn stored_capabilities(descriptor: &ConnectorDescriptor) -> DataSourceCapabilities {
     let capabilities = &descriptor.capabilities;
     DataSourceCapabilities {
         product: capabilities.product.to_owned(),

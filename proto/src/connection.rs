@@ -1,4 +1,4 @@
-//! What clients know about a kind of data source without its connector.
+//! Connection defaults and supported settings of each kind of data source, for clients that lack its connector.
 
 use crate::v1::{Connection, DataSourceKind, SaslMechanism, TlsMode};
 

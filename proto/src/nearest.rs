@@ -1,4 +1,4 @@
-//! Finds what somebody meant who mistyped a name.
+//! Suggests the closest match for a mistyped name.
 
 use strsim::osa_distance;
 

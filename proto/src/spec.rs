@@ -1,4 +1,4 @@
-//! What is asked of specs in several places.
+//! Helper methods on project specs that several crates use.
 
 use prost_types::Timestamp;
 

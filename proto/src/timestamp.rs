@@ -1,4 +1,4 @@
-//! Times in files: RFC 3339 with a zone, or whole seconds since 1970.
+//! Serializes and parses timestamps in files: RFC 3339 with a zone, or whole seconds since 1970.
 
 use std::fmt;
 

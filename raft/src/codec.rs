@@ -1,4 +1,4 @@
-//! Between openraft's types and the stored and sent protobuf messages.
+//! Converts between openraft's types and the protobuf messages that are stored and sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use prost::Message;
 use crate::config::NodeInfo;
 use crate::types::{Command, Entry, LogId, Membership, SnapshotMeta, StoredMembership, Vote};
 
-/// Why bytes are not the message they should be; never quotes them.
+/// Describes why a message could not be decoded. Never quotes its bytes.
 pub(crate) type DecodeError = String;
 
 pub(crate) fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, DecodeError> {

@@ -1,4 +1,4 @@
-//! How a node takes part.
+//! A node's Raft configuration: identity, timeouts, snapshot policy and size limits.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What can go wrong in consensus.
+//! Errors of the consensus layer.
 
 use oms_kv::KvError;
 use oms_types::ErrorCode;
@@ -7,7 +7,7 @@ use oms_types::codes::cluster as codes;
 /// Result of a consensus call.
 pub type RaftResult<T> = Result<T, RaftError>;
 
-/// A refusal or failure. No variant carries the content of a command.
+/// An error of the consensus layer. No variant carries the content of a command.
 #[derive(Debug, thiserror::Error)]
 pub enum RaftError {
     /// The configuration cannot work.

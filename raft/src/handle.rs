@@ -1,4 +1,4 @@
-//! The narrow handle in front of consensus.
+//! The public interface of a Raft node: proposals, reads, membership changes and leadership transfer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,21 +11,21 @@ use tokio::time::{Duration, Instant};
 
 use crate::config::{NodeInfo, RaftConfig, RaftTimings};
 use crate::error::{RaftError, RaftResult};
-use crate::handover::{self, Silence};
-use crate::network::{Connect, NetworkFactory, Peers, RaftEndpoint};
-use crate::operation::{Applied, Operation, Submitter};
+use crate::handover::{self, HandoverGuard};
+use crate::network::{NetworkFactory, PeerConnector, Peers, RaftEndpoint};
+use crate::operation::{AppliedCommand, LeaderOperation, OperationSubmitter};
 use crate::state_machine::StateMachine;
-use crate::status::{MetricsWatch, RaftMetrics, RaftStatus, Role};
-use crate::storage::{LogStore, Machine, SharedState, SnapshotStore, check_folder};
+use crate::status::{MetricsWatch, RaftMetrics, RaftRole, RaftStatus};
+use crate::storage::{LogStore, SharedState, SnapshotStore, StateMachineAdapter, check_folder};
 use crate::types::Raft;
 
-/// A running node of the cluster. Clones are cheap and stand for the same node.
+/// A handle to a running Raft node. Clones are cheap and refer to the same node.
 ///
 /// Dropping every clone does not stop the node; [`RaftHandle::shutdown`] does.
 pub struct RaftHandle<S> {
     raft: Raft,
     state: Arc<SharedState<S>>,
-    submitter: Arc<Submitter>,
+    submitter: Arc<OperationSubmitter>,
     engine: Arc<dyn KvEngine>,
     config: RaftConfig,
     status: watch::Receiver<RaftStatus>,
@@ -58,7 +58,7 @@ impl<S: StateMachine> RaftHandle<S> {
         config: RaftConfig,
         engine: Arc<dyn KvEngine>,
         machine: S,
-        connect: Arc<dyn Connect>,
+        connect: Arc<dyn PeerConnector>,
     ) -> RaftResult<Self> {
         let settings = Arc::new(config.to_openraft()?);
         let (checked_engine, checked_config) = (Arc::clone(&engine), config.clone());
@@ -66,7 +66,7 @@ impl<S: StateMachine> RaftHandle<S> {
         let log = LogStore::new(Arc::clone(&engine), snapshots.covered());
         let machine = tokio::task::spawn_blocking(move || {
             check_folder(&*checked_engine, &checked_config)?;
-            Machine::open(machine, snapshots)
+            StateMachineAdapter::open(machine, snapshots)
         })
         .await
         .map_err(|error| RaftError::Damaged(format!("opening ended abnormally: {error}")))??;
@@ -77,7 +77,12 @@ impl<S: StateMachine> RaftHandle<S> {
         let raft = Raft::new(config.node_id, settings, network, log, machine)
             .await
             .map_err(|error| RaftError::Stopped(error.to_string()))?;
-        let submitter = Arc::new(Submitter::new(raft.clone(), peers, last_index, config.clone()));
+        let submitter = Arc::new(OperationSubmitter::new(
+            raft.clone(),
+            peers,
+            last_index,
+            config.clone(),
+        ));
         let status = follow(raft.metrics());
         Ok(Self {
             raft,
@@ -127,10 +132,10 @@ impl<S: StateMachine> RaftHandle<S> {
     ///
     /// # Cancellation
     /// Dropping the future leaves it open whether the command is applied.
-    pub async fn propose(&self, command: Vec<u8>) -> RaftResult<Applied> {
+    pub async fn propose(&self, command: Vec<u8>) -> RaftResult<AppliedCommand> {
         // It may travel twice: to the leader, and from there.
         let timeout = self.config.timings.operation + 2 * RaftTimings::on_slowest_link(command.len());
-        self.submit(Operation::Propose(command), timeout).await
+        self.submit(LeaderOperation::Propose(command), timeout).await
     }
 
     /// Returns once this node's state includes everything that was committed anywhere before the call;
@@ -139,7 +144,7 @@ impl<S: StateMachine> RaftHandle<S> {
         let deadline = Instant::now() + self.config.timings.operation;
         let applied = self
             .submitter
-            .submit(Operation::ReadIndex, self.config.timings.operation)
+            .submit(LeaderOperation::ReadIndex, self.config.timings.operation)
             .await?;
         self.wait_until(deadline, |status| status.applied >= applied.index)
             .await
@@ -188,7 +193,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// caught up. Adding a member again changes nothing.
     pub async fn add_learner(&self, id: u64, node: NodeInfo, wait: bool) -> RaftResult<()> {
         self.submit(
-            Operation::AddLearner {
+            LeaderOperation::AddLearner {
                 id,
                 node,
                 blocking: wait,
@@ -203,7 +208,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// no longer named stay as learners with `retain` and leave the cluster without.
     pub async fn change_membership(&self, voters: BTreeSet<u64>, retain: bool) -> RaftResult<()> {
         self.submit(
-            Operation::ChangeVoters { voters, retain },
+            LeaderOperation::ChangeVoters { voters, retain },
             self.config.timings.membership,
         )
         .await
@@ -212,7 +217,7 @@ impl<S: StateMachine> RaftHandle<S> {
 
     /// Removes a learner from the cluster.
     pub async fn remove_learner(&self, id: u64) -> RaftResult<()> {
-        self.submit(Operation::RemoveLearner(id), self.config.timings.membership)
+        self.submit(LeaderOperation::RemoveLearner(id), self.config.timings.membership)
             .await
             .map(|_| ())
     }
@@ -224,7 +229,7 @@ impl<S: StateMachine> RaftHandle<S> {
         let id = self.config.node_id;
         match self.metrics().members.get(&id) {
             Some(known) if *known != self.config.node => {
-                let operation = Operation::SetMember {
+                let operation = LeaderOperation::SetMember {
                     id,
                     node: self.config.node.clone(),
                 };
@@ -239,9 +244,12 @@ impl<S: StateMachine> RaftHandle<S> {
     /// Corrects what the cluster knows about a member, above all its address. For the leader, when a member came
     /// back elsewhere and cannot be reached to announce itself.
     pub async fn set_member(&self, id: u64, node: NodeInfo) -> RaftResult<()> {
-        self.submit(Operation::SetMember { id, node }, self.config.timings.membership)
-            .await
-            .map(|_| ())
+        self.submit(
+            LeaderOperation::SetMember { id, node },
+            self.config.timings.membership,
+        )
+        .await
+        .map(|_| ())
     }
 
     /// Whether this node leads, confirmed by a majority in answer to messages that are sent after the call
@@ -259,9 +267,9 @@ impl<S: StateMachine> RaftHandle<S> {
     ///
     /// # Errors
     /// [`RaftError::Membership`] when that is not possible `within` this time; then nothing has changed.
-    pub async fn fall_silent(&self, to: u64, within: Duration) -> RaftResult<Silence> {
+    pub async fn fall_silent(&self, to: u64, within: Duration) -> RaftResult<HandoverGuard> {
         let timings = &self.config.timings;
-        Silence::begin(&self.raft, self.submitter.gate(), timings, to, within).await
+        HandoverGuard::begin(&self.raft, self.submitter.gate(), timings, to, within).await
     }
 
     /// Asks for votes on this node after `after`, if it follows `leader` in `term` then and now, and has the log up to
@@ -274,15 +282,6 @@ impl<S: StateMachine> RaftHandle<S> {
     /// Dropping the future before `after` is over calls it off.
     pub async fn stand(&self, (leader, term): (u64, u64), last_log: u64, after: Duration) -> RaftResult<()> {
         handover::stand(&self.raft, (leader, term), last_log, after).await
-    }
-
-    /// Takes a snapshot soon and purges the log behind it; returns when it was requested.
-    pub async fn request_snapshot(&self) -> RaftResult<()> {
-        self.raft
-            .trigger()
-            .snapshot()
-            .await
-            .map_err(|fatal| RaftError::Stopped(fatal.to_string()))
     }
 
     /// The gRPC service that other nodes call; add it to the node's server.
@@ -310,7 +309,7 @@ impl<S: StateMachine> RaftHandle<S> {
         Ok(())
     }
 
-    async fn submit(&self, operation: Operation, timeout: Duration) -> RaftResult<Applied> {
+    async fn submit(&self, operation: LeaderOperation, timeout: Duration) -> RaftResult<AppliedCommand> {
         let deadline = Instant::now() + timeout;
         let applied = self.submitter.submit(operation, timeout).await?;
         // It is done, whether or not this node gets to see it in time.
@@ -327,9 +326,9 @@ impl<S: StateMachine> RaftHandle<S> {
     ) -> RaftResult<RaftStatus> {
         let begun = Instant::now();
         let mut status = self.status.clone();
-        let reached = status.wait_for(|status| enough(status) || status.role == Role::Stopped);
+        let reached = status.wait_for(|status| enough(status) || status.role == RaftRole::Stopped);
         match tokio::time::timeout_at(deadline, reached).await {
-            Ok(Ok(status)) if status.role == Role::Stopped => Err(self.stopped()),
+            Ok(Ok(status)) if status.role == RaftRole::Stopped => Err(self.stopped()),
             Ok(Ok(status)) => Ok(status.clone()),
             Ok(Err(_)) => Err(self.stopped()),
             Err(_) => Err(RaftError::NoLeader {
@@ -359,7 +358,7 @@ fn follow(mut metrics: MetricsWatch) -> watch::Receiver<RaftStatus> {
             };
             let mut next = RaftStatus::of(&metrics.borrow_and_update());
             if !alive {
-                (next.role, next.leader) = (Role::Stopped, None);
+                (next.role, next.leader) = (RaftRole::Stopped, None);
             }
             sender.send_if_modified(|status| {
                 let changed = *status != next;

@@ -1,7 +1,7 @@
-//! Giving leadership to a chosen voter.
+//! Transfers leadership to a chosen voter.
 //!
-//! The protocol library cannot do it. What it has is enough: a leader that falls silent, and a voter that stands for
-//! election the moment the others would vote for it, before anybody else's patience ends.
+//! openraft has no leadership transfer, but its primitives suffice: the leader stops sending, and the chosen voter
+//! starts an election as soon as the others would grant their votes, before any other voter's election timeout expires.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,11 +27,11 @@ impl RaftTimings {
     }
 }
 
-/// A leader that is silent: it sends nothing and takes no operations, so that voters come to accept another one. What it
-/// has acknowledged the chosen voter has.
+/// A guard that keeps the leader silent during a leadership transfer: it sends nothing and accepts no operations, so
+/// that the voters will accept another leader. The chosen voter has everything that this leader has acknowledged.
 ///
-/// Dropping it ends the silence: if this node still leads, it goes on as before.
-pub struct Silence {
+/// Dropping the guard ends the silence: if this node is still the leader, it continues as before.
+pub struct HandoverGuard {
     raft: Raft,
     term: u64,
     last_log: u64,
@@ -41,7 +41,7 @@ pub struct Silence {
     _closed: OwnedRwLockWriteGuard<()>,
 }
 
-impl Silence {
+impl HandoverGuard {
     /// Falls silent, once `to` has this leader's whole log and no operation is under way.
     ///
     /// # Errors
@@ -130,7 +130,7 @@ impl Silence {
     }
 }
 
-impl Drop for Silence {
+impl Drop for HandoverGuard {
     fn drop(&mut self) {
         self.raft.runtime_config().heartbeat(true);
     }

@@ -1,4 +1,4 @@
-//! Operations only the leader can do, and the one place that takes them there.
+//! Runs leader-only operations (proposals, read index, membership changes), forwarding them to the leader if necessary.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::codec;
 use crate::config::{NodeInfo, RaftConfig};
 use crate::error::{RaftError, RaftResult};
-use crate::network::{CallError, Method, Peers};
+use crate::network::{CallError, PeerMethod, Peers};
 use crate::storage::LastIndex;
 use crate::types::{Command, Raft};
 
@@ -23,16 +23,16 @@ const MAX_HOPS: u32 = 3;
 
 /// A committed and applied command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Applied {
+pub struct AppliedCommand {
     /// Its index in the log.
     pub index: u64,
     /// The state machine's reply.
     pub reply: Vec<u8>,
 }
 
-/// An operation for the leader.
+/// An operation that only the leader can perform.
 #[derive(Clone)]
-pub(crate) enum Operation {
+pub(crate) enum LeaderOperation {
     Propose(Vec<u8>),
     ReadIndex,
     AddLearner { id: u64, node: NodeInfo, blocking: bool },
@@ -43,14 +43,14 @@ pub(crate) enum Operation {
 
 /// How an operation ended on the node that tried it.
 enum Attempt {
-    Done(Applied),
+    Done(AppliedCommand),
     /// Nothing was done: this node is not the leader. The leader, as far as it knows.
     NotLeader(Option<(u64, NodeInfo)>),
     Failed(RaftError),
 }
 
-/// Runs operations: here when this node leads, on the leader otherwise.
-pub(crate) struct Submitter {
+/// Runs leader-only operations: locally if this node is the leader, otherwise by forwarding them.
+pub(crate) struct OperationSubmitter {
     raft: Raft,
     peers: Arc<Peers>,
     last_index: LastIndex,
@@ -59,7 +59,7 @@ pub(crate) struct Submitter {
     gate: Arc<RwLock<()>>,
 }
 
-impl Submitter {
+impl OperationSubmitter {
     pub(crate) fn new(raft: Raft, peers: Arc<Peers>, last_index: LastIndex, config: RaftConfig) -> Self {
         Self {
             raft,
@@ -70,7 +70,7 @@ impl Submitter {
         }
     }
 
-    /// What closes this leader to operations; see [`crate::Silence`].
+    /// What closes this leader to operations; see [`crate::HandoverGuard`].
     pub(crate) fn gate(&self) -> Arc<RwLock<()>> {
         Arc::clone(&self.gate)
     }
@@ -79,7 +79,11 @@ impl Submitter {
     ///
     /// It is tried again only while it is certain that nothing was proposed. For a read index the
     /// returned reply is empty.
-    pub(crate) async fn submit(&self, operation: Operation, timeout: Duration) -> RaftResult<Applied> {
+    pub(crate) async fn submit(
+        &self,
+        operation: LeaderOperation,
+        timeout: Duration,
+    ) -> RaftResult<AppliedCommand> {
         self.check_size(&operation)?;
         let deadline = Instant::now() + timeout;
         let mut metrics = self.raft.metrics();
@@ -117,15 +121,15 @@ impl Submitter {
     pub(crate) async fn answer(&self, request: pb::ForwardRequest, timeout: Duration) -> pb::ForwardReply {
         let hops = request.hops;
         let deadline = Instant::now() + timeout;
-        let outcome = match Operation::from_wire(request) {
+        let outcome = match LeaderOperation::from_wire(request) {
             Err(what) => forward_error(pb::forward_error::Kind::Refused, what),
             Ok(operation) => match self.check_size(&operation) {
                 Err(error) => failure_to_wire(&error),
                 Ok(()) => match self.attempt(&operation, hops, deadline).await {
-                    Attempt::Done(applied) if matches!(operation, Operation::ReadIndex) => {
+                    Attempt::Done(applied) if matches!(operation, LeaderOperation::ReadIndex) => {
                         pb::forward_reply::Outcome::ReadIndex(applied.index)
                     }
-                    Attempt::Done(Applied { index, reply }) => {
+                    Attempt::Done(AppliedCommand { index, reply }) => {
                         pb::forward_reply::Outcome::Applied(pb::Applied {
                             index,
                             reply: reply.into(),
@@ -143,9 +147,9 @@ impl Submitter {
         }
     }
 
-    fn check_size(&self, operation: &Operation) -> RaftResult<()> {
+    fn check_size(&self, operation: &LeaderOperation) -> RaftResult<()> {
         match operation {
-            Operation::Propose(command) if command.len() > self.config.max_command_bytes => {
+            LeaderOperation::Propose(command) if command.len() > self.config.max_command_bytes => {
                 Err(RaftError::TooLarge {
                     size: command.len(),
                     limit: self.config.max_command_bytes,
@@ -155,7 +159,7 @@ impl Submitter {
         }
     }
 
-    async fn attempt(&self, operation: &Operation, hops: u32, deadline: Instant) -> Attempt {
+    async fn attempt(&self, operation: &LeaderOperation, hops: u32, deadline: Instant) -> Attempt {
         match self.here(operation, deadline).await {
             Attempt::NotLeader(Some((leader, node))) if leader != self.config.node_id && hops < MAX_HOPS => {
                 self.forward(operation, leader, &node, hops + 1, deadline).await
@@ -165,7 +169,7 @@ impl Submitter {
     }
 
     /// Tries the operation on this node alone.
-    async fn here(&self, operation: &Operation, deadline: Instant) -> Attempt {
+    async fn here(&self, operation: &LeaderOperation, deadline: Instant) -> Attempt {
         // Whatever is said before anything is handed in is certain.
         {
             let metrics = self.raft.metrics();
@@ -187,19 +191,21 @@ impl Submitter {
         };
         let attempt = async {
             match operation.clone() {
-                Operation::Propose(command) => from_write(self.raft.client_write(Command(command)).await),
-                Operation::ReadIndex => from_read(self.raft.get_read_log_id().await, &self.last_index),
-                Operation::AddLearner { id, node, blocking } => {
+                LeaderOperation::Propose(command) => {
+                    from_write(self.raft.client_write(Command(command)).await)
+                }
+                LeaderOperation::ReadIndex => from_read(self.raft.get_read_log_id().await, &self.last_index),
+                LeaderOperation::AddLearner { id, node, blocking } => {
                     from_write(self.raft.add_learner(id, node, blocking).await)
                 }
-                Operation::SetMember { id, node } => {
+                LeaderOperation::SetMember { id, node } => {
                     let change = ChangeMembers::SetNodes([(id, node)].into());
                     from_write(self.raft.change_membership(change, true).await)
                 }
-                Operation::ChangeVoters { voters, retain } => {
+                LeaderOperation::ChangeVoters { voters, retain } => {
                     from_write(self.raft.change_membership(voters, retain).await)
                 }
-                Operation::RemoveLearner(id) => {
+                LeaderOperation::RemoveLearner(id) => {
                     let change = ChangeMembers::RemoveNodes([id].into());
                     from_write(self.raft.change_membership(change, false).await)
                 }
@@ -207,7 +213,7 @@ impl Submitter {
         };
         match tokio::time::timeout_at(deadline, attempt).await {
             Ok(attempt) => attempt,
-            Err(_) if matches!(operation, Operation::ReadIndex) => Attempt::Failed(RaftError::NoQuorum),
+            Err(_) if matches!(operation, LeaderOperation::ReadIndex) => Attempt::Failed(RaftError::NoQuorum),
             Err(_) => Attempt::Failed(RaftError::Indeterminate(
                 "no majority confirmed it in time".to_owned(),
             )),
@@ -216,7 +222,7 @@ impl Submitter {
 
     async fn forward(
         &self,
-        operation: &Operation,
+        operation: &LeaderOperation,
         leader: u64,
         node: &NodeInfo,
         hops: u32,
@@ -226,13 +232,15 @@ impl Submitter {
         let request = operation.to_wire(hops);
         match self
             .peers
-            .call::<_, pb::ForwardReply>(leader, node, Method::Forward, &request, remaining)
+            .call::<_, pb::ForwardReply>(leader, node, PeerMethod::Forward, &request, remaining)
             .await
         {
             Ok(reply) => from_wire(reply),
             // A read may be asked again whatever happened to the question.
             Err(CallError::NotSent(_)) => Attempt::NotLeader(None),
-            Err(CallError::Lost(_)) if matches!(operation, Operation::ReadIndex) => Attempt::NotLeader(None),
+            Err(CallError::Lost(_)) if matches!(operation, LeaderOperation::ReadIndex) => {
+                Attempt::NotLeader(None)
+            }
             Err(CallError::Lost(what)) => Attempt::Failed(RaftError::Indeterminate(what)),
             Err(CallError::Refused(what)) => Attempt::Failed(RaftError::WrongPeer(what)),
         }
@@ -246,7 +254,7 @@ type WriteResult = Result<
 
 fn from_write(result: WriteResult) -> Attempt {
     match result {
-        Ok(response) => Attempt::Done(Applied {
+        Ok(response) => Attempt::Done(AppliedCommand {
             index: response.log_id.index,
             reply: response.data.0,
         }),
@@ -276,7 +284,7 @@ fn from_read(result: ReadResult, last_index: &LastIndex) -> Attempt {
     match result {
         Ok((read, _)) => {
             let index = read.index().unwrap_or(0).max(last_index.get());
-            Attempt::Done(Applied {
+            Attempt::Done(AppliedCommand {
                 index,
                 reply: Vec::new(),
             })
@@ -291,7 +299,7 @@ fn from_read(result: ReadResult, last_index: &LastIndex) -> Attempt {
     }
 }
 
-impl Operation {
+impl LeaderOperation {
     fn to_wire(&self, hops: u32) -> pb::ForwardRequest {
         use pb::forward_request::Operation as Wire;
         let operation = match self {
@@ -364,13 +372,13 @@ fn from_wire(reply: pb::ForwardReply) -> Attempt {
     use pb::forward_error::Kind;
     let error = match reply.outcome {
         Some(pb::forward_reply::Outcome::Applied(applied)) => {
-            return Attempt::Done(Applied {
+            return Attempt::Done(AppliedCommand {
                 index: applied.index,
                 reply: applied.reply.into(),
             });
         }
         Some(pb::forward_reply::Outcome::ReadIndex(index)) => {
-            return Attempt::Done(Applied {
+            return Attempt::Done(AppliedCommand {
                 index,
                 reply: Vec::new(),
             });

@@ -1,6 +1,6 @@
-//! What consensus is about.
+//! The trait for the state machine that Raft replicates.
 
-/// A snapshot that cannot be read back.
+/// The error for a snapshot that cannot be restored.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("the snapshot does not restore: {0}")]
 pub struct RestoreError(pub String);
@@ -16,19 +16,19 @@ pub struct RestoreError(pub String);
 /// - `restore(snapshot())` gives an equal state; a failed `restore` leaves the state unchanged.
 /// - `apply` and `view` are quick: readers wait while they run.
 pub trait StateMachine: Send + Sync + 'static {
-    /// What readers get: a copy that is cheap to make (shared pointers), fixed at one applied index.
+    /// The readers' copy of the state: cheap to make (shared pointers) and fixed at one applied index.
     type View: Clone + Send + Sync + 'static;
 
     /// Applies a command and returns its reply. Indexes rise strictly but not by one: consensus itself
     /// uses some.
     fn apply(&mut self, index: u64, command: &[u8]) -> Vec<u8>;
 
-    /// The whole state as bytes.
+    /// Serializes the whole state.
     fn snapshot(&self) -> Vec<u8>;
 
     /// Replaces the state by that of a snapshot.
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError>;
 
-    /// The state as readers see it.
+    /// Returns a view of the current state for readers.
     fn view(&self) -> Self::View;
 }

@@ -1,4 +1,4 @@
-//! What a node can say about its part in consensus.
+//! A node's Raft role, status and metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,9 +7,9 @@ use openraft::ServerState;
 use crate::config::NodeInfo;
 use crate::types::TypeConfig;
 
-/// What a node is at the moment.
+/// A node's current Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
+pub enum RaftRole {
     /// Proposes and replicates.
     Leader,
     /// Votes and follows.
@@ -22,11 +22,11 @@ pub enum Role {
     Stopped,
 }
 
-/// The part of a node's state that others wait for; see [`RaftHandle::watch`](crate::RaftHandle::watch).
+/// The part of a node's Raft state that callers can wait on; see [`RaftHandle::watch`](crate::RaftHandle::watch).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftStatus {
     /// What this node is.
-    pub role: Role,
+    pub role: RaftRole,
     /// The current term.
     pub term: u64,
     /// The leader, as far as this node knows.
@@ -35,7 +35,7 @@ pub struct RaftStatus {
     pub applied: u64,
 }
 
-/// Everything a node reports about consensus, at one moment.
+/// A snapshot of a node's Raft metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftMetrics {
     /// This node.
@@ -70,16 +70,16 @@ type OpenraftMetrics = openraft::RaftMetrics<u64, NodeInfo>;
 impl RaftStatus {
     pub(crate) fn of(metrics: &OpenraftMetrics) -> Self {
         let role = match (&metrics.running_state, metrics.state) {
-            (Err(_), _) | (_, ServerState::Shutdown) => Role::Stopped,
-            (_, ServerState::Leader) => Role::Leader,
-            (_, ServerState::Follower) => Role::Follower,
-            (_, ServerState::Candidate) => Role::Candidate,
-            (_, ServerState::Learner) => Role::Learner,
+            (Err(_), _) | (_, ServerState::Shutdown) => RaftRole::Stopped,
+            (_, ServerState::Leader) => RaftRole::Leader,
+            (_, ServerState::Follower) => RaftRole::Follower,
+            (_, ServerState::Candidate) => RaftRole::Candidate,
+            (_, ServerState::Learner) => RaftRole::Learner,
         };
         Self {
             role,
             term: metrics.current_term,
-            leader: metrics.current_leader.filter(|_| role != Role::Stopped),
+            leader: metrics.current_leader.filter(|_| role != RaftRole::Stopped),
             applied: metrics.last_applied.map_or(0, |id| id.index),
         }
     }

@@ -1,4 +1,4 @@
-//! The parameters openraft is used with.
+//! openraft's type configuration, and aliases of its generic types.
 
 use std::fmt;
 use std::io::Cursor;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::NodeInfo;
 
-/// A command on its way through the log.
+/// An encoded command, the payload of a log entry.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Command(pub(crate) Vec<u8>);
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use oms_kv::MemoryEngine;
 use oms_proto::raft as pb;
 use oms_proto::raft::raft_service_client::RaftServiceClient;
-use oms_raft::{NodeInfo, RaftError, Role};
+use oms_raft::{NodeInfo, RaftError, RaftRole};
 use testbed::{Node, config, three};
 use tonic::Code;
 
@@ -112,7 +112,7 @@ async fn the_cluster_goes_on_without_its_leader_and_takes_it_back() {
         .await
         .unwrap();
     back.until("it follows", |status| {
-        status.role == Role::Follower && status.leader.is_some()
+        status.role == RaftRole::Follower && status.leader.is_some()
     })
     .await;
     nodes.push(back);
@@ -208,7 +208,7 @@ async fn a_learner_catches_up_by_snapshot_and_becomes_a_voter() {
         .unwrap();
     learner.raft.read_barrier().await.unwrap();
     assert_eq!(learner.commands(), nodes[leader].commands());
-    assert_eq!(learner.raft.metrics().status.role, Role::Learner);
+    assert_eq!(learner.raft.metrics().status.role, RaftRole::Learner);
     assert!(
         learner.raft.metrics().snapshot >= 60,
         "the log it lacked was purged"
@@ -219,7 +219,7 @@ async fn a_learner_catches_up_by_snapshot_and_becomes_a_voter() {
         .await
         .unwrap();
     learner
-        .until("it votes", |status| status.role == Role::Follower)
+        .until("it votes", |status| status.role == RaftRole::Follower)
         .await;
     follower.change_membership([1, 2, 3].into(), true).await.unwrap();
     follower.remove_learner(4).await.unwrap();

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use oms_kv::MemoryEngine;
-use oms_raft::{RaftError, Role};
+use oms_raft::{RaftError, RaftRole};
 use testbed::{Node, three};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ async fn the_chosen_voter_leads_and_nothing_is_lost() {
             let begun = Instant::now();
             match leader.fall_silent(nodes[to].raft.node_id(), SECOND).await {
                 Ok(silence) => break (from, to, before, begun, silence),
-                Err(refused) => assert_ne!(leader.metrics().status.role, Role::Leader, "{refused}"),
+                Err(refused) => assert_ne!(leader.metrics().status.role, RaftRole::Leader, "{refused}"),
             }
         };
         let (leader, next) = (&nodes[from].raft, &nodes[to].raft);
@@ -73,7 +73,7 @@ async fn the_chosen_voter_leads_and_nothing_is_lost() {
         );
         drop(silence);
         let status = nodes[to]
-            .until("the chosen one leads", |s| s.role == Role::Leader)
+            .until("the chosen one leads", |s| s.role == RaftRole::Leader)
             .await;
         println!("handed over in {} ms", begun.elapsed().as_millis());
         assert_eq!(status.term, before + 1, "one election");

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use oms_kv::{KvEngine, MemoryEngine, SledEngine};
-use oms_raft::{RaftError, Role};
+use oms_raft::{RaftError, RaftRole};
 use oms_types::codes::cluster as codes;
 use testbed::{Node, single, sled};
 
@@ -39,7 +39,7 @@ async fn a_restart_keeps_the_state_and_leads_at_once() {
             assert_eq!(*node.commands(), expected, "applied when propose returns");
         }
         assert!(node.raft.with_state(|_, index| index).unwrap() >= applied + 20);
-        assert_eq!(node.raft.metrics().status.role, Role::Leader);
+        assert_eq!(node.raft.metrics().status.role, RaftRole::Leader);
         node.stop().await;
     }
 }
@@ -156,7 +156,8 @@ async fn a_broken_disk_stops_the_node_and_says_so() {
     disk.fail_writes("the disk is broken");
     let error = node.raft.propose(command(2)).await.unwrap_err();
     assert!(matches!(error, RaftError::Indeterminate(_)), "{error}");
-    node.until("stopped", |status| status.role == Role::Stopped).await;
+    node.until("stopped", |status| status.role == RaftRole::Stopped)
+        .await;
     assert!(
         node.raft
             .metrics()

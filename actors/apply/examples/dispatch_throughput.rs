@@ -8,12 +8,13 @@ use std::{collections::BTreeMap, collections::VecDeque, sync::Arc, time::Instant
 
 use async_trait::async_trait;
 use oms_apply::{
-    ConflictGraph, EventFeed, EventSource, KeyExtractor, Placement, SyncConfig, SyncPlan, Synchronizer,
+    ConflictGraph, EventFeed, EventSource, KeyExtractor, LanePlacement, SyncConfig, SyncPlan, Synchronizer,
 };
 use oms_core::{
     AppliedSet, Applier, ApplyCheckpoint, ApplyMode, BinlogPosition, ChunkReceipt, ChunkWriter, Claim,
-    ClaimNumber, Column, ColumnType, Failure, GtidState, Key, KeyPart, LaneId, LaneState, LogEvent, Position,
-    Proof, Row, RowBuilder, RowChange, RowOp, TableName, TablePair, TableSchema, Value, Watermark,
+    ClaimNumber, Column, ColumnType, ContinuityProof, Failure, GtidState, Key, KeyPart, LaneId, LaneState,
+    LogEvent, Position, Row, RowBuilder, RowChange, RowOp, TableName, TablePair, TableSchema, Value,
+    Watermark,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -79,7 +80,7 @@ fn position(offset: usize) -> Position {
         file: "b.000001".into(),
         offset: offset as u64,
         gtid: GtidState::None,
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     })
 }
 
@@ -204,12 +205,12 @@ fn main() {
         let keys = extractor.extract(&ops).unwrap();
         let lane = loop {
             match graph.place(&keys) {
-                Placement::Anywhere => break number as u32 % lanes,
-                Placement::Behind(lane) => {
+                LanePlacement::Anywhere => break number as u32 % lanes,
+                LanePlacement::Behind(lane) => {
                     behind += 1;
                     break lane;
                 }
-                Placement::Wait => {
+                LanePlacement::Wait => {
                     waits += 1;
                     let (keys, lane) = in_flight.pop_front().unwrap();
                     graph.leave(&keys, lane);
@@ -251,7 +252,7 @@ fn main() {
             position: position(0),
         },
         above: AppliedSet::default(),
-        newest: Proof::default(),
+        newest: ContinuityProof::default(),
     };
     let source = Generator {
         changes: Arc::new(changes),

@@ -1,4 +1,4 @@
-//! Finding out how many workers are worth having.
+//! Adaptive concurrency: tunes the number of workers from measured throughput and overload signals.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ const SLOW: Duration = Duration::from_secs(3);
 /// One that took so long says that it is beyond.
 const TOO_SLOW: Duration = Duration::from_secs(12);
 
-/// The bounds and the patience of a [`AdaptiveConcurrency`].
+/// The worker limits and sampling parameters of [`AdaptiveConcurrency`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct AdaptiveConfig {
     /// Fewest workers; at least 1.
@@ -42,9 +42,9 @@ impl Default for AdaptiveConfig {
     }
 }
 
-/// Whether the source or the destination suffers.
+/// How overloaded the source or the destination is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Strain {
+pub enum OverloadLevel {
     /// Neither.
     #[default]
     None,
@@ -54,7 +54,7 @@ pub enum Strain {
     Ease,
 }
 
-impl Strain {
+impl OverloadLevel {
     /// What the time that a batch took says of the destination.
     pub(crate) fn of_batch(took: Duration) -> Self {
         if took >= TOO_SLOW {
@@ -67,19 +67,19 @@ impl Strain {
     }
 }
 
-/// What was seen in one interval.
+/// The measurements of one sampling interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Sample {
+pub struct ThroughputSample {
     /// Work done in a unit of time.
     pub throughput: f64,
     /// How source and destination felt.
-    pub strain: Strain,
+    pub strain: OverloadLevel,
 }
 
-/// Raises the number of workers until throughput stops rising, and lowers it when a database suffers.
+/// Raises the number of workers until throughput stops rising, and lowers it when a database is overloaded.
 ///
-/// Of two levels with the same throughput it prefers the lower one: what more workers do not speed up they only
-/// load. Pure: the same samples give the same levels.
+/// Of two levels with the same throughput it prefers the lower, because the extra workers only add load. Pure: the same
+/// samples give the same levels.
 #[derive(Clone, Debug)]
 pub struct AdaptiveConcurrency {
     config: AdaptiveConfig,
@@ -135,14 +135,14 @@ impl AdaptiveConcurrency {
     }
 
     /// Takes one interval in and says how many workers there should be from now on.
-    pub fn observe(&mut self, sample: Sample) -> usize {
+    pub fn observe(&mut self, sample: ThroughputSample) -> usize {
         if let Some((level, left)) = self.ceiling {
             self.ceiling = left.checked_sub(1).map(|left| (level, left));
         }
         match sample.strain {
-            Strain::Ease => return self.ease(),
-            Strain::Hold => self.hold(),
-            Strain::None => {}
+            OverloadLevel::Ease => return self.ease(),
+            OverloadLevel::Hold => self.hold(),
+            OverloadLevel::None => {}
         }
         if self.settling > 0 {
             self.settling -= 1;
@@ -331,9 +331,9 @@ mod tests {
         (0..samples)
             .map(|i| {
                 let factor = 1.0 + 0.02 * noise[i % noise.len()];
-                controller.observe(Sample {
+                controller.observe(ThroughputSample {
                     throughput: curve.at(controller.level()) * factor,
-                    strain: Strain::None,
+                    strain: OverloadLevel::None,
                 })
             })
             .collect()
@@ -391,12 +391,12 @@ mod tests {
             let mut above = 0;
             for i in 0..1000 {
                 let level = controller.level();
-                let strain = if level > limit { Strain::Ease } else { Strain::None };
+                let strain = if level > limit { OverloadLevel::Ease } else { OverloadLevel::None };
                 above += usize::from(level > limit);
                 let throughput = curve.at(level) * (1.0 + 0.02 * noise[i % noise.len()]);
-                let next = controller.observe(Sample { throughput, strain });
+                let next = controller.observe(ThroughputSample { throughput, strain });
                 prop_assert!((1..=16).contains(&next));
-                prop_assert!(strain != Strain::Ease || next < level || level == 1);
+                prop_assert!(strain != OverloadLevel::Ease || next < level || level == 1);
             }
             prop_assert!(above <= 60, "{above} of 1000 samples above the limit");
         }
@@ -408,12 +408,12 @@ mod tests {
             for (throughput, kind) in samples {
                 let level = controller.level();
                 let strain = match kind {
-                    0 => Strain::Ease,
-                    1 | 2 => Strain::Hold,
-                    _ => Strain::None,
+                    0 => OverloadLevel::Ease,
+                    1 | 2 => OverloadLevel::Hold,
+                    _ => OverloadLevel::None,
                 };
-                let next = controller.observe(Sample { throughput, strain });
-                prop_assert!(strain == Strain::None || next <= level);
+                let next = controller.observe(ThroughputSample { throughput, strain });
+                prop_assert!(strain == OverloadLevel::None || next <= level);
                 prop_assert!((1..=16).contains(&next));
             }
         }

@@ -3,7 +3,7 @@
 use oms_core::{Failure, LoggedDdl, Position, TableName, codes};
 use thiserror::Error;
 
-/// Why applying stops, besides failures of the connectors.
+/// The errors that stop applying, other than connector failures.
 #[derive(Debug, Error)]
 pub enum ApplyError {
     /// A change lacks a generated column whose values are written.

@@ -1,11 +1,10 @@
-//! Incremental apply and full import, without a database and without actors.
+//! The incremental apply and full import engines, independent of any database and of the actor runtime.
 //!
-//! * [`Synchronizer`] applies a log: it numbers transactions, finds out which of them may run side by
-//!   side ([`KeyExtractor`], [`ConflictGraph`]), gives them to lanes, and keeps at the destination
-//!   what was applied;
-//! * [`Importer`] copies the rows that exist, in chunks that can be resumed;
-//! * [`AdaptiveConcurrency`] finds out how many workers are worth having;
-//! * `node/docs/design/incremental-apply.md` is the argument why the destination is right at any moment.
+//! * [`Synchronizer`] applies a log: it numbers transactions, determines which may run in parallel ([`KeyExtractor`],
+//!   [`ConflictGraph`]), dispatches them to lanes (apply workers), and stores its checkpoint at the destination;
+//! * [`Importer`] copies existing rows in resumable chunks;
+//! * [`AdaptiveConcurrency`] tunes the number of workers;
+//! * `node/docs/design/incremental-apply.md` explains why the destination is correct at all times.
 
 mod adaptive_concurrency;
 mod cascade;
@@ -16,16 +15,17 @@ mod sync;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use adaptive_concurrency::{AdaptiveConcurrency, AdaptiveConfig, Sample, Strain};
+pub use adaptive_concurrency::{AdaptiveConcurrency, AdaptiveConfig, OverloadLevel, ThroughputSample};
 pub use cascade::CascadeScope;
-pub use conflict::{ConflictGraph, ForeignKeyEdge, KeyExtractor, KeyLock, Placement, TransactionKeys};
+pub use conflict::{ConflictGraph, ForeignKeyEdge, KeyExtractor, KeyLock, LanePlacement, TransactionKeys};
 pub use error::ApplyError;
 pub use import::{
     ChunkPlan, ConflictedChunk, ExistingPolicy, ImportConfig, ImportEnd, ImportProgress, ImportReport,
-    ImportTuning, Importer, RetryPolicy, TableProgress, TableReport, TableState, TokenBucket, Waiting,
-    Workers,
+    ImportTuning, ImportWorkers, Importer, InFlightCalls, RetryPolicy, TableProgress, TableReport,
+    TableState, TokenBucket,
 };
 pub use sync::{
     AfterDdl, ApplyProgress, ApplyStatistics, ChangeCounts, CommitOrder, DdlHandler, EventFeed, EventSource,
-    FailureMemory, RowByRow, SyncConfig, SyncEnd, SyncPlan, Synchronizer, Tracker, resume_or_initialize,
+    FailureMemory, RowByRowClaim, SyncConfig, SyncEnd, SyncPlan, Synchronizer, WatermarkTracker,
+    resume_or_initialize,
 };

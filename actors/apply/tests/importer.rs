@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 
 use model::*;
 use oms_apply::{
-    ExistingPolicy, ImportConfig, ImportEnd, ImportReport, ImportTuning, Importer, RetryPolicy, SyncConfig,
-    SyncEnd, SyncPlan, Synchronizer, TableState, Workers, resume_or_initialize,
+    ExistingPolicy, ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer,
+    RetryPolicy, SyncConfig, SyncEnd, SyncPlan, Synchronizer, TableState, resume_or_initialize,
     testing::{Fault, MemorySink, MemorySource},
 };
 use oms_core::{Backoff, Position, RowChange, Sink, TableSchema, codes};
@@ -26,7 +26,7 @@ fn runtime() -> tokio::runtime::Runtime {
 fn small() -> ImportConfig {
     ImportConfig {
         tuning: ImportTuning {
-            workers: Workers::Fixed(3),
+            workers: ImportWorkers::Fixed(3),
             ..ImportTuning::default()
         },
         chunk_rows: 2,
@@ -396,7 +396,7 @@ fn the_throttle_limits_rows_per_second() {
         let begun = tokio::time::Instant::now();
         let config = ImportConfig {
             tuning: ImportTuning {
-                workers: Workers::Fixed(3),
+                workers: ImportWorkers::Fixed(3),
                 rows_per_second: Some(50),
                 ..ImportTuning::default()
             },
@@ -419,7 +419,7 @@ fn limits_and_workers_change_while_it_runs() {
         let world = World::new(12);
         world.fill(150);
         let limited = ImportTuning {
-            workers: Workers::Fixed(1),
+            workers: ImportWorkers::Fixed(1),
             rows_per_second: Some(1),
             ..ImportTuning::default()
         };
@@ -435,7 +435,7 @@ fn limits_and_workers_change_while_it_runs() {
             tokio::time::sleep(Duration::from_secs(20)).await;
             let slow = rows();
             importer.tune(ImportTuning {
-                workers: Workers::Auto(5),
+                workers: ImportWorkers::Auto(5),
                 rows_per_second: None,
                 ..ImportTuning::default()
             });

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use oms_apply::{EventFeed, EventSource, SyncConfig, SyncEnd, SyncPlan, Synchronizer};
 use oms_core::{
     AppliedSet, Applier, ApplyCheckpoint, BinlogPosition, ChunkReceipt, ChunkWriter, Claim, ClaimNumber,
-    Column, ColumnType, Failure, GtidState, Key, KeyPart, LaneId, LaneState, LogEvent, Position, Proof, Row,
-    RowBuilder, RowChange, RowOp, TableName, TablePair, TableSchema, Value, Watermark,
+    Column, ColumnType, ContinuityProof, Failure, GtidState, Key, KeyPart, LaneId, LaneState, LogEvent,
+    Position, Row, RowBuilder, RowChange, RowOp, TableName, TablePair, TableSchema, Value, Watermark,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -65,7 +65,7 @@ fn position(offset: u64) -> Position {
         file: "b.000001".into(),
         offset,
         gtid: GtidState::None,
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     })
 }
 
@@ -269,7 +269,7 @@ fn run(end: fn() -> LogEvent, stop_at: Option<Position>, large_rows: usize) -> O
             position: position(0),
         },
         above: AppliedSet::default(),
-        newest: Proof::default(),
+        newest: ContinuityProof::default(),
     };
     let claim = CountingClaim(counting.clone());
     let config = SyncConfig {

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use model::*;
 use oms_apply::{
-    EventFeed, EventSource, ImportConfig, ImportEnd, ImportReport, ImportTuning, Importer, RetryPolicy,
-    SyncConfig, SyncEnd, SyncPlan, Synchronizer, Workers, resume_or_initialize,
+    EventFeed, EventSource, ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer,
+    RetryPolicy, SyncConfig, SyncEnd, SyncPlan, Synchronizer, resume_or_initialize,
     testing::{MemorySink, MemorySource},
 };
 use oms_core::{
@@ -71,7 +71,7 @@ impl World {
     async fn import(&self, epoch: u64) -> ImportReport {
         let config = ImportConfig {
             tuning: ImportTuning {
-                workers: Workers::Fixed(3),
+                workers: ImportWorkers::Fixed(3),
                 ..ImportTuning::default()
             },
             chunk_rows: 3,

@@ -8,7 +8,7 @@ use oms_core::{
     RowChange, Source,
     testing::{
         SourceChange, SourceTable,
-        source::{self, SourceBed},
+        source::{self, SourceFixture},
     },
 };
 use tokio::sync::Mutex;
@@ -36,7 +36,7 @@ impl Bed {
 }
 
 #[async_trait]
-impl SourceBed for Bed {
+impl SourceFixture for Bed {
     fn source(&self) -> Arc<dyn Source> {
         Arc::new(self.source.clone())
     }

@@ -1,9 +1,11 @@
+//! Validates the order of records and tracks the open transaction and the resume position.
+
 use crate::{EncodedPosition, LogSeq, RecordFlags};
 
-/// What is known at one point between two records: the rules of the record order live here, once, for the
-/// writer, for recovery and for the in-memory log.
+/// The state of the log at a point between two records. The rules of record order are implemented here once, for the
+/// writer, recovery and the in-memory log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Chain {
+pub(crate) struct SequenceState {
     /// The record before this point.
     pub(crate) last: LogSeq,
     /// The first record of the transaction that is open here.
@@ -16,7 +18,7 @@ pub(crate) struct Chain {
     pub(crate) last_time_us: i64,
 }
 
-impl Chain {
+impl SequenceState {
     /// The point before the first record.
     pub(crate) fn start(position: EncodedPosition) -> Self {
         Self {
@@ -92,7 +94,7 @@ mod tests {
     fn refuses_every_order_that_makes_no_sense() {
         let position = EncodedPosition::from_bytes(Bytes::from_static(b"1"));
         let some = Some(&position);
-        let outside = Chain::start(position.clone());
+        let outside = SequenceState::start(position.clone());
         let mut inside = outside.clone();
         inside.admit(RecordFlags::TXN_FIRST, 7, None, 3).unwrap();
         assert_eq!((inside.open_txn, inside.last_time_us), (Some(LogSeq(1)), 7));

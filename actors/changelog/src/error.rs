@@ -1,3 +1,5 @@
+//! Errors of the change log.
+
 use std::io;
 use std::path::PathBuf;
 

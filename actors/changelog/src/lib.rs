@@ -22,11 +22,11 @@ mod seq;
 pub mod testing;
 
 pub use error::{ChangeLogError, Result};
-pub use log::{ChangeLog, LogReader, LogStats, LogWriter, ReadFrom, Retained, RetentionPolicy};
+pub use log::{ChangeLog, LogReader, LogStats, LogWriter, ReadFrom, RetentionOutcome, RetentionPolicy};
 #[cfg(feature = "testing")]
 pub use memory::MemoryLog;
 pub use oms_core::RecordFlags;
 pub use position::EncodedPosition;
 pub use record::{LogRecord, MAX_PAYLOAD, NewRecord};
-pub use segment::{LogConfig, LogId, LogOrigin, Recovery, SegmentLog};
+pub use segment::{LogConfig, LogId, LogOrigin, RecoveryReport, SegmentLog};
 pub use seq::LogSeq;

@@ -1,3 +1,5 @@
+//! The change log's traits: the log, its writer and its readers.
+
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
@@ -7,21 +9,21 @@ use crate::{LogRecord, LogSeq, NewRecord, Result};
 
 /// A durable, ordered log of source records with one writer and many readers.
 ///
-/// - **Order.** Records have dense numbers in the order they were appended; every reader sees them in this
-///   order, without gaps, across writers and restarts.
-/// - **Durability.** A reader never sees a record before it is durable, and a durable record is never lost
-///   or changed. What was appended and not committed may vanish.
-/// - **Border.** A log always begins at a transaction border: retention never cuts a transaction.
+/// - **Order.** Records are numbered consecutively in append order. Every reader sees them in this order, without gaps,
+///   across writers and restarts.
+/// - **Durability.** A reader never sees a record before it is durable, and a durable record is never lost or changed.
+///   Records that were appended but not committed may be lost.
+/// - **Boundary.** A log always starts at a transaction boundary: retention never splits a transaction.
 #[async_trait]
 pub trait ChangeLog: Send + Sync {
-    /// The log's one writer, or `WriterTaken` while another lives.
+    /// Returns the log's only writer, or `WriterTaken` while another exists.
     ///
-    /// What an earlier writer left uncommitted is gone. When the log ends inside a transaction, a durable
-    /// `TXN_ABORT` record is written first, so that readers drop the part they have: the source sends the
-    /// whole transaction again after [`resume_position`](Self::resume_position).
+    /// Records that an earlier writer left uncommitted are discarded. If the log ends inside a transaction, a durable
+    /// `TXN_ABORT` record is written first, so that readers discard the partial transaction. The source sends the whole
+    /// transaction again after [`resume_position`](Self::resume_position).
     async fn writer(&self) -> Result<Box<dyn LogWriter>>;
 
-    /// Opens a reader; it holds back retention from its place on while it lives.
+    /// Opens a reader. While it exists, retention keeps all records from its current position on.
     async fn open_reader(&self, from: ReadFrom) -> Result<Box<dyn LogReader>>;
 
     /// The position of the last complete durable record that carries one, or the log's start position:
@@ -31,45 +33,46 @@ pub trait ChangeLog: Send + Sync {
     /// The last durable record; [`LogSeq::NONE`] in a log that never had one.
     fn durable_seq(&self) -> LogSeq;
 
-    /// Says that `consumer` will not ask for a record before `needs_from`. A consumer is remembered across
-    /// restarts from the first call on, and holds back retention until it is removed.
-    /// Fails with `SeqPurged` or `SeqAhead` when `needs_from` is outside of the log (the next number is inside).
+    /// Declares that `consumer` will not request any record before `needs_from`. From the first call on, the consumer
+    /// is remembered across restarts and holds back retention until it is removed. Fails with `SeqPurged` or `SeqAhead`
+    /// if `needs_from` is outside the log; the next number to be written counts as inside.
     async fn set_low_watermark(&self, consumer: &str, needs_from: LogSeq) -> Result<()>;
 
-    /// What each consumer that is remembered needs.
+    /// Returns the low watermark of each registered consumer.
     fn consumers(&self) -> BTreeMap<String, LogSeq>;
 
     /// Forgets a consumer; returns whether it was known.
     async fn remove_consumer(&self, consumer: &str) -> Result<bool>;
 
-    /// Removes old records that no consumer and no reader needs, as far as the policy wants. Without any
-    /// consumer and reader nothing is held back. Removes whole segments; may remove less than wanted, never more.
-    async fn retain(&self, now_us: i64, policy: RetentionPolicy) -> Result<Retained>;
+    /// Removes old records that no consumer or reader needs, as far as the policy requires. With no consumers and no
+    /// readers, nothing holds retention back. Only whole segments are removed, so it may remove less than the policy
+    /// asks for, but never more.
+    async fn retain(&self, now_us: i64, policy: RetentionPolicy) -> Result<RetentionOutcome>;
 
-    /// While the disk is short of room, removes the oldest applied records, whatever their age. `applied` names the position up
-    /// to which each consumer has durably applied the log; it raises that consumer's low watermark. Nothing after such a position
-    /// and nothing that an open reader needs is removed, and nothing at all if a consumer is not named.
-    /// A log without a disk does nothing.
-    async fn reclaim(&self, _applied: BTreeMap<String, Position>) -> Result<Retained> {
-        Ok(Retained::default())
+    /// While disk space is low, removes the oldest applied records regardless of their age. `applied` gives the
+    /// position up to which each consumer has durably applied the log, and raises that consumer's low watermark.
+    /// Records after such a position and records that an open reader needs are kept. Nothing is removed if any consumer
+    /// is missing from `applied`. A log that is not on disk does nothing.
+    async fn reclaim(&self, _applied: BTreeMap<String, Position>) -> Result<RetentionOutcome> {
+        Ok(RetentionOutcome::default())
     }
 
-    /// Figures for display and metrics.
+    /// Returns statistics for display and metrics.
     fn stats(&self) -> LogStats;
 
-    /// Ends the log: waits for the write that is under way, then refuses everything. Readers get what is
-    /// durable, then `Closed`. May be repeated.
+    /// Closes the log: waits for the write in progress, then rejects all operations. Readers receive the durable
+    /// records, then `Closed`. Idempotent.
     async fn close(&self) -> Result<()>;
 }
 
-/// The one writer of a log. Dropping it discards what was not committed.
+/// The only writer of a log. Dropping it discards uncommitted records.
 #[async_trait]
 pub trait LogWriter: Send {
-    /// Takes records, in order; returns the number of the last one. They are neither durable nor visible
-    /// before [`commit`](Self::commit). All are taken or, on an error, none.
+    /// Appends records in order and returns the number of the last one. They are neither durable nor visible before
+    /// [`commit`](Self::commit). Either all are appended or, on an error, none.
     ///
-    /// An error of earlier, still uncommitted appends may be reported here too; `rolled_back_to` in it says
-    /// how far the log was cut back. Cancel-safe: a dropped call has taken nothing.
+    /// An error from earlier, still uncommitted appends may also be reported here; its `rolled_back_to` says how far
+    /// the log was truncated. Cancel-safe: a dropped call appends nothing.
     async fn append(&mut self, records: Vec<NewRecord>) -> Result<LogSeq>;
 
     /// Makes everything appended durable and visible, with one sync; returns the last durable number.
@@ -80,21 +83,21 @@ pub trait LogWriter: Send {
     /// The number the next record will get.
     fn next_seq(&self) -> LogSeq;
 
-    /// The first record of the transaction that is open after what was appended. A caller that reconnects
-    /// to the source appends [`NewRecord::abort`] when this is set.
+    /// The first record of the transaction that the appended records leave open, if any. A caller that reconnects to
+    /// the source appends [`NewRecord::abort`] when this is set.
     fn open_transaction(&self) -> Option<LogSeq>;
 }
 
-/// A place in a log that moves forward.
+/// Reads a log's durable records in order.
 #[async_trait]
 pub trait LogReader: Send {
-    /// The next durable records: at least one, waiting for it if need be, and not more than `max_bytes`
-    /// unless the first alone is larger. After an error the same place is tried again.
+    /// Returns the next durable records, waiting until there is at least one. They total at most `max_bytes`, unless
+    /// the first alone is larger. After an error, the next call retries from the same record.
     ///
-    /// Cancel-safe: a dropped call has consumed nothing.
+    /// Cancel-safe: a dropped call consumes nothing.
     async fn next_batch(&mut self, max_bytes: usize) -> Result<Vec<LogRecord>>;
 
-    /// The number of the record that is handed out next.
+    /// The number of the next record to be returned.
     fn next_seq(&self) -> LogSeq;
 }
 
@@ -117,7 +120,7 @@ pub enum ReadFrom {
     Behind(Position),
 }
 
-/// How much a log keeps of what nobody needs any more.
+/// Limits on the records that a log keeps after no consumer or reader needs them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionPolicy {
     /// Keep records at least this long, measured on the source's time of the newest record in a segment.
@@ -126,16 +129,16 @@ pub struct RetentionPolicy {
     pub max_bytes: u64,
 }
 
-/// What retention did.
+/// The segments and bytes that a retention run removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Retained {
+pub struct RetentionOutcome {
     /// Segments removed.
     pub segments: u64,
     /// Bytes removed.
     pub bytes: u64,
 }
 
-/// Figures about a log.
+/// Statistics of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogStats {
     /// The oldest record; the next number when the log is empty.

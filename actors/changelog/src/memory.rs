@@ -1,3 +1,5 @@
+//! An in-memory change log for simulation.
+
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
@@ -8,11 +10,11 @@ use async_trait::async_trait;
 use oms_core::Position;
 use tokio::sync::watch;
 
-use crate::chain::Chain;
-use crate::pins::{Pin, Pins};
+use crate::chain::SequenceState;
+use crate::pins::{ReaderPin, RetentionPins};
 use crate::{
     ChangeLog, ChangeLogError, EncodedPosition, LogReader, LogRecord, LogSeq, LogStats, LogWriter,
-    MAX_PAYLOAD, NewRecord, ReadFrom, Result, Retained, RetentionPolicy,
+    MAX_PAYLOAD, NewRecord, ReadFrom, Result, RetentionOutcome, RetentionPolicy,
 };
 
 /// A change log in bounded memory, for simulation: what is committed counts as durable while the value lives.
@@ -34,21 +36,21 @@ struct State {
     records: VecDeque<LogRecord>,
     bytes: usize,
     /// The point before the first record held.
-    oldest: Chain,
-    chain: Chain,
-    pins: Pins,
+    oldest: SequenceState,
+    chain: SequenceState,
+    pins: RetentionPins,
 }
 
 impl MemoryLog {
     /// An empty log that refuses, as a full disk does, to hold more than `capacity` bytes.
     pub fn new(start_position: &Position, capacity: usize) -> Result<Self> {
-        let chain = Chain::start(EncodedPosition::encode(start_position)?);
+        let chain = SequenceState::start(EncodedPosition::encode(start_position)?);
         let state = State {
             records: VecDeque::new(),
             bytes: 0,
             oldest: chain.clone(),
             chain,
-            pins: Pins::default(),
+            pins: RetentionPins::default(),
         };
         let shared = Shared {
             capacity,
@@ -137,7 +139,7 @@ impl State {
     }
 
     /// Removes whole transactions from the front.
-    fn retain(&mut self, now_us: i64, policy: RetentionPolicy) -> Retained {
+    fn retain(&mut self, now_us: i64, policy: RetentionPolicy) -> RetentionOutcome {
         let lowest = self.pins.lowest();
         let (mut at, mut bytes) = (self.oldest.clone(), self.bytes as u64);
         let (mut border, mut count) = (at.clone(), 0);
@@ -163,7 +165,7 @@ impl State {
         let removed: usize = self.records.drain(..count).map(|record| record.size()).sum();
         self.oldest = border;
         self.bytes = self.bytes.saturating_sub(removed);
-        Retained {
+        RetentionOutcome {
             segments: u64::from(count > 0),
             bytes: removed as u64,
         }
@@ -244,7 +246,7 @@ impl ChangeLog for MemoryLog {
         Ok(self.shared.state().pins.consumers.remove(consumer).is_some())
     }
 
-    async fn retain(&self, now_us: i64, policy: RetentionPolicy) -> Result<Retained> {
+    async fn retain(&self, now_us: i64, policy: RetentionPolicy) -> Result<RetentionOutcome> {
         self.shared.check_open()?;
         Ok(self.shared.state().retain(now_us, policy))
     }
@@ -269,7 +271,7 @@ impl ChangeLog for MemoryLog {
 
 struct MemoryWriter {
     shared: Arc<Shared>,
-    chain: Chain,
+    chain: SequenceState,
     staged: Vec<LogRecord>,
     staged_bytes: usize,
 }
@@ -351,7 +353,7 @@ impl LogWriter for MemoryWriter {
 struct MemoryReader {
     shared: Arc<Shared>,
     published: watch::Receiver<(LogSeq, bool)>,
-    pin: Pin,
+    pin: ReaderPin,
     next: LogSeq,
 }
 

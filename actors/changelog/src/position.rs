@@ -1,3 +1,5 @@
+//! The encoded form in which the log stores source positions.
+
 use bytes::Bytes;
 use oms_core::Position;
 
@@ -6,10 +8,10 @@ use crate::{ChangeLogError, Result};
 /// The largest encoded position a record may carry (a GTID set of many thousand servers is far smaller).
 pub(crate) const MAX_POSITION: usize = 16 << 20;
 
-/// A position as the log keeps it.
+/// A position in the encoding that the log stores.
 ///
-/// Decoding a GTID set costs more than reading the record that carries it, and most readers look at one
-/// position per batch, so it stays encoded until somebody asks.
+/// Decoding a GTID set costs more than reading the record that carries it, and most readers need only one position per
+/// batch, so it is decoded on demand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncodedPosition(Bytes);
 

@@ -1,3 +1,5 @@
+//! The records that are appended to and read from a change log.
+
 use std::fmt;
 
 use bytes::Bytes;
@@ -103,10 +105,10 @@ impl fmt::Debug for NewRecord {
     }
 }
 
-/// A record as a reader gets it.
+/// A record returned by a reader.
 ///
-/// The payload shares the buffer it was read into (up to the read-ahead size). Who keeps single records
-/// for long copies the payload, or keeps the whole buffer alive.
+/// The payload shares the buffer it was read into (up to the read-ahead size). A caller that holds single records for
+/// long should copy the payload; otherwise it keeps the whole buffer alive.
 #[derive(Clone, PartialEq, Eq)]
 pub struct LogRecord {
     /// The record's number.

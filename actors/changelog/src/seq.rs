@@ -1,3 +1,5 @@
+//! Sequence numbers of change-log records.
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};

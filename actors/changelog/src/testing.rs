@@ -1,6 +1,6 @@
 //! The contract of [`ChangeLog`], as a suite that every implementation passes.
 //!
-//! Implement [`Subject`] and write `oms_changelog::change_log_contract!(name, subject)` in a test file; each
+//! Implement [`ChangeLogFixture`] and write `oms_changelog::change_log_contract!(name, subject)` in a test file; each
 //! case becomes a test. The cases wait for conditions only; a case that hangs has found a missed wake-up.
 
 mod places;
@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Waker};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use oms_core::{BinlogPosition, GtidState, Position, Proof};
+use oms_core::{BinlogPosition, ContinuityProof, GtidState, Position};
 
 use crate::{
     ChangeLog, ChangeLogError, LogReader, LogRecord, LogSeq, LogWriter, NewRecord, ReadFrom, RecordFlags,
@@ -31,9 +31,9 @@ pub use writing::{
     uncommitted_is_invisible,
 };
 
-/// What the suite is run on.
+/// Creates the logs that the contract suite tests.
 #[async_trait]
-pub trait Subject: Send + Sync {
+pub trait ChangeLogFixture: Send + Sync {
     /// A new, empty log that starts at [`position`]`(0)`, holds at least 8 MiB, and whose units of
     /// retention are not larger than 16 KiB.
     async fn fresh(&self) -> Arc<dyn ChangeLog>;
@@ -55,7 +55,7 @@ fn at(server: &str, offset: u64) -> Position {
         file: "log.000001".to_owned(),
         offset,
         gtid: GtidState::None,
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     })
 }
 

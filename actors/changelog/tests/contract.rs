@@ -3,13 +3,13 @@
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use oms_changelog::testing::{Subject, position};
+use oms_changelog::testing::{ChangeLogFixture, position};
 use oms_changelog::{ChangeLog, LogConfig, LogId, LogOrigin, MemoryLog, SegmentLog};
 
 struct Memory;
 
 #[async_trait]
-impl Subject for Memory {
+impl ChangeLogFixture for Memory {
     async fn fresh(&self) -> Arc<dyn ChangeLog> {
         Arc::new(MemoryLog::new(&position(0), 16 << 20).unwrap())
     }
@@ -22,7 +22,7 @@ struct Segments {
 }
 
 #[async_trait]
-impl Subject for Segments {
+impl ChangeLogFixture for Segments {
     async fn fresh(&self) -> Arc<dyn ChangeLog> {
         let folder = tempfile::tempdir().unwrap();
         let config = LogConfig {

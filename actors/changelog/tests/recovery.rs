@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use oms_changelog::testing::{payload, position, read_to};
 use oms_changelog::{
-    ChangeLog, ChangeLogError, LogConfig, LogId, LogOrigin, LogRecord, LogSeq, NewRecord, ReadFrom, Recovery,
-    SegmentLog,
+    ChangeLog, ChangeLogError, LogConfig, LogId, LogOrigin, LogRecord, LogSeq, NewRecord, ReadFrom,
+    RecoveryReport, SegmentLog,
 };
 use proptest::prelude::*;
 
@@ -29,7 +29,7 @@ fn origin() -> LogOrigin {
     }
 }
 
-async fn open(dir: &Path, segment_bytes: u64) -> Result<(SegmentLog, Recovery), ChangeLogError> {
+async fn open(dir: &Path, segment_bytes: u64) -> Result<(SegmentLog, RecoveryReport), ChangeLogError> {
     SegmentLog::open(config(dir, segment_bytes), origin()).await
 }
 
@@ -341,7 +341,10 @@ async fn what_does_not_belong_together_is_refused() {
     fs::write(&paths[3], &image).unwrap();
     fs::write(folder.path().join("00000000000000000099.seg.tmp"), b"left over").unwrap();
     let (log, recovery) = open(folder.path(), 1_000).await.unwrap();
-    assert_eq!((log.durable_seq(), recovery), (LogSeq(40), Recovery::default()));
+    assert_eq!(
+        (log.durable_seq(), recovery),
+        (LogSeq(40), RecoveryReport::default())
+    );
     assert!(!folder.path().join("00000000000000000099.seg.tmp").exists());
 }
 

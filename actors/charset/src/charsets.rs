@@ -1,4 +1,4 @@
-//! Characters of any character set as Unicode.
+//! The [`Charsets`] trait, which decodes text by character set name, and its implementations.
 
 use std::{collections::BTreeMap, sync::RwLock};
 
@@ -6,11 +6,11 @@ use crate::Decoder;
 
 /// Decodes character sets as the servers define them.
 pub trait Charsets: Send + Sync {
-    /// Whether [`Charsets::decode`] knows the character set, by the server's name of it.
+    /// Returns whether [`Charsets::decode`] supports the character set, given by the server's name for it.
     fn is_known(&self, charset: &str) -> bool;
 
-    /// The characters; `None` when the bytes are no text of this character set. Nothing is ever
-    /// replaced.
+    /// Decodes `bytes`. Returns `None` if they are not valid in this character set; it never substitutes a replacement
+    /// character.
     fn decode(&self, charset: &str, bytes: &[u8]) -> Option<String>;
 }
 

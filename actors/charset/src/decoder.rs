@@ -1,4 +1,4 @@
-//! Bytes of one character set to UTF-8.
+//! Decodes the bytes of one character set to UTF-8.
 
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 

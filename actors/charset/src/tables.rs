@@ -1,4 +1,4 @@
-//! The packed tables.
+//! Packs and unpacks the embedded tables that map byte sequences to characters.
 
 use std::{
     collections::{BTreeMap, HashMap},

@@ -1,4 +1,4 @@
-//! Bytes as text.
+//! Encodes binary values for messages: Base64, hex, bit fields and unscaled decimals.
 
 use std::io::Write as _;
 

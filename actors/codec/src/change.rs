@@ -1,10 +1,10 @@
-//! What becomes a message.
+//! The encoder's input: a snapshot row, a row change, a DDL statement or a heartbeat.
 
 use oms_core::Row;
 
 use crate::TablePlan;
 
-/// What becomes one message.
+/// The input for one message.
 ///
 /// Rows hold all columns of the plan's table in its order, as [`oms_core::RowChange`] gives them.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +45,7 @@ pub enum Change<'a> {
     Heartbeat,
 }
 
-/// A statement that changes a definition.
+/// A DDL statement.
 #[derive(Clone, Copy, Debug)]
 pub struct Ddl<'a> {
     /// The database.
@@ -67,7 +67,7 @@ impl Ddl<'_> {
     }
 }
 
-/// Kinds of statements, as far as formats tell them apart.
+/// The kinds of DDL statement that formats distinguish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DdlKind {
     /// CREATE TABLE.

@@ -1,17 +1,17 @@
-//! Changes into messages.
+//! Encodes changes as messages in the configured format.
 
 use oms_core::Row;
 
 use crate::{
-    Change, ChangeMetadata, CodecError, Format, Settings, TablePlan,
-    format::{Images, Input, canal, dataworks, debezium, default, maxwell, shareplex, upstream},
-    settings::Tool,
+    Change, ChangeMetadata, CodecError, Format, MessageSettings, TablePlan,
+    format::{EnvelopeInput, RowImages, canal, dataworks, debezium, default, maxwell, shareplex, upstream},
+    settings::UpstreamTool,
 };
 
-/// Whether there is a message.
+/// Whether encoding a change produced a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
-pub enum Written {
+pub enum EncodeOutcome {
     /// The message was appended.
     Message,
     /// The format has no message for this change: DDL in the Debezium family and in Maxwell's own dialect, two statements
@@ -22,21 +22,21 @@ pub enum Written {
 /// Writes messages of one format.
 #[derive(Clone, Debug)]
 pub struct Encoder {
-    settings: Settings,
+    settings: MessageSettings,
 }
 
 impl Encoder {
     /// An encoder with these settings.
     ///
     /// # Errors
-    /// What [`Settings::check`] finds.
-    pub fn new(settings: Settings) -> Result<Self, CodecError> {
+    /// What [`MessageSettings::check`] finds.
+    pub fn new(settings: MessageSettings) -> Result<Self, CodecError> {
         settings.check()?;
         Ok(Self { settings })
     }
 
     /// Its settings; plans of its tables are made with the same.
-    pub fn settings(&self) -> &Settings {
+    pub fn settings(&self) -> &MessageSettings {
         &self.settings
     }
 
@@ -49,17 +49,17 @@ impl Encoder {
         change: &Change<'_>,
         moment: &ChangeMetadata<'_>,
         out: &mut Vec<u8>,
-    ) -> Result<Written, CodecError> {
+    ) -> Result<EncodeOutcome, CodecError> {
         let before = out.len();
-        let input = Input {
+        let input = EnvelopeInput {
             settings: &self.settings,
             moment,
             change,
         };
         let done = match (self.settings.tool(), self.settings.format) {
-            (Some(Tool::Debezium), _) => upstream::debezium(&input, out),
-            (Some(Tool::Canal), _) => upstream::canal(&input, out),
-            (Some(Tool::Maxwell), _) => upstream::maxwell(&input, out),
+            (Some(UpstreamTool::Debezium), _) => upstream::debezium(&input, out),
+            (Some(UpstreamTool::Canal), _) => upstream::canal(&input, out),
+            (Some(UpstreamTool::Maxwell), _) => upstream::maxwell(&input, out),
             (None, Format::Default | Format::DefaultWithSchema) => default(&input, out),
             (None, Format::Canal) => canal(&input, out),
             (None, Format::DataworksV2) => dataworks(&input, out),
@@ -75,7 +75,7 @@ impl Encoder {
 
     /// Whether the format can tell a statement at all.
     pub fn has_ddl(&self) -> bool {
-        !self.settings.format.is_debezium() && self.settings.tool() != Some(Tool::Maxwell)
+        !self.settings.format.is_debezium() && self.settings.tool() != Some(UpstreamTool::Maxwell)
     }
 
     /// Whether messages may depend on [`ChangeMetadata::transaction`] and [`ChangeMetadata::unique_id`].
@@ -85,13 +85,13 @@ impl Encoder {
 
     /// Whether messages depend on [`ChangeMetadata::last`].
     pub fn tells_last(&self) -> bool {
-        self.settings.tool() == Some(Tool::Maxwell)
+        self.settings.tool() == Some(UpstreamTool::Maxwell)
     }
 
     /// The columns of a change that the log does not carry, for the header [`Encoder::UNCHANGED_HEADER`]: `null` in
     /// the message then does not mean NULL.
     pub fn unchanged<'a>(&self, change: &Change<'a>) -> Vec<&'a str> {
-        let Some(images) = Images::of(change) else {
+        let Some(images) = RowImages::of(change) else {
             return Vec::new();
         };
         images

@@ -1,9 +1,9 @@
-//! Why a change cannot be a message.
+//! Encoding errors.
 
 use oms_core::{ErrorCode, Failure, TableName, ValueKind, codes};
 use thiserror::Error;
 
-/// Why a change cannot be a message. Names table and column, never a value.
+/// An error in encoding a change. Names the table and column, never a value.
 #[derive(Debug, Error, Clone, PartialEq, Eq)]
 pub enum CodecError {
     /// Text whose bytes are not characters of the column's character set.

@@ -1,4 +1,4 @@
-//! Writing JSON, compact and with nothing escaped that need not be.
+//! Writes compact JSON with minimal escaping.
 
 const HEX: &[u8; 16] = b"0123456789ABCDEF";
 

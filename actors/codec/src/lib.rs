@@ -1,9 +1,9 @@
-//! Message formats: changes and rows as consumers of Kafka and RocketMQ topics expect them.
+//! Message formats: encodes changes and rows for consumers of Kafka and RocketMQ topics.
 //!
-//! Pure: no I/O, no clock, no randomness; the same input gives the same bytes. A [`TablePlan`] holds what a
-//! table's messages have in common, an [`Encoder`] appends one message after the other to a buffer of the
-//! caller's, and a [`Router`] makes the message's key and chooses its partition. What each format is, and what
-//! was chosen where its documentation is silent, is on the page `node/docs/design/message-formats.md`.
+//! The crate is pure: no I/O, no clock, no randomness; the same input gives the same bytes. A [`TablePlan`] holds the
+//! parts that a table's messages share, an [`Encoder`] appends messages to the caller's buffer, and a [`Router`]
+//! builds each message's key and chooses its partition. `node/docs/design/message-formats.md` specifies each format,
+//! and the choices made where its documentation is silent.
 
 mod binary;
 mod change;
@@ -23,9 +23,9 @@ mod value;
 mod wkt;
 
 pub use change::{Change, Ddl, DdlKind};
-pub use encoder::{Encoder, Written};
+pub use encoder::{EncodeOutcome, Encoder};
 pub use error::CodecError;
 pub use metadata::{ChangeMetadata, Sequence};
-pub use route::{HEARTBEAT_KEY, PartitionRule, Router, Target, murmur2};
-pub use settings::{DbType, Dialect, Encoding, Format, SchemaBlock, Settings, Unchanged};
+pub use route::{HEARTBEAT_KEY, PartitionRule, PartitionTarget, Router, murmur2};
+pub use settings::{DbType, Dialect, Encoding, Format, MessageSettings, SchemaBlock, Unchanged};
 pub use table_plan::{AvroSchemas, TablePlan};

@@ -1,6 +1,6 @@
-//! What a message says about a change beside its rows.
+//! Message metadata: the timestamps, source position and transaction of a change.
 
-/// What a message says about a change beside its rows: when, where, in which transaction.
+/// The metadata of a change in a message: timestamps, source position and transaction.
 ///
 /// Everything comes from the caller, so encoding the same change twice gives the same bytes.
 #[derive(Clone, Copy, Debug, Default)]

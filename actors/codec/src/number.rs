@@ -120,12 +120,12 @@ pub(crate) fn significant(value: f64, digits: usize, notation: Notation, out: &m
 
 /// Appends a float as `Double.toString` and `Float.toString` do: the fewest digits that mean it, always a
 /// fraction, an exponent below a thousandth and from ten millions on. `false`: it is not finite.
-pub(crate) fn shortest(value: Shortest, out: &mut Vec<u8>) -> bool {
+pub(crate) fn shortest(value: FloatValue, out: &mut Vec<u8>) -> bool {
     let mut buffer = [0u8; 48];
     let mut rest = &mut buffer[..];
     let (written, finite, negative) = match value {
-        Shortest::Single(v) => (write!(rest, "{:e}", v.abs()), v.is_finite(), v.is_sign_negative()),
-        Shortest::Double(v) => (write!(rest, "{:e}", v.abs()), v.is_finite(), v.is_sign_negative()),
+        FloatValue::Single(v) => (write!(rest, "{:e}", v.abs()), v.is_finite(), v.is_sign_negative()),
+        FloatValue::Double(v) => (write!(rest, "{:e}", v.abs()), v.is_finite(), v.is_sign_negative()),
     };
     if written.is_err() || !finite {
         return false;
@@ -157,9 +157,9 @@ pub(crate) fn shortest(value: Shortest, out: &mut Vec<u8>) -> bool {
     true
 }
 
-/// A float, of either width.
+/// A single- or double-precision float.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Shortest {
+pub(crate) enum FloatValue {
     /// FLOAT.
     Single(f32),
     /// DOUBLE.
@@ -284,7 +284,7 @@ mod tests {
 
     #[test]
     fn shortest_floats_are_those_of_java() {
-        let f = |v| text(|o| assert!(shortest(Shortest::Double(v), o)));
+        let f = |v| text(|o| assert!(shortest(FloatValue::Double(v), o)));
         for (v, java) in [
             (0.0, "0.0"),
             (-0.0, "-0.0"),
@@ -299,7 +299,7 @@ mod tests {
         ] {
             assert_eq!(f(v), java);
         }
-        assert_eq!(text(|o| assert!(shortest(Shortest::Single(0.1), o))), "0.1");
+        assert_eq!(text(|o| assert!(shortest(FloatValue::Single(0.1), o))), "0.1");
     }
 
     proptest! {
@@ -312,7 +312,7 @@ mod tests {
 
         #[test]
         fn shortest_comes_back(v in any::<f64>().prop_filter("finite", |v| v.is_finite())) {
-            let out = text(|o| assert!(shortest(Shortest::Double(v), o)));
+            let out = text(|o| assert!(shortest(FloatValue::Double(v), o)));
             prop_assert_eq!(out.parse::<f64>().unwrap().to_bits(), v.to_bits());
         }
 

@@ -1,4 +1,4 @@
-//! Keys and partitions.
+//! Builds message keys and chooses partitions.
 
 use oms_core::Row;
 use serde::{Deserialize, Serialize};
@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Change, CodecError, Encoding, TablePlan,
     format::{
-        Images,
-        upstream::{Part, debezium_key, maxwell_key},
+        RowImages,
+        upstream::{MessagePart, debezium_key, maxwell_key},
     },
-    settings::Tool,
-    value::{Form, sheet},
+    settings::UpstreamTool,
+    value::{ValueForm, sheet},
 };
 
 /// The key of heartbeats.
@@ -31,9 +31,9 @@ pub enum PartitionRule {
     },
 }
 
-/// Where a message goes.
+/// The partitions to which a message is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Target {
+pub enum PartitionTarget {
     /// To this partition.
     One(u32),
     /// To every partition of the topic.
@@ -63,7 +63,7 @@ impl Router {
             return None;
         };
         let moved = || table.sharding.iter().any(|i| before.cell(*i) != after.cell(*i));
-        let wanted = self.split_key_change || table.tool == Some(Tool::Debezium);
+        let wanted = self.split_key_change || table.tool == Some(UpstreamTool::Debezium);
         (wanted && moved()).then_some([Change::Delete { table, before }, Change::Insert { table, after }])
     }
 
@@ -79,20 +79,20 @@ impl Router {
         change: &Change<'_>,
         partitions: u32,
         key: &mut Vec<u8>,
-    ) -> Result<Target, CodecError> {
+    ) -> Result<PartitionTarget, CodecError> {
         let start = key.len();
         let partitions = partitions.max(1);
         let mut done = self.key(change, key);
-        let by = |bytes: &[u8]| Target::One((murmur2(bytes) & 0x7fff_ffff) % partitions);
+        let by = |bytes: &[u8]| PartitionTarget::One((murmur2(bytes) & 0x7fff_ffff) % partitions);
         let written = key.get(start..).unwrap_or_default();
         let target = match (self.rule, change) {
-            (PartitionRule::One { partition }, _) => Target::One(partition),
-            (_, Change::Heartbeat) | (PartitionRule::Hash, Change::Ddl(_)) => Target::Every,
-            (PartitionRule::Table, Change::Ddl(ddl)) if ddl.table.is_none() => Target::Every,
+            (PartitionRule::One { partition }, _) => PartitionTarget::One(partition),
+            (_, Change::Heartbeat) | (PartitionRule::Hash, Change::Ddl(_)) => PartitionTarget::Every,
+            (PartitionRule::Table, Change::Ddl(ddl)) if ddl.table.is_none() => PartitionTarget::Every,
             _ => by(written),
         };
         if done.is_ok()
-            && let Some(images) = Images::of(change)
+            && let Some(images) = RowImages::of(change)
         {
             done = own_key(&images, start, key);
         }
@@ -110,8 +110,8 @@ impl Router {
         };
         let identifies = !table.key.is_empty() && table.key.iter().all(|k| table.sharding.contains(k));
         match table.tool {
-            Some(Tool::Debezium) => true,
-            Some(Tool::Maxwell) => !table.key.is_empty(),
+            Some(UpstreamTool::Debezium) => true,
+            Some(UpstreamTool::Maxwell) => !table.key.is_empty(),
             _ => identifies && self.rule != PartitionRule::Table,
         }
     }
@@ -125,14 +125,20 @@ impl Router {
         part: &Change<'_>,
         twin: &Change<'_>,
     ) -> Result<Option<(&'static str, Vec<u8>)>, CodecError> {
-        let Some(images) = Images::of(twin).filter(|i| i.table.tool == Some(Tool::Debezium)) else {
+        let Some(images) = RowImages::of(twin).filter(|i| i.table.tool == Some(UpstreamTool::Debezium))
+        else {
             return Ok(None);
         };
         let Some(row) = images.latest() else {
             return Ok(None);
         };
         let mut key = Vec::new();
-        debezium_key(images.table, row, Part::KeyValues(Encoding::Json), &mut key)?;
+        debezium_key(
+            images.table,
+            row,
+            MessagePart::KeyValues(Encoding::Json),
+            &mut key,
+        )?;
         let name = match part {
             Change::Delete { .. } => "__debezium.newkey",
             _ => "__debezium.oldkey",
@@ -141,7 +147,7 @@ impl Router {
     }
 
     fn key(&self, change: &Change<'_>, key: &mut Vec<u8>) -> Result<(), CodecError> {
-        let Some(images) = Images::of(change) else {
+        let Some(images) = RowImages::of(change) else {
             match change {
                 Change::Ddl(ddl) => {
                     key.extend_from_slice(ddl.database.as_bytes());
@@ -165,8 +171,8 @@ impl Router {
         }
         match images.before.or(images.after) {
             // What Kafka's producer takes for Debezium's key without a schema.
-            Some(row) if table.tool == Some(Tool::Debezium) => {
-                debezium_key(table, row, Part::KeyValues(Encoding::Json), key)
+            Some(row) if table.tool == Some(UpstreamTool::Debezium) => {
+                debezium_key(table, row, MessagePart::KeyValues(Encoding::Json), key)
             }
             Some(row) => values(table, row, key),
             None => Ok(()),
@@ -175,15 +181,15 @@ impl Router {
 }
 
 /// Puts the key that a tool itself writes in the place of the text by which the partition was chosen.
-fn own_key(images: &Images<'_>, start: usize, key: &mut Vec<u8>) -> Result<(), CodecError> {
+fn own_key(images: &RowImages<'_>, start: usize, key: &mut Vec<u8>) -> Result<(), CodecError> {
     let table = images.table;
-    let Some(tool) = table.tool.filter(|tool| *tool != Tool::Canal) else {
+    let Some(tool) = table.tool.filter(|tool| *tool != UpstreamTool::Canal) else {
         return Ok(());
     };
     key.truncate(start);
     match tool {
-        Tool::Debezium => match images.before.or(images.after) {
-            Some(row) => debezium_key(table, row, Part::Key, key),
+        UpstreamTool::Debezium => match images.before.or(images.after) {
+            Some(row) => debezium_key(table, row, MessagePart::Key, key),
             None => Ok(()),
         },
         _ => match images.latest() {
@@ -207,7 +213,7 @@ fn values(table: &TablePlan, row: &Row, key: &mut Vec<u8>) -> Result<(), CodecEr
             return Err(column.key_absent(table));
         }
         // A bit field reads the same in full and incremental messages, or its row would change partitions.
-        sheet(table, column, value, Form::Text { full: false }, key)?;
+        sheet(table, column, value, ValueForm::Text { full: false }, key)?;
     }
     Ok(())
 }

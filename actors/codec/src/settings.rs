@@ -1,4 +1,4 @@
-//! What a project chooses about its messages.
+//! A project's message format settings.
 
 use serde::{Deserialize, Serialize};
 
@@ -66,20 +66,15 @@ impl Format {
             .find(|f| f.name().eq_ignore_ascii_case(name))
     }
 
-    /// Whether RocketMQ takes it, too.
-    pub fn on_rocketmq(self) -> bool {
-        self != Self::Maxwell
-    }
-
     /// Whether it is one of the Debezium family, which has no DDL.
     pub(crate) fn is_debezium(self) -> bool {
         matches!(self, Self::Debezium | Self::DebeziumFlatten | Self::DebeziumSmt)
     }
 }
 
-/// A tool whose own messages can be written.
+/// A tool whose native message format is supported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Tool {
+pub(crate) enum UpstreamTool {
     Debezium,
     Canal,
     Maxwell,
@@ -115,7 +110,7 @@ impl DbType {
     }
 }
 
-/// In whose variant a format is written.
+/// The variant of a format: OMS's or the upstream tool's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Dialect {
@@ -126,7 +121,7 @@ pub enum Dialect {
     Upstream,
 }
 
-/// What messages are made of.
+/// The serialization of messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Encoding {
@@ -150,7 +145,7 @@ pub enum SchemaBlock {
     Connect,
 }
 
-/// What is written for a column that the log does not carry.
+/// The representation of a column that the source's log omits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Unchanged {
@@ -161,9 +156,9 @@ pub enum Unchanged {
     Omit,
 }
 
-/// What a project chooses about its messages.
+/// A project's message format settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
+pub struct MessageSettings {
     /// The format.
     pub format: Format,
     /// The source.
@@ -198,10 +193,10 @@ pub struct Settings {
     pub server: String,
 }
 
-/// [`Settings::server`] where nothing else is said.
+/// [`MessageSettings::server`] where nothing else is said.
 const USUAL_SERVER: &str = "omsnode";
 
-impl Settings {
+impl MessageSettings {
     /// A format, everything else as OMS has it.
     pub fn new(format: Format, db_type: DbType) -> Self {
         Self {
@@ -225,11 +220,11 @@ impl Settings {
     }
 
     /// The tool whose own messages are written; none where they are OMS's.
-    pub(crate) fn tool(&self) -> Option<Tool> {
+    pub(crate) fn tool(&self) -> Option<UpstreamTool> {
         match (self.dialect, self.format) {
-            (Dialect::Upstream, Format::Debezium) => Some(Tool::Debezium),
-            (Dialect::Upstream, Format::Canal) => Some(Tool::Canal),
-            (Dialect::Upstream, Format::Maxwell) => Some(Tool::Maxwell),
+            (Dialect::Upstream, Format::Debezium) => Some(UpstreamTool::Debezium),
+            (Dialect::Upstream, Format::Canal) => Some(UpstreamTool::Canal),
+            (Dialect::Upstream, Format::Maxwell) => Some(UpstreamTool::Maxwell),
             _ => None,
         }
     }
@@ -273,7 +268,7 @@ impl Settings {
         if self.dialect == Dialect::Upstream && self.schema == SchemaBlock::Oms {
             return wrong("OMS's schema belongs to OMS's dialect");
         }
-        if self.encoding == Encoding::Avro && self.tool() != Some(Tool::Debezium) {
+        if self.encoding == Encoding::Avro && self.tool() != Some(UpstreamTool::Debezium) {
             return wrong("only DEBEZIUM in the dialect of its tool can be written in Avro");
         }
         if self.encoding == Encoding::Avro && self.schema != SchemaBlock::None {

@@ -1,4 +1,4 @@
-//! What all messages of a table have in common, prepared once.
+//! Precomputes the parts that all messages of a table share.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -6,16 +6,16 @@ use oms_charset::Decoder;
 use oms_core::{Column, ColumnType, TableName, TableSchema};
 
 use crate::{
-    CodecError, Encoding, Format, SchemaBlock, Settings,
-    connect::{Schemas, avro_name},
+    CodecError, Encoding, Format, MessageSettings, SchemaBlock,
+    connect::{MessageSchemas, avro_name},
     json,
-    settings::Tool,
+    settings::UpstreamTool,
     type_name::{TypeName, sql_type, type_name},
 };
 
-/// What all messages of a table have in common: its columns' names and types as JSON, its key.
+/// The precomputed parts of a table's messages: its columns' names and types as JSON, and its key.
 ///
-/// Good for one definition of the table: after a DDL a new one is made.
+/// Valid for one version of the table's schema: a new plan is built after DDL.
 #[derive(Debug)]
 pub struct TablePlan {
     pub(crate) schema: Arc<TableSchema>,
@@ -24,12 +24,12 @@ pub struct TablePlan {
     pub(crate) key: Vec<usize>,
     /// Columns that choose the partition, likewise.
     pub(crate) sharding: Vec<usize>,
-    pub(crate) text: Texts,
+    pub(crate) text: JsonFragments,
     /// The tool whose own messages are written.
-    pub(crate) tool: Option<Tool>,
+    pub(crate) tool: Option<UpstreamTool>,
     pub(crate) encoding: Encoding,
     /// Of Debezium's own messages, where their schemas are told.
-    pub(crate) schemas: Option<Schemas>,
+    pub(crate) schemas: Option<MessageSchemas>,
     /// The registry's numbers of the schemas of keys and contents.
     pub(crate) registered: (u32, u32),
 }
@@ -57,9 +57,9 @@ pub(crate) struct ColumnPlan {
     pub(crate) label: Vec<u8>,
 }
 
-/// Pieces of JSON.
+/// Precomputed JSON fragments of a table's messages.
 #[derive(Debug, Default)]
-pub(crate) struct Texts {
+pub(crate) struct JsonFragments {
     /// Database and table as JSON strings.
     pub(crate) database: Vec<u8>,
     pub(crate) table: Vec<u8>,
@@ -85,7 +85,7 @@ impl TablePlan {
     /// A name that the table does not have or that the format cannot take, or a character set that cannot be read.
     pub fn new(
         schema: Arc<TableSchema>,
-        settings: &Settings,
+        settings: &MessageSettings,
         selected: Option<&[String]>,
         sharding: &[String],
     ) -> Result<Self, CodecError> {
@@ -122,7 +122,7 @@ impl TablePlan {
             columns,
             key,
             sharding,
-            text: Texts::default(),
+            text: JsonFragments::default(),
             tool: settings.tool(),
             encoding: settings.encoding,
             schemas: None,
@@ -150,9 +150,9 @@ impl TablePlan {
         self.registered = (key, value);
     }
 
-    fn connect_schemas(&self, settings: &Settings) -> Result<Option<Schemas>, CodecError> {
+    fn connect_schemas(&self, settings: &MessageSettings) -> Result<Option<MessageSchemas>, CodecError> {
         let avro = settings.encoding == Encoding::Avro;
-        if self.tool != Some(Tool::Debezium) || !avro && settings.schema == SchemaBlock::None {
+        if self.tool != Some(UpstreamTool::Debezium) || !avro && settings.schema == SchemaBlock::None {
             return Ok(None);
         }
         if avro {
@@ -166,14 +166,14 @@ impl TablePlan {
         }
         let (server, table) = (settings.server.as_str(), self.name());
         let keys = self.sharding.iter().filter_map(|i| self.columns.get(*i));
-        let key =
-            (!self.sharding.is_empty()).then(|| Schemas::key_of(server, table, keys.map(|c| &c.column)));
+        let key = (!self.sharding.is_empty())
+            .then(|| MessageSchemas::key_of(server, table, keys.map(|c| &c.column)));
         let connector = settings.connector();
-        let value = Schemas::value_of((server, connector), table, self.sent().map(|c| &c.column));
+        let value = MessageSchemas::value_of((server, connector), table, self.sent().map(|c| &c.column));
         Ok(Some(if avro {
-            Schemas::avro(key.as_ref(), &value)
+            MessageSchemas::avro(key.as_ref(), &value)
         } else {
-            Schemas::json(key.as_ref(), &value)
+            MessageSchemas::json(key.as_ref(), &value)
         }))
     }
 
@@ -198,7 +198,7 @@ impl TablePlan {
             .map(|c| c.column.name.as_str())
     }
 
-    fn texts(&self, settings: &Settings) -> Texts {
+    fn texts(&self, settings: &MessageSettings) -> JsonFragments {
         let name = &self.schema.name;
         let written = |f: &dyn Fn(&mut Vec<u8>)| {
             let mut out = Vec::new();
@@ -226,7 +226,7 @@ impl TablePlan {
             out.push(b'}');
         }));
         let joined: Vec<&str> = self.key_names().collect();
-        Texts {
+        JsonFragments {
             database: string(&name.database),
             table: string(&name.table),
             full_name: string(&format!("{}.{}", name.database, name.table)),
@@ -250,7 +250,9 @@ impl TablePlan {
             }),
             sql_types: object(&|column, out| json::raw(&column.names.jdbc.to_string(), out)),
             mysql_types: match self.tool {
-                Some(Tool::Canal) => object(&|column, out| json::string(&sql_type(&column.column.ty), out)),
+                Some(UpstreamTool::Canal) => {
+                    object(&|column, out| json::string(&sql_type(&column.column.ty), out))
+                }
                 _ => object(&|column, out| json::string(&column.names.name.to_ascii_lowercase(), out)),
             },
             schema: match settings.schema {
@@ -396,7 +398,7 @@ impl ColumnPlan {
         index: usize,
         column: &Column,
         (sent, read): (bool, bool),
-        settings: &Settings,
+        settings: &MessageSettings,
     ) -> Result<Self, CodecError> {
         let reserved = match settings.format {
             Format::DefaultWithSchema => Some("__light_type"),

@@ -1,4 +1,4 @@
-//! Dates and times as text.
+//! Formats dates and times.
 
 use oms_core::{CivilDate, CivilDateTime, Duration};
 

@@ -1,8 +1,8 @@
-//! Names and numbers of column types.
+//! Type names and JDBC type codes of columns, as messages report them.
 
 use oms_core::ColumnType;
 
-/// How a column's type is called in messages.
+/// The names and the JDBC code of a column's type in messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TypeName {
     /// OMS's name, upper case.

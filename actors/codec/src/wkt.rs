@@ -1,4 +1,4 @@
-//! Geometries as text.
+//! Formats geometries as well-known text (WKT).
 
 use std::io::Write as _;
 

@@ -6,14 +6,14 @@ use apache_avro::{Schema, reader::datum::GenericDatumReader, types::Value as Avr
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bed::{extreme, kinds, ordinary, plan, row, settings};
 use oms_codec::{
-    Change, ChangeMetadata, CodecError, Dialect, Encoder, Encoding, Format, PartitionRule, Router, Settings,
-    TablePlan,
+    Change, ChangeMetadata, CodecError, Dialect, Encoder, Encoding, Format, MessageSettings, PartitionRule,
+    Router, TablePlan,
 };
 use oms_core::{TableSchema, Value};
 use serde_json::{Value as Json, json};
 
-fn avro() -> Settings {
-    Settings {
+fn avro() -> MessageSettings {
+    MessageSettings {
         dialect: Dialect::Upstream,
         encoding: Encoding::Avro,
         ..settings(Format::Debezium)
@@ -51,7 +51,7 @@ fn read(message: &[u8], number: u32, schema: &str) -> Json {
 
 #[test]
 fn messages_say_in_avro_what_they_say_in_json() {
-    let in_json = Settings {
+    let in_json = MessageSettings {
         encoding: Encoding::Json,
         ..avro()
     };
@@ -91,7 +91,7 @@ fn messages_say_in_avro_what_they_say_in_json() {
         ..ChangeMetadata::default()
     };
     let router = Router::new(PartitionRule::Hash, false);
-    let written = |settings: &Settings, change: &Change<'_>| {
+    let written = |settings: &MessageSettings, change: &Change<'_>| {
         let (mut key, mut message) = (Vec::new(), Vec::new());
         let target = router.route(change, 12, &mut key).expect("a key");
         let encoder = Encoder::new(settings.clone()).expect("an encoder");

@@ -4,8 +4,8 @@ use crate::bed;
 
 use bed::{decimal, int, item, kinds, ordinary, plan, row, settings, table, varchar};
 use oms_codec::{
-    Change, ChangeMetadata, CodecError, Ddl, DdlKind, Encoder, Format, PartitionRule, Router, SchemaBlock,
-    Settings, TablePlan, Target, Unchanged, Written, murmur2,
+    Change, ChangeMetadata, CodecError, Ddl, DdlKind, EncodeOutcome, Encoder, Format, MessageSettings,
+    PartitionRule, PartitionTarget, Router, SchemaBlock, TablePlan, Unchanged, murmur2,
 };
 use oms_core::Value;
 use proptest::prelude::*;
@@ -23,7 +23,7 @@ proptest! {
             let mut out = b"before".to_vec();
             let change = Change::Insert { table: &plan, after: &after };
             let written = Encoder::new(settings).expect("the change is a message").encode(&change, &ChangeMetadata::default(), &mut out).expect("the change is a message");
-            prop_assert_eq!(written, Written::Message);
+            prop_assert_eq!(written, EncodeOutcome::Message);
             let message = std::str::from_utf8(out.strip_prefix(b"before").expect("the change is a message")).expect("the change is a message");
             let json: serde_json::Value = serde_json::from_str(message).expect("the change is a message");
             let image = match format {
@@ -57,7 +57,7 @@ proptest! {
         let (first, second) = std::str::from_utf8(&key).expect("the change is a message").split_once('\u{1}').expect("the change is a message");
         prop_assert_eq!(first.parse::<i64>().expect("the change is a message"), id);
         prop_assert_eq!(second, text);
-        prop_assert_eq!(target, Target::One((murmur2(&key) & 0x7fff_ffff) % partitions));
+        prop_assert_eq!(target, PartitionTarget::One((murmur2(&key) & 0x7fff_ffff) % partitions));
     }
 }
 
@@ -76,8 +76,8 @@ fn the_same_change_gives_the_same_bytes_and_an_error_gives_none() {
             encoder.encode(&change, &ChangeMetadata::default(), out)
         };
         let (mut once, mut twice) = (Vec::new(), Vec::new());
-        assert_eq!(encode(&ordinary(), &mut once), Ok(Written::Message));
-        assert_eq!(encode(&ordinary(), &mut twice), Ok(Written::Message));
+        assert_eq!(encode(&ordinary(), &mut once), Ok(EncodeOutcome::Message));
+        assert_eq!(encode(&ordinary(), &mut twice), Ok(EncodeOutcome::Message));
         assert_eq!(once, twice);
         for (at, wrong, kind) in [
             (16, Value::Text(b"\xff"), 0),
@@ -121,7 +121,7 @@ fn what_the_log_does_not_carry_is_null_or_left_out_and_named() {
             r#""old":[{"price":1.0000}]"#,
         ),
     ] {
-        let settings = Settings {
+        let settings = MessageSettings {
             unchanged,
             ..settings(Format::Canal)
         };
@@ -135,7 +135,7 @@ fn what_the_log_does_not_carry_is_null_or_left_out_and_named() {
         let mut out = Vec::new();
         assert_eq!(
             encoder.encode(&change, &ChangeMetadata::default(), &mut out),
-            Ok(Written::Message)
+            Ok(EncodeOutcome::Message)
         );
         let text = String::from_utf8(out).unwrap();
         assert!(text.contains(data) && text.contains(old), "{text}");
@@ -197,23 +197,23 @@ fn columns_and_settings_that_cannot_be_are_refused() {
         Err(CodecError::NoSuchColumn { .. })
     ));
     for wrong in [
-        Settings {
+        MessageSettings {
             zone_seconds: 70_000,
             ..settings(Format::Shareplex)
         },
-        Settings {
+        MessageSettings {
             business: Some(String::new()),
             ..settings(Format::DataworksV2)
         },
-        Settings {
+        MessageSettings {
             business: Some("x".repeat(21)),
             ..settings(Format::DataworksV2)
         },
-        Settings {
+        MessageSettings {
             tenant: Some("a.b".into()),
             ..settings(Format::Default)
         },
-        Settings {
+        MessageSettings {
             schema: SchemaBlock::Connect,
             ..settings(Format::Canal)
         },
@@ -246,7 +246,7 @@ fn only_chosen_columns_are_sent() {
     let encoder = Encoder::new(settings).unwrap();
     assert_eq!(
         encoder.encode(&change, &ChangeMetadata::default(), &mut out),
-        Ok(Written::Message)
+        Ok(EncodeOutcome::Message)
     );
     assert_eq!(out, br#"{"price":"3.0000","__deleted":"false"}"#);
     let mut key = Vec::new();
@@ -284,8 +284,8 @@ fn changes_go_where_the_rule_says() {
             statement: "DROP INDEX i",
         })
     };
-    let hash = |text: &str| Target::One((murmur2(text.as_bytes()) & 0x7fff_ffff) % 12);
-    let one = Target::One(4);
+    let hash = |text: &str| PartitionTarget::One((murmur2(text.as_bytes()) & 0x7fff_ffff) % 12);
+    let one = PartitionTarget::One(4);
     let cases = [
         (PartitionRule::Hash, update, "7\u{1}2", hash("7\u{1}2")),
         (PartitionRule::Hash, insert, "shop.log", hash("shop.log")),
@@ -293,13 +293,13 @@ fn changes_go_where_the_rule_says() {
             PartitionRule::Hash,
             ddl(Some("order_item")),
             "shop.order_item",
-            Target::Every,
+            PartitionTarget::Every,
         ),
         (
             PartitionRule::Hash,
             Change::Heartbeat,
             "__heartbeat",
-            Target::Every,
+            PartitionTarget::Every,
         ),
         (
             PartitionRule::Table,
@@ -313,12 +313,12 @@ fn changes_go_where_the_rule_says() {
             "shop.order_item",
             hash("shop.order_item"),
         ),
-        (PartitionRule::Table, ddl(None), "shop", Target::Every),
+        (PartitionRule::Table, ddl(None), "shop", PartitionTarget::Every),
         (
             PartitionRule::Table,
             Change::Heartbeat,
             "__heartbeat",
-            Target::Every,
+            PartitionTarget::Every,
         ),
         (PartitionRule::One { partition: 4 }, update, "7\u{1}2", one),
         (PartitionRule::One { partition: 4 }, ddl(None), "shop", one),
@@ -359,7 +359,7 @@ fn changes_go_where_the_rule_says() {
 
 #[test]
 fn a_schema_for_connect_is_true() {
-    let settings = Settings {
+    let settings = MessageSettings {
         schema: SchemaBlock::Connect,
         ..settings(Format::Debezium)
     };
@@ -373,7 +373,7 @@ fn a_schema_for_connect_is_true() {
     };
     assert_eq!(
         encoder.encode(&change, &ChangeMetadata::default(), &mut out),
-        Ok(Written::Message)
+        Ok(EncodeOutcome::Message)
     );
     let json: serde_json::Value = serde_json::from_slice(&out).unwrap();
     fits(&json["schema"], &json["payload"], "payload");

@@ -3,7 +3,9 @@
 use crate::bed;
 
 use bed::{PAID_AT, due, item, plan, row, settings};
-use oms_codec::{Change, ChangeMetadata, Ddl, DdlKind, Encoder, Format, Sequence, Settings, TablePlan};
+use oms_codec::{
+    Change, ChangeMetadata, Ddl, DdlKind, Encoder, Format, MessageSettings, Sequence, TablePlan,
+};
 use oms_core::{Row, Value};
 
 fn at(seconds: i64, processed_ms: i64, checkpoint: i64) -> ChangeMetadata<'static> {
@@ -16,18 +18,18 @@ fn at(seconds: i64, processed_ms: i64, checkpoint: i64) -> ChangeMetadata<'stati
     }
 }
 
-fn text(settings: &Settings, change: &Change<'_>, moment: &ChangeMetadata<'_>) -> String {
+fn text(settings: &MessageSettings, change: &Change<'_>, moment: &ChangeMetadata<'_>) -> String {
     let mut out = Vec::new();
     let written = Encoder::new(settings.clone())
         .expect("the example is a message")
         .encode(change, moment, &mut out)
         .expect("the example is a message");
-    assert_eq!(written, oms_codec::Written::Message);
+    assert_eq!(written, oms_codec::EncodeOutcome::Message);
     String::from_utf8(out).expect("the example is a message")
 }
 
 struct Bench {
-    settings: Settings,
+    settings: MessageSettings,
     table: TablePlan,
     old: Row,
     new: Row,
@@ -200,7 +202,7 @@ fn canal() {
 #[test]
 fn dataworks() {
     let b = bench(Format::DataworksV2, &["order_id", "price", "due"], &["order_id"]);
-    let settings = Settings {
+    let settings = MessageSettings {
         dataworks_sequence: true,
         ..b.settings.clone()
     };

@@ -7,7 +7,8 @@ use crate::bed;
 
 use bed::{PAID_AT, due, extreme, int, item, kinds, ordinary, plan, row, settings, table, varchar};
 use oms_codec::{
-    Change, ChangeMetadata, Ddl, DdlKind, Dialect, Encoder, Format, SchemaBlock, Sequence, Settings, Written,
+    Change, ChangeMetadata, Ddl, DdlKind, Dialect, EncodeOutcome, Encoder, Format, MessageSettings,
+    SchemaBlock, Sequence,
 };
 use oms_core::Value;
 
@@ -31,7 +32,7 @@ fn moment() -> ChangeMetadata<'static> {
 
 const STATEMENT: &str = "alter table shop.order_item add column gift tinyint default 0 comment \"flag\" ;\n";
 
-fn check(settings: Settings, golden: &str) {
+fn check(settings: MessageSettings, golden: &str) {
     let items = item(
         &["order_id", "line_no", "sku", "price", "due", "paid_at"],
         &["order_id", "line_no"],
@@ -177,13 +178,13 @@ fn check(settings: Settings, golden: &str) {
             .encode(change, &moment(), &mut buffer)
             .expect("the golden change is a message");
         let message = match written {
-            Written::Nothing => "-",
-            Written::Message => {
+            EncodeOutcome::Nothing => "-",
+            EncodeOutcome::Message => {
                 std::str::from_utf8(&buffer[start..]).expect("the golden change is a message")
             }
         };
         assert_eq!(Some(message), lines.next(), "{name}");
-        if written == Written::Message {
+        if written == EncodeOutcome::Message {
             serde_json::from_str::<serde_json::Value>(message).expect("the golden change is a message");
         }
     }
@@ -228,7 +229,7 @@ fn debezium() {
 
 #[test]
 fn debezium_with_schema() {
-    let settings = Settings {
+    let settings = MessageSettings {
         schema: SchemaBlock::Oms,
         ..settings(Format::Debezium)
     };
@@ -252,8 +253,8 @@ fn debezium_smt() {
 }
 
 /// As the tool of the format's name writes it, of a MariaDB.
-fn upstream(format: Format) -> Settings {
-    Settings {
+fn upstream(format: Format) -> MessageSettings {
+    MessageSettings {
         dialect: Dialect::Upstream,
         maria_db: true,
         server: "dbz".into(),
@@ -271,7 +272,7 @@ fn debezium_upstream() {
 
 #[test]
 fn debezium_upstream_with_schema() {
-    let settings = Settings {
+    let settings = MessageSettings {
         schema: SchemaBlock::Connect,
         ..upstream(Format::Debezium)
     };

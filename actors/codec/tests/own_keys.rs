@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use bed::{int, plan, row, settings, table, varchar};
 use oms_codec::{
-    Change, Dialect, Format, PartitionRule, Router, SchemaBlock, Settings, TablePlan, Target, murmur2,
+    Change, Dialect, Format, MessageSettings, PartitionRule, PartitionTarget, Router, SchemaBlock, TablePlan,
+    murmur2,
 };
 use oms_core::{TableSchema, Value};
 
-fn upstream(format: Format) -> Settings {
-    Settings {
+fn upstream(format: Format) -> MessageSettings {
+    MessageSettings {
         dialect: Dialect::Upstream,
         server: "dbz".into(),
         ..settings(format)
@@ -27,7 +28,7 @@ fn items(key: &[&str]) -> Arc<TableSchema> {
     table("items", &columns, key)
 }
 
-fn key(plan: &TablePlan, rule: PartitionRule) -> (Target, String) {
+fn key(plan: &TablePlan, rule: PartitionRule) -> (PartitionTarget, String) {
     let gone = row(&[Value::Text("K\"9".as_bytes()), Value::Int(2), Value::UInt(3)]);
     let change = Change::Delete {
         table: plan,
@@ -40,20 +41,20 @@ fn key(plan: &TablePlan, rule: PartitionRule) -> (Target, String) {
     (target, String::from_utf8(key).expect("text"))
 }
 
-fn place(text: &str) -> Target {
-    Target::One((murmur2(text.as_bytes()) & 0x7fff_ffff) % 1_000)
+fn place(text: &str) -> PartitionTarget {
+    PartitionTarget::One((murmur2(text.as_bytes()) & 0x7fff_ffff) % 1_000)
 }
 
 #[test]
 fn keys_are_those_of_the_tools() {
     let schema = items(&["Sku", "line"]);
-    let of = |settings: &Settings| key(&plan(&schema, settings), PartitionRule::Hash);
+    let of = |settings: &MessageSettings| key(&plan(&schema, settings), PartitionRule::Hash);
     let struct_of = r#"{"Sku":"K\"9","line":2}"#;
     assert_eq!(
         of(&upstream(Format::Debezium)),
         (place(struct_of), struct_of.into())
     );
-    let with_schema = Settings {
+    let with_schema = MessageSettings {
         schema: SchemaBlock::Connect,
         ..upstream(Format::Debezium)
     };
@@ -102,7 +103,7 @@ fn debezium_always_splits_a_changed_key_and_names_the_other() {
 #[test]
 fn a_tombstone_forgets_one_row_only() {
     let gone = row(&[Value::Null, Value::Int(1), Value::Null]);
-    let has = |settings: &Settings, key: &[&str], sharding: &[&str], rule| {
+    let has = |settings: &MessageSettings, key: &[&str], sharding: &[&str], rule| {
         let sharding: Vec<_> = sharding.iter().map(|c| (*c).to_owned()).collect();
         let table = TablePlan::new(items(key), settings, None, &sharding).expect("a table");
         let change = Change::Delete {

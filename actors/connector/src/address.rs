@@ -1,4 +1,4 @@
-//! The addresses of a data source's servers.
+//! Parses the addresses of a data source's failover hosts and standby.
 
 use std::{fmt, net::Ipv6Addr};
 
@@ -8,7 +8,7 @@ use oms_proto::v1::Connection;
 /// So many replicas of a data source are looked at every few seconds, at most.
 const MAX_FAILOVER_HOSTS: usize = 8;
 
-/// Where a server listens.
+/// The host and port of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     /// Host name or address.

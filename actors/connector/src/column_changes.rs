@@ -1,24 +1,25 @@
-//! Added and dropped columns of a source that logs no DDL.
+//! Detects added and dropped columns for a source that logs no DDL.
 
 use async_trait::async_trait;
 use oms_core::{Failure, TableName};
 
-/// Compares the columns of a project's tables at both ends.
+/// Compares the columns of a project's tables at the source and the destination.
 #[async_trait]
 pub trait ColumnChanges: Send + Sync {
-    /// What is left to do, by the state of both catalogues: after an interrupted change, its remaining statements. Tables that
-    /// were changed in another way are left out. Changes nothing.
+    /// Computes the outstanding changes from the current state of both catalogs: after an interrupted change, its
+    /// remaining statements. Tables that were altered in any other way are omitted. Read-only.
     ///
     /// # Errors
     /// `OMS-DST-0010` for an added column that only the user can add.
     async fn plan(&self) -> Result<ColumnPlan, Failure>;
 
-    /// The first of these tables that was changed in another way, with words that continue its name. The log tells the same
-    /// later, so this only explains definitions that do not fit.
+    /// Returns the first of these tables that was altered other than by adding or dropping columns, with a phrase that
+    /// follows its name in a message. The log reveals the same change later, so this serves only to explain a schema
+    /// mismatch.
     async fn redefined(&self, tables: &[TableName]) -> Result<Option<(TableName, String)>, Failure>;
 }
 
-/// Changes of the destination.
+/// The column changes to apply at the destination.
 #[derive(Clone, Debug, Default)]
 pub struct ColumnPlan {
     /// The session settings that the statements expect.
@@ -27,7 +28,7 @@ pub struct ColumnPlan {
     pub changes: Vec<ColumnChange>,
 }
 
-/// One column.
+/// One column to add or drop at the destination.
 #[derive(Clone, Debug)]
 pub struct ColumnChange {
     /// Its table at the destination.

@@ -1,4 +1,4 @@
-//! A kind of data source, and one data source of it.
+//! The entry points of a connector: [`Connector`] for a kind of data source, [`Database`] for one instance of it.
 
 use std::{any::Any, sync::Arc};
 
@@ -10,9 +10,9 @@ use crate::{
     Credentials, DataSource, DestinationDatabase, GrantRequest, LinkProbe, Queue, Route, SourceDatabase,
 };
 
-/// What is known of a kind of data source without connecting.
+/// Static properties of a kind of data source, known without connecting.
 #[derive(Clone, Copy, Debug)]
-pub struct Descriptor {
+pub struct ConnectorDescriptor {
     /// Its value in the API.
     pub kind: DataSourceKind,
     /// The feature level from which nodes have the connector.
@@ -21,13 +21,14 @@ pub struct Descriptor {
     pub capabilities: Capabilities,
 }
 
-/// One kind of data source.
+/// Describes and opens data sources of one kind.
 pub trait Connector: Send + Sync {
-    /// What is known of the kind.
-    fn descriptor(&self) -> &Descriptor;
+    /// Returns the static properties of this kind.
+    fn descriptor(&self) -> &ConnectorDescriptor;
 
-    /// What is known of a data source that captures in this way; `None`: the kind cannot.
-    fn descriptor_with(&self, capture: CaptureMethod) -> Option<&Descriptor> {
+    /// Returns the properties of a data source that uses this capture method, or `None` if the kind does not support
+    /// the method.
+    fn descriptor_with(&self, capture: CaptureMethod) -> Option<&ConnectorDescriptor> {
         (capture == CaptureMethod::Unspecified).then(|| self.descriptor())
     }
 
@@ -36,91 +37,95 @@ pub trait Connector: Send + Sync {
         false
     }
 
-    /// A data source of this kind. Connects to nothing. The host is not empty and the port is one.
+    /// Opens a data source of this kind without connecting. The caller has checked that the host is not empty and the
+    /// port is valid.
     ///
     /// # Errors
-    /// `OMS-API-0001` for settings that this kind cannot have.
+    /// `OMS-API-0001` for settings that this kind does not accept.
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure>;
 
-    /// The statements with which an administrator gives an existing account all that the request needs, so that no precheck
-    /// misses a privilege. Connects to nothing. `None` where privileges are not given by statements.
+    /// Returns the statements that an administrator runs to grant an existing account every privilege that the request
+    /// needs, so that no precheck finds one missing. Does not connect. `None` if this kind does not grant privileges by
+    /// statements.
     fn grants(&self, _request: &GrantRequest) -> Option<Vec<String>> {
         None
     }
 }
 
-/// One data source. Holds no connection: every call opens its own, so it may be called from many places at once. A role that is
-/// `None` is refused when a project asks for it.
+/// One data source. It holds no connection: every call opens its own, so concurrent calls are safe. A project that
+/// needs a role whose accessor returns `None` is rejected.
 #[async_trait]
 pub trait Database: Any + Send + Sync {
-    /// Connects, and says what is there.
+    /// Connects and returns the server's properties.
     ///
     /// # Errors
-    /// Those of connecting; `OMS-API-0001` when the server is of another kind.
+    /// Connection errors; `OMS-API-0001` if the server is of another kind.
     async fn probe(&self) -> Result<ServerFacts, Failure>;
 
-    /// A text that is equal for two data sources only if they reach the same tables, under whatever address. It may change
-    /// when the server restarts, so it is compared at once and never stored. `None`: this kind cannot tell.
+    /// Returns a string that is equal for two data sources only if they reach the same tables, whatever their
+    /// addresses. It may change when the server restarts, so callers compare it immediately and never store it. `None`
+    /// if this kind cannot identify its server.
     ///
     /// # Errors
-    /// Those of connecting.
+    /// Connection errors.
     async fn identity(&self) -> Result<Option<String>, Failure> {
         Ok(None)
     }
 
-    /// The best way to capture that the server and the account allow; unspecified for a kind that has no choice. Changes nothing.
+    /// Returns the best capture method that the server and the account allow, or unspecified for a kind that has no
+    /// choice of methods. Read-only.
     ///
     /// # Errors
-    /// Those of connecting, and when the server lacks the way that the data source names.
+    /// Connection errors; also fails if the server does not support the method that the data source specifies.
     async fn best_capture(&self) -> Result<CaptureMethod, Failure> {
         Ok(CaptureMethod::Unspecified)
     }
 
-    /// A connection for measuring the network; `None`: this kind has no statement for it.
+    /// Opens a connection for measuring the network, or returns `None` if this kind has no suitable statement.
     async fn link_probe(&self) -> Result<Option<Box<dyn LinkProbe>>, Failure> {
         Ok(None)
     }
 
-    /// Reading rows and changes.
+    /// The source role: reading rows and changes.
     fn as_source(&self) -> Option<&dyn SourceDatabase> {
         None
     }
 
-    /// Writing rows.
+    /// The destination role: writing rows.
     fn as_destination(&self) -> Option<&dyn DestinationDatabase> {
         None
     }
 
-    /// Writing messages. There exactly if [`Capabilities::messages`] says so.
+    /// The queue role: writing messages. Must be `Some` if and only if [`Capabilities::messages`] is set.
     fn as_queue(&self) -> Option<&dyn Queue> {
         None
     }
 
-    /// Stopping writes. There exactly if [`Capabilities::write_freeze`] says so.
+    /// The ability to stop application writes. Must be `Some` if and only if [`Capabilities::write_freeze`] is set.
     fn write_freeze(&self) -> Option<&dyn WriteFreeze> {
         None
     }
 
-    /// The route between two databases, of which this is one. The source is asked first, then the destination, so a new
-    /// connector brings its routes in both directions.
+    /// Returns the route between two databases, one of which is `self`. The source is asked first, then the
+    /// destination, so a new connector can provide its routes in both directions.
     fn route(&self, _source: &DataSource, _destination: &DataSource) -> Option<Arc<dyn Route>> {
         None
     }
 }
 
-/// Stops the writes of applications for a switchover. Every call may be repeated.
+/// Stops application writes for a switchover. Every call is safe to repeat.
 #[async_trait]
 pub trait WriteFreeze: Send + Sync {
-    /// How writes are allowed now. It is recorded before [`WriteFreeze::freeze`].
+    /// Returns the current write settings. The caller records them before [`WriteFreeze::freeze`].
     async fn current(&self) -> Result<SourceWrites, Failure>;
 
-    /// When this has returned, every committed write is in the log and no application commits another. With `reverse`, this
-    /// account can still write.
+    /// Stops writes. On return, every committed write is in the log and no application can commit another. With
+    /// `reverse`, this account can still write.
     ///
     /// # Errors
-    /// `OMS-SWITCH-0004` when the account may not, or locks of others prevent it.
+    /// `OMS-SWITCH-0004` if the account lacks the privilege, or locks held by other sessions prevent the freeze.
     async fn freeze(&self, reverse: bool) -> Result<(), Failure>;
 
-    /// Allows writes as before, and says what was done.
+    /// Restores the write settings `before`, and returns a description of what was done.
     async fn restore(&self, before: &SourceWrites) -> Result<String, Failure>;
 }

@@ -13,12 +13,12 @@ pub struct Credentials {
     /// The password at the schema registry.
     pub registry_password: Secret,
     /// The login of the data source that `changefeed_kafka` names. It is stored with that one.
-    pub changefeed: Option<Box<Login>>,
+    pub changefeed: Option<Box<DataSourceLogin>>,
 }
 
-/// How another data source is reached.
+/// The connection settings and credentials of another data source.
 #[derive(Clone, Debug)]
-pub struct Login {
+pub struct DataSourceLogin {
     /// Where it is.
     pub connection: Connection,
     /// Its secrets.

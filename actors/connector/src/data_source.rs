@@ -6,7 +6,7 @@ use oms_core::{Capabilities, Failure, Sink, Source, codes};
 use oms_proto::v1::{self, CaptureMethod, ServerFacts};
 
 use crate::{
-    Credentials, Database, Descriptor, DestinationDatabase, LinkSpeed, Queue, Route, SinkSettings,
+    ConnectorDescriptor, Credentials, Database, DestinationDatabase, LinkSpeed, Queue, Route, SinkSettings,
     SourceDatabase, SourceOptions, WriteFreeze,
 };
 
@@ -17,13 +17,13 @@ pub struct DataSource {
     pub record: v1::DataSource,
     /// Its secrets.
     pub credentials: Credentials,
-    pub(crate) descriptor: Descriptor,
+    pub(crate) descriptor: ConnectorDescriptor,
     pub(crate) database: Arc<dyn Database>,
 }
 
 impl DataSource {
     /// What is known of its kind.
-    pub fn descriptor(&self) -> &Descriptor {
+    pub fn descriptor(&self) -> &ConnectorDescriptor {
         &self.descriptor
     }
 

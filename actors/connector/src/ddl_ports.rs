@@ -1,4 +1,4 @@
-//! What DDL replication asks of both servers.
+//! The queries that the schema history and DDL replication send to the source and the destination.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use oms_schema::{
 };
 use serde::{Deserialize, Serialize};
 
-/// What statements of the log are read with.
+/// The source server's settings that are needed to parse the DDL in its log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceFacts {
     /// The family of the server.
@@ -59,7 +59,7 @@ impl SourceFacts {
     }
 }
 
-/// What the source says of a time zone.
+/// The source's UTC offset and timestamp conversions for one time zone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ZoneFacts {
     /// The times that were asked about, in microseconds since the epoch; without those that are no TIMESTAMP.
@@ -103,7 +103,7 @@ fn offset(zone: &str) -> Option<i32> {
     Some(sign * (hours * 3600 + minutes * 60))
 }
 
-/// The definitions that the source shows.
+/// The table definitions read from the source's catalog, with the log position of the read.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SourceDefinitions {
     /// The databases and their tables. Tables that cannot be read are not in it.
@@ -114,13 +114,13 @@ pub struct SourceDefinitions {
     pub read_at: Position,
 }
 
-/// Reads the definitions with which a schema history begins. Changes no table.
+/// Reads the source's table definitions to seed a schema history. Modifies no table.
 #[async_trait]
 pub trait SchemaReader: Send + Sync {
-    /// The settings with which statements of the source's log are parsed, asked now.
+    /// Queries the source for the current settings with which the DDL in its log is parsed.
     async fn facts(&self) -> Result<SourceFacts, Failure>;
 
-    /// The present definitions of the databases, with all their tables or `only` these.
+    /// Reads the current definitions of the databases, with all their tables or `only` the given ones.
     async fn read_source(
         &self,
         databases: &[String],
@@ -128,28 +128,28 @@ pub trait SchemaReader: Send + Sync {
     ) -> Result<SourceDefinitions, Failure>;
 }
 
-/// What DDL replication asks of both servers.
+/// The queries that DDL replication sends to the source and the destination.
 #[async_trait]
 pub trait DdlPorts: SchemaReader {
-    /// Whether the source has this table now.
+    /// Whether the table currently exists at the source.
     async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure>;
 
-    /// What a time zone of the source's sessions is, and what these texts are as times in it.
+    /// Resolves a session time zone of the source, and converts the strings `times` to instants in that zone.
     async fn time_zone(&self, zone: &str, times: &[String]) -> Result<ZoneFacts, Failure>;
 
-    /// Whether a query finds a row at the destination, in a session in UTC.
+    /// Whether a query returns a row at the destination. It runs in a UTC session.
     async fn finds_row(&self, query: &str) -> Result<bool, Failure>;
 
-    /// What the destination accepts.
+    /// Returns the schema features that the destination accepts.
     async fn destination(&self) -> Result<DestinationTraits, Failure>;
 
-    /// Tables of the destination as far as [`oms_schema::DdlFact`]s ask for them: names of columns, keys,
-    /// constraints and partitions. `None` for one that is not there.
+    /// Reads the destination's table definitions in the detail that [`oms_schema::DdlPostcondition`]s need: the names
+    /// of columns, keys, constraints and partitions. A table that does not exist maps to `None`.
     async fn look_up(
         &self,
         tables: &[TableName],
     ) -> Result<BTreeMap<TableName, Option<TableDefinition>>, Failure>;
 
-    /// What the user decided about conversions.
+    /// Returns the schema conversion options that the user chose.
     fn options(&self) -> ConvertOptions;
 }

@@ -1,4 +1,4 @@
-//! A database as a destination.
+//! The destination role of a database.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use oms_core::{Collator, Failure, Sink, SqlDialect, TableName};
 use oms_proto::v1::SchemaObject;
 
-/// How a destination is written.
+/// Options for writing to a destination.
 #[derive(Clone, Debug, Default)]
 pub struct SinkSettings {
     /// A reverse project may run at the same time: a destination whose loop prevention is a journal keeps it.
@@ -20,20 +20,20 @@ pub struct SinkSettings {
     pub collator: Option<Arc<dyn Collator>>,
 }
 
-/// A database as a destination.
+/// The destination role of a database.
 #[async_trait]
 pub trait DestinationDatabase: Send + Sync {
-    /// Writes rows. Connects to nothing yet.
+    /// Creates the writer of rows. Does not connect yet.
     fn sink(&self, settings: SinkSettings) -> Arc<dyn Sink>;
 
-    /// Its SQL.
+    /// Returns the destination's SQL dialect.
     fn dialect(&self) -> Arc<dyn SqlDialect>;
 
-    /// A connection that creates the objects of a schema migration.
+    /// Opens a connection that creates the objects of a schema migration.
     async fn schema_session(&self) -> Result<Box<dyn SchemaSession>, Failure>;
 
-    /// Returns when no DDL on these tables still runs for a client that is gone, so that the keys and constraints that the
-    /// catalogue shows will stay. Cancel safe.
+    /// Waits until no DDL of a disconnected client is still running on these tables, so that the keys and constraints
+    /// in the catalog are final. Cancel safe.
     async fn wait_for_ddl(
         &self,
         _tables: &[TableName],
@@ -42,13 +42,13 @@ pub trait DestinationDatabase: Send + Sync {
         Ok(())
     }
 
-    /// A session that keeps all DDL waiting, if one can be seen. Asked while a statement takes long.
+    /// Describes a session that blocks all DDL, if one is visible. Called while a statement is taking long.
     async fn blocking_session(&self) -> Option<Failure> {
         None
     }
 }
 
-/// What a wait for DDL tells the user, once.
+/// A notice for the user, given once, from a wait for running DDL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DdlWait {
     /// It waits for DDL on this table.
@@ -57,13 +57,14 @@ pub enum DdlWait {
     Hidden(String),
 }
 
-/// A connection that creates objects.
+/// A connection that creates schema objects at the destination.
 #[async_trait]
 pub trait SchemaSession: Send {
-    /// Executes the object's statements. After an error the session's settings may be changed: open another.
+    /// Executes the object's statements. An error may leave the session's settings changed, so the caller must then
+    /// open a new session.
     async fn create(&mut self, object: &SchemaObject) -> Result<(), CreateError>;
 
-    /// Whether the view that exists under this name is the one that its statements would create.
+    /// Whether the existing view of this name is the one that the statements of `view` would create.
     async fn has_view(&mut self, view: &SchemaObject) -> Result<bool, Failure>;
 }
 

@@ -1,8 +1,8 @@
-//! What an account is needed for.
+//! The input from which a connector generates GRANT statements.
 
 use oms_proto::v1::Steps;
 
-/// The end of a project at which an account works.
+/// Whether an account is used at the source or the destination of a project.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccountRole {
     /// It reads.
@@ -11,7 +11,7 @@ pub enum AccountRole {
     Destination,
 }
 
-/// What an account is needed for.
+/// An account and its intended use, which determine the privileges that it needs.
 #[derive(Clone, Debug)]
 pub struct GrantRequest {
     /// Its end.

@@ -1,8 +1,9 @@
-//! What a connector implements, and the registry of connectors. `node/docs/design/adding-a-connector.md` is the guide.
+//! The traits that a connector implements, and the connector registry. `node/docs/design/adding-a-connector.md` is the
+//! guide.
 //!
-//! A [`Connector`] stands for one kind of data source and opens a [`Database`], which has the roles that the kind can play:
-//! [`SourceDatabase`], [`DestinationDatabase`], [`Queue`]. What needs both ends at once is a [`Route`]. Everything else in
-//! omsnode holds a [`DataSource`], and asks it for a role or for its capabilities.
+//! A [`Connector`] represents one kind of data source and opens a [`Database`], which exposes the roles that the kind
+//! supports: [`SourceDatabase`], [`DestinationDatabase`], [`Queue`]. Operations that need both source and destination
+//! are on a [`Route`]. The rest of omsnode holds a [`DataSource`], and asks it for a role or for its capabilities.
 
 mod address;
 mod column_changes;
@@ -21,15 +22,15 @@ mod source;
 
 pub use address::Address;
 pub use column_changes::{ColumnChange, ColumnChanges, ColumnPlan};
-pub use connector::{Connector, Database, Descriptor, WriteFreeze};
-pub use credentials::{Credentials, Login};
+pub use connector::{Connector, ConnectorDescriptor, Database, WriteFreeze};
+pub use credentials::{Credentials, DataSourceLogin};
 pub use data_source::DataSource;
 pub use ddl_ports::{DdlPorts, SchemaReader, SourceDefinitions, SourceFacts, ZoneFacts};
 pub use destination::{CreateError, DdlWait, DestinationDatabase, SchemaSession, SinkSettings};
 pub use grants::{AccountRole, GrantRequest};
 pub use link::{LinkProbe, LinkSpeed};
 pub use queue::{Queue, server_list};
-pub use registry::Registry;
+pub use registry::ConnectorRegistry;
 pub use route::{ObjectsPreview, ObjectsReport, Route, SchemaPlan, ServerObjects};
 pub use schema_check::{SchemaCheck, SchemaFindings};
 pub use source::{Catalog, PreparedTransactions, Routine, SourceDatabase, SourceOptions};

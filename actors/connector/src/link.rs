@@ -1,4 +1,4 @@
-//! How fast the network to a data source is.
+//! Measures the latency and throughput of the network link to a data source.
 
 use std::time::{Duration, Instant};
 
@@ -11,10 +11,10 @@ const BYTES: usize = 1_000_000;
 const TRIES: usize = 5;
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// A connection whose statements cost the server next to nothing.
+/// A connection for measuring the network. Its statements must put negligible load on the server.
 #[async_trait]
 pub trait LinkProbe: Send {
-    /// One round trip that carries about so many bytes to the server, and so many back.
+    /// Makes one round trip that sends about `up` bytes to the server and receives about `down` bytes.
     async fn exchange(&mut self, up: usize, down: usize) -> Result<(), Failure>;
 }
 

@@ -3,30 +3,30 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_core::{Failure, Mapping, MessageSink, PrecheckItem, SchemaRegistry, codes};
+use oms_core::{Failure, MessageSink, PrecheckItem, SchemaRegistry, TableNameMapping, codes};
 use oms_proto::v1::{Connection, ProjectSpec};
 
-/// A message queue as a destination. Specs have been checked, and have this queue's section.
+/// A message queue as a destination. Every spec passed in has been validated and contains this queue's section.
 #[async_trait]
 pub trait Queue: Send + Sync {
-    /// Writes a project's messages. Connects to nothing yet.
+    /// Creates the writer of a project's messages. Does not connect yet.
     fn sink(&self, spec: &ProjectSpec) -> Arc<dyn MessageSink>;
 
-    /// The schema registry that the spec names, if any.
+    /// Returns the schema registry that the spec names, if any.
     ///
     /// # Errors
-    /// When its address is none.
+    /// If its address is invalid.
     fn schema_registry(&self, _spec: &ProjectSpec) -> Result<Option<Arc<dyn SchemaRegistry>>, Failure> {
         Ok(None)
     }
 
-    /// Whether the brokers remove a checkpoint that is not renewed for long.
+    /// Whether the brokers delete a checkpoint that has not been renewed for a long time.
     fn may_forget_checkpoints(&self) -> bool {
         false
     }
 
-    /// The prechecks of the queue and of these tables' topics. Changes nothing.
-    async fn precheck(&self, spec: &ProjectSpec, tables: Vec<Mapping>) -> Vec<PrecheckItem>;
+    /// Runs the prechecks of the queue and of these tables' topics. Read-only.
+    async fn precheck(&self, spec: &ProjectSpec, tables: Vec<TableNameMapping>) -> Vec<PrecheckItem>;
 }
 
 /// `host:port` of each server that the connection's `host` lists; `what` names one in errors.

@@ -1,15 +1,15 @@
-//! The connectors of a binary.
+//! The registry of the connectors compiled into a binary: validates data source settings and opens data sources.
 
 use oms_core::{Failure, codes};
 use oms_proto::v1::{self, Connection, DataSourceKind, SaslMechanism};
 
-use crate::{Connector, Credentials, DataSource, Descriptor, GrantRequest};
+use crate::{Connector, ConnectorDescriptor, Credentials, DataSource, GrantRequest};
 
 /// The connectors of a binary, one for each kind.
 #[derive(Clone, Copy)]
-pub struct Registry(pub &'static [&'static dyn Connector]);
+pub struct ConnectorRegistry(pub &'static [&'static dyn Connector]);
 
-impl Registry {
+impl ConnectorRegistry {
     fn connector(self, kind: DataSourceKind) -> Result<&'static dyn Connector, Failure> {
         let found = self.0.iter().find(|c| c.descriptor().kind == kind);
         found.copied().ok_or_else(|| {
@@ -25,7 +25,7 @@ impl Registry {
     ///
     /// # Errors
     /// `OMS-API-0001` for a kind without a connector.
-    pub fn descriptor(self, kind: DataSourceKind) -> Result<&'static Descriptor, Failure> {
+    pub fn descriptor(self, kind: DataSourceKind) -> Result<&'static ConnectorDescriptor, Failure> {
         self.connector(kind).map(Connector::descriptor)
     }
 
@@ -33,7 +33,7 @@ impl Registry {
     ///
     /// # Errors
     /// `OMS-API-0001` for a kind without a connector, and for a way to capture that the kind does not have.
-    pub fn descriptor_of(self, connection: &Connection) -> Result<&'static Descriptor, Failure> {
+    pub fn descriptor_of(self, connection: &Connection) -> Result<&'static ConnectorDescriptor, Failure> {
         let connector = self.connector(connection.kind())?;
         let capture = connection.capture.try_into().ok();
         capture

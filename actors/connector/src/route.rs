@@ -1,4 +1,4 @@
-//! What needs both databases of a migration at once.
+//! Operations that need both the source and the destination: prechecks, schema planning and switchover objects.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -12,37 +12,37 @@ use oms_proto::{
 
 use crate::{ColumnChanges, SchemaCheck};
 
-/// What needs both databases of a migration at once. Its own methods change neither.
+/// The operations that need both the source and the destination of a migration. Its own methods modify neither.
 #[async_trait]
 pub trait Route: Send + Sync {
-    /// The prechecks of both ends. `reverse`: the destination's tables are an application's own. A connection that fails is the
-    /// failed item `RDB_CONNECT`.
+    /// Runs the prechecks of both databases. With `reverse`, the destination's tables belong to an application. A
+    /// connection failure is reported as the failed item `RDB_CONNECT`.
     async fn precheck(&self, plan: &PrecheckPlan, reverse: bool) -> Vec<PrecheckItem>;
 
-    /// Converts the definitions of the selected objects as they are now. An object that cannot be read or converted has its
-    /// error, and one that the destination has already is completed.
+    /// Converts the current definitions of the selected objects. An object that cannot be read or converted carries its
+    /// error, and one that already exists at the destination is marked as completed.
     async fn plan_schema(
         &self,
         spec: &ProjectSpec,
         selection: &[SelectedObject],
     ) -> Result<SchemaPlan, Failure>;
 
-    /// The triggers of the selected tables, as objects that wait for the switchover.
+    /// Returns the triggers of the selected tables, as objects that are deferred until the switchover.
     async fn triggers(&self, selection: &[SelectedObject]) -> Result<Vec<SchemaObject>, Failure>;
 
-    /// Compares the tables and definitions of a project, for verification.
+    /// Returns the comparison of a project's tables and their definitions, for verification.
     fn schema_check(&self, project: &ProjectRecord) -> Arc<dyn SchemaCheck>;
 
-    /// Compares the columns of a project; `None` unless the source has the capability `column_changes`.
+    /// Returns the comparison of a project's columns; `None` unless the source has the capability `column_changes`.
     fn column_changes(&self, _project: &ProjectRecord) -> Option<Arc<dyn ColumnChanges>> {
         None
     }
 
-    /// What a switchover moves besides rows.
+    /// Returns the handler of the objects other than rows that a switchover moves.
     fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects>;
 }
 
-/// What schema migration would do.
+/// The objects that schema migration would create, and the tables that exist already.
 #[derive(Clone, Debug, Default)]
 pub struct SchemaPlan {
     /// The objects with their statements, in the order in which they are created.
@@ -51,22 +51,25 @@ pub struct SchemaPlan {
     pub existing_tables: BTreeSet<TableName>,
 }
 
-/// What a switchover moves besides rows: counters, sequences, triggers, stored routines, events and accounts. Every call may be
-/// repeated, also by another node. What cannot be done is an item for the user, not an error.
+/// Moves the objects other than rows at a switchover: counters, sequences, triggers, stored routines, events and
+/// accounts. Every call is safe to repeat, also from another node. Work that cannot be done is returned as an item for
+/// the user, not as an error.
 #[async_trait]
 pub trait ServerObjects: Send + Sync {
-    /// For each end whose account may not see all routines: what is missing, and the GRANT.
+    /// For each database whose account may be unable to see all routines, returns what is missing and the GRANT that
+    /// fixes it.
     async fn hidden(&self) -> Result<Vec<String>, Failure>;
 
-    /// Predicts the changes to the source's triggers and events, with or without `reverse` replication. Changes nothing.
+    /// Predicts the changes to the source's triggers and events, with or without `reverse` replication. Read-only.
     async fn preview(&self, _reverse: bool) -> Result<ObjectsPreview, Failure> {
         Ok(ObjectsPreview::default())
     }
 
-    /// Lists what there is to move. Changes nothing.
+    /// Lists the objects to move. Read-only.
     async fn list(&self) -> Result<ObjectsReport, Failure>;
 
-    /// Lists it as the user's work, for a switchover that began below feature level 7 and moves nothing itself.
+    /// Lists the objects as manual work for the user, for a switchover that began below feature level 7 and moves
+    /// nothing itself.
     async fn items_for_user(&self) -> Result<Vec<SwitchoverItem>, Failure> {
         Ok(self.list().await?.items)
     }
@@ -74,13 +77,14 @@ pub trait ServerObjects: Send + Sync {
     /// Disables the source's events, which could write after writes have stopped.
     async fn pause_events(&self) -> Result<(), Failure>;
 
-    /// Undoes [`ServerObjects::pause_events`]; what was done, in words that continue a sentence.
+    /// Undoes [`ServerObjects::pause_events`]. Returns what was done, as a phrase that continues a sentence.
     async fn resume_events(&self) -> Result<String, Failure>;
 
-    /// Creates them at the destination, once nothing is applied there any more. Events stay disabled.
+    /// Creates the objects at the destination. Called once no more changes are applied there. Events stay disabled.
     async fn create(&self) -> Result<ObjectsReport, Failure>;
 
-    /// Enables the destination's events, and keeps the source's triggers and events from acting on rows that come back.
+    /// Enables the destination's events, and prevents the source's triggers and events from acting on rows that are
+    /// replicated back.
     async fn activate(&self) -> Result<ObjectsReport, Failure>;
 }
 
@@ -95,7 +99,7 @@ pub struct ObjectsPreview {
     pub destination_refusal: Option<String>,
 }
 
-/// What was found or done.
+/// The result of listing, creating or activating [`ServerObjects`].
 #[derive(Clone, Debug, Default)]
 pub struct ObjectsReport {
     /// One line for the user.

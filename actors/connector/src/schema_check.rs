@@ -1,27 +1,28 @@
-//! What verification finds out about tables and definitions before it compares rows.
+//! The schema comparison that verification runs before it compares rows.
 
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use oms_core::{Failure, Mapping, TableName};
+use oms_core::{Failure, TableName, TableNameMapping};
 
-/// Compares the set of tables and their definitions.
+/// Compares the set of tables and their definitions between the source and the destination.
 #[async_trait]
 pub trait SchemaCheck: Send + Sync {
-    /// Reads both sides as they are now and changes neither. What cannot be read for good is among the remarks.
+    /// Reads the current state of both sides and modifies neither. Anything that is permanently unreadable is reported
+    /// in the remarks.
     ///
     /// # Errors
-    /// Failures of the connections.
+    /// Connection errors.
     async fn compare(&self) -> Result<SchemaFindings, Failure>;
 }
 
-/// How the tables of both sides differ.
+/// The schema differences between the source and the destination.
 #[derive(Clone, Debug, Default)]
 pub struct SchemaFindings {
     /// Tables that the selection covers and the project does not list, and that the destination has: their rows are compared.
-    pub unlisted: Vec<Mapping>,
+    pub unlisted: Vec<TableNameMapping>,
     /// Those that the destination does not have.
-    pub missing: Vec<Mapping>,
+    pub missing: Vec<TableNameMapping>,
     /// What differs in definitions, by the table's name at the source.
     pub differing: BTreeMap<TableName, String>,
     /// Differences that are the user's decision or do no harm, and what could not be compared.

@@ -1,4 +1,4 @@
-//! A database as a source.
+//! The source role of a database, and its catalog.
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
@@ -13,7 +13,7 @@ use oms_schema::ConvertOptions;
 
 use crate::{Address, DataSource, DdlPorts, SchemaReader};
 
-/// How a source is read. The default reads definitions, positions and present rows.
+/// Options for opening a source. The default is enough to read schemas, log positions and current rows.
 #[derive(Clone, Debug)]
 pub struct SourceOptions {
     /// Tells this reader from others at the server; the same after a restart and on another node. 0: it will not capture.
@@ -59,64 +59,68 @@ impl Default for SourceOptions {
     }
 }
 
-/// A database as a source.
+/// The source role of a database.
 #[async_trait]
 pub trait SourceDatabase: Send + Sync {
-    /// Reads rows and changes. Connects to nothing yet.
+    /// Creates the reader of rows and changes. Does not connect yet.
     ///
     /// # Errors
-    /// When `as_of` is no position of this source.
+    /// If `as_of` is not a position of this source.
     fn source(&self, options: SourceOptions) -> Result<Arc<dyn Source>, Failure>;
 
-    /// What it holds.
+    /// Returns the catalog of the source's objects.
     fn catalog(&self) -> &dyn Catalog;
 
-    /// Its SQL.
+    /// Returns the source's SQL dialect.
     fn dialect(&self) -> Arc<dyn SqlDialect>;
 
-    /// Its collations. Needed of a source that does not log what foreign keys change. Connects to nothing yet.
+    /// Returns the source's collations. Required if the source does not log the changes made by foreign key actions.
+    /// Does not connect yet.
     fn collator(&self) -> Option<Arc<dyn oms_core::Collator>> {
         None
     }
 
-    /// How messages name it.
+    /// Returns how published messages identify this source.
     fn message_origin(&self) -> MessageOrigin;
 
-    /// The prechecks of the source alone, for a project to a queue. Changes nothing. A connection that fails is the failed item
-    /// `RDB_CONNECT`.
+    /// Runs the prechecks of the source alone, for a project whose destination is a queue. Read-only. A connection
+    /// failure is reported as the failed item `RDB_CONNECT`.
     async fn precheck(&self, plan: &PrecheckPlan) -> Vec<PrecheckItem>;
 
-    /// The item `DB_MASTER_SLAVE`; `None` without failover hosts and a standby. Changes nothing.
+    /// Runs the precheck `DB_MASTER_SLAVE`. `None` if there are neither failover hosts nor a standby. Read-only.
     async fn precheck_replicas(&self, _plan: &PrecheckPlan) -> Option<PrecheckItem> {
         None
     }
 
-    /// The failover host that has replaced the server at the data source's address, if one has.
+    /// Returns the failover host that has replaced the server at the data source's address as primary, if any.
     ///
     /// # Errors
-    /// `OMS-SRC-0030` when several servers are writable.
+    /// `OMS-SRC-0030` if several servers are writable.
     async fn new_primary(&self) -> Result<Option<Address>, Failure> {
         Ok(None)
     }
 
-    /// The item `LOOP_TEST` of a reverse project: whether what `writer` writes to these tables is kept from coming back. May write
-    /// to omsnode's own tables, and leaves nothing there.
+    /// Runs the precheck `LOOP_TEST` of a reverse project: whether the writes of `writer` to these tables are kept from
+    /// being replicated back. May write to omsnode's own tables, but must leave nothing in them.
     async fn loop_test(&self, writer: ClaimToken, side: PrecheckSide, tables: &[TableName]) -> PrecheckItem;
 
-    /// Two-phase transactions that are prepared, and so may commit after writes have stopped.
+    /// Looks for prepared two-phase transactions, which may commit after writes have stopped.
     async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure>;
 
-    /// Why its changes cannot be read by a second reader while the Store reads them; `None`: they can.
+    /// Returns the reason why a second reader cannot read the source's changes while the Store does, or `None` if it
+    /// can.
     async fn single_reader(&self) -> Result<Option<String>, Failure> {
         Ok(None)
     }
 
-    /// Reads definitions for the schema history; `None` where its DDL cannot be parsed. `log` tells positions.
+    /// Returns the reader of definitions for the schema history, or `None` if this source's DDL cannot be parsed. `log`
+    /// supplies log positions.
     fn schema_reader(&self, _log: Arc<dyn Source>) -> Option<Arc<dyn SchemaReader>> {
         None
     }
 
-    /// What DDL replication asks of both ends; `None` where DDL cannot be replicated to this destination. `log` tells positions.
+    /// Returns the queries for DDL replication, or `None` if DDL cannot be replicated to this destination. `log`
+    /// supplies log positions.
     fn ddl_ports(
         &self,
         _destination: &DataSource,
@@ -138,10 +142,10 @@ pub enum PreparedTransactions {
     Hidden(String),
 }
 
-/// What a database holds, as it is now and as far as the account sees it. Reads only.
+/// Lists the objects that a database currently has, as far as they are visible to the account. Read-only.
 #[async_trait]
 pub trait Catalog: Send + Sync {
-    /// The names of the databases, the server's own among them.
+    /// Returns the names of the databases, including the system databases.
     async fn databases(&self) -> Result<Vec<String>, Failure>;
 
     /// The tables and views of each of these databases, by name. A database that does not exist has no entry.
@@ -150,16 +154,16 @@ pub trait Catalog: Send + Sync {
     /// The triggers, stored routines and events of these databases.
     async fn routines(&self, databases: &[String]) -> Result<Vec<Routine>, Failure>;
 
-    /// Whether a switchover creates these at the destination.
+    /// Whether a switchover creates the triggers, stored routines and events at the destination.
     fn routines_move(&self) -> bool {
         true
     }
 
-    /// Whether names of databases and tables are stored in lower case. Changes then have them so, too.
+    /// Whether database and table names are stored in lower case. If so, captured changes carry lower-case names too.
     async fn folds_names(&self) -> Result<bool, Failure>;
 
-    /// Whether one key is in several of these tables, among the first and the last `sample` keys of each. All are defined like
-    /// `table`; without a key the answer is no.
+    /// Whether a key occurs in more than one of `tables`, sampling the first and the last `sample` keys of each. All
+    /// have the schema `table`. Returns `false` if it has no key.
     async fn have_common_keys(
         &self,
         table: &TableSchema,

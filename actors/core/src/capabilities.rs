@@ -1,8 +1,9 @@
-//! What a kind of data source can do.
+//! The feature flags that each kind of data source declares.
 
-/// What a kind of data source can do. Code outside connectors asks for these, never for the kind.
+/// The features that a kind of data source supports. Code outside connectors checks these, never the kind.
 ///
-/// A connector begins with [`Capabilities::NONE`] and turns on what it has built: whatever else a spec asks for is refused.
+/// A connector starts from [`Capabilities::NONE`] and enables what it implements. A spec that asks for anything else is
+/// rejected.
 #[derive(Clone, Copy, Debug)]
 pub struct Capabilities {
     /// The product's name in messages.
@@ -73,7 +74,7 @@ pub enum MessageSection {
     Rocketmq,
 }
 
-/// How omsnode's own writes to a database are told from those of applications.
+/// How omsnode's own writes to a database are distinguished from those of applications.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoopPrevention {
     /// They are not: changes come back only after a switchover.

@@ -1,11 +1,11 @@
-//! Which tables a capture must deliver.
+//! The set of tables whose changes a capture must deliver.
 
 use std::{fmt, sync::Arc};
 
 use crate::TableName;
 
-/// Says of a table's name whether the table is followed.
-pub type Selects = Arc<dyn Fn(&TableName) -> bool + Send + Sync>;
+/// Decides from a table's name whether the table is replicated.
+pub type TablePredicate = Arc<dyn Fn(&TableName) -> bool + Send + Sync>;
 
 /// The tables whose changes a capture must deliver; one that reads a log may deliver others, too. Names are as the server writes them.
 #[derive(Clone)]
@@ -17,7 +17,7 @@ pub enum CapturedTables {
         /// The databases.
         databases: Arc<[String]>,
         /// Which of their tables.
-        selects: Selects,
+        selects: TablePredicate,
     },
 }
 
@@ -31,7 +31,7 @@ impl CapturedTables {
     }
 
     /// Whatever these databases have that is selected.
-    pub fn selected(databases: impl IntoIterator<Item = String>, selects: Selects) -> Self {
+    pub fn selected(databases: impl IntoIterator<Item = String>, selects: TablePredicate) -> Self {
         let mut databases: Vec<String> = databases.into_iter().collect();
         databases.sort();
         databases.dedup();

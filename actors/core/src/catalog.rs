@@ -1,8 +1,8 @@
-//! What the catalogue of a database lists.
+//! Entries of a database's catalogue: tables, views and other objects.
 
 use crate::TableName;
 
-/// What an entry of a database is.
+/// The type of a catalogue entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ObjectType {
     /// A base table.

@@ -1,4 +1,4 @@
-//! What a log decoder produces.
+//! Decoded log events: transaction boundaries, row changes and DDL.
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ pub enum LogEvent {
     },
 }
 
-/// A statement that may define, change or remove tables, as it was logged.
+/// A DDL statement that may create, alter or drop tables, as it was logged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedDdl {
     /// Its default database.
@@ -57,7 +57,7 @@ pub struct LoggedDdl {
     pub context: DdlContext,
 }
 
-/// What the log says of the session that ran a statement.
+/// The logged settings of the session that ran a DDL statement.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DdlContext {
     /// The bits of the session's `sql_mode`.

@@ -1,14 +1,14 @@
-//! What has been applied: a low watermark and the set above it.
+//! Apply checkpoints: a low watermark and the set of transactions applied above it.
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Position, Proof};
+use crate::{ContinuityProof, Position};
 
-/// Every transaction up to and including number `applied` is at the destination.
+/// The low watermark: every transaction up to and including number `applied` is at the destination.
 ///
-/// Transactions are numbered from 1 in the order of the source's log, starting behind the position
-/// at which the component first read. The numbers are reproducible: reading the log again from
-/// `position` gives number `applied + 1` to the next transaction.
+/// Transactions are numbered from 1 in the order of the source's log, starting after the position at which the
+/// component first read. The numbers are reproducible: reading the log again from `position` gives number `applied + 1`
+/// to the next transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watermark {
     /// Number of the last transaction of the gapless prefix.
@@ -98,11 +98,11 @@ pub struct LaneState {
     /// Numbers above the watermark that this lane has applied, this batch included.
     pub above: AppliedSet,
     /// Number and end of the latest transaction of `above`, if known. A source that went back has others under these numbers.
-    #[serde(default, skip_serializing_if = "Proof::is_none")]
-    pub newest: Proof<(u64, Position)>,
+    #[serde(default, skip_serializing_if = "ContinuityProof::is_none")]
+    pub newest: ContinuityProof<(u64, Position)>,
 }
 
-/// What a destination knows of a component: the union of its lanes' states.
+/// A component's checkpoint at the destination: the union of its lanes' states.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApplyCheckpoint {
     /// The highest watermark of any lane; of those with one number, the one with the latest position.
@@ -110,8 +110,8 @@ pub struct ApplyCheckpoint {
     /// Everything above it that some lane has applied.
     pub above: AppliedSet,
     /// Number and end of the latest transaction of `above`, if known. A source that went back has others under these numbers.
-    #[serde(default, skip_serializing_if = "Proof::is_none")]
-    pub newest: Proof<(u64, Position)>,
+    #[serde(default, skip_serializing_if = "ContinuityProof::is_none")]
+    pub newest: ContinuityProof<(u64, Position)>,
 }
 
 impl ApplyCheckpoint {
@@ -139,7 +139,7 @@ impl ApplyCheckpoint {
         }
         best.map(|watermark| {
             above.remove_through(watermark.applied);
-            let newest = Proof(newest.filter(|(number, _)| *number > watermark.applied));
+            let newest = ContinuityProof(newest.filter(|(number, _)| *number > watermark.applied));
             Self {
                 watermark,
                 above,
@@ -182,7 +182,7 @@ mod tests {
             file: "b.1".into(),
             offset: applied,
             gtid: GtidState::None,
-            proof: crate::Proof::default(),
+            proof: crate::ContinuityProof::default(),
         };
         Watermark {
             applied,
@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn of_equal_numbers_the_later_position_counts() {
         let lane = |offset| LaneState {
-            newest: crate::Proof::default(),
+            newest: crate::ContinuityProof::default(),
             watermark: Watermark {
                 applied: 3,
                 ..mark(offset)
@@ -227,7 +227,7 @@ mod tests {
             LaneState {
                 watermark: mark(w),
                 above: set,
-                newest: Proof::default(),
+                newest: ContinuityProof::default(),
             }
         };
         let joined = ApplyCheckpoint::from_lanes([lane(3, &[5, 9]), lane(6, &[8])]).unwrap();

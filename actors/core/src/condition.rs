@@ -1,4 +1,4 @@
-//! Conditions that every server understands.
+//! Row filter conditions in a form that every server supports.
 
 use crate::{CivilDate, CivilDateTime};
 

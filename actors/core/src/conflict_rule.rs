@@ -1,4 +1,5 @@
-//! What becomes of rows that were changed at both ends. Pure. Why both ends become equal is argued in `node/docs/design/conflicts.md`.
+//! Conflict resolution for rows changed at both the source and the destination. Pure. `node/docs/design/conflicts.md`
+//! explains why both sides converge.
 
 use std::cmp::Ordering;
 
@@ -6,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::{LaneId, TableName};
 
-/// What becomes of a row that others changed, too. With a rule a change finds its row only if that is as it was at the source
-/// before the change, in every column that is written.
+/// How to resolve a change to a row that another writer also changed. Under a rule, a change matches its row only if
+/// every written column still has the value it had at the source before the change.
 ///
-/// A row that is as the change leaves it is no conflict. Decided are only rows with the same key: another row with the same
-/// value of a further unique key is an error under every rule. What a decision gives up is kept in the component's records, in
-/// the same transaction ([`CONFLICTS`]).
+/// A row that already equals the result of the change is not a conflict. Only conflicts between rows with the same key
+/// are resolved: another row with the same value in another unique key is an error under every rule. The losing version
+/// is saved in the component's records, in the same transaction ([`CONFLICTS`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConflictRule {
     /// It is an error.
@@ -30,7 +31,7 @@ pub enum ConflictRule {
     },
 }
 
-/// A row of the destination, compared with a change that is about it.
+/// The result of comparing a destination row with a change to that row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowMatch {
     /// It is what the source's row was before the change.
@@ -41,9 +42,9 @@ pub struct RowMatch {
     pub newer: Ordering,
 }
 
-/// What is done about a change.
+/// The decision of a conflict rule about one change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ConflictDecision {
     /// There is no conflict: it is written.
     Expected,
     /// Both ends have done the same: nothing is left to do.
@@ -59,29 +60,29 @@ pub enum Verdict {
 impl ConflictRule {
     /// Judges a change by the destination's row with its key, if there is one. `before` and `after`: whether the source's row
     /// was there and is there.
-    pub fn judge(&self, found: Option<RowMatch>, before: bool, after: bool) -> Verdict {
+    pub fn judge(&self, found: Option<RowMatch>, before: bool, after: bool) -> ConflictDecision {
         let is = |found: Option<RowMatch>, there: bool, alike: fn(RowMatch) -> bool| match found {
             None => !there,
             Some(row) => there && alike(row),
         };
         if is(found, before, |row| row.as_before) {
-            return Verdict::Expected;
+            return ConflictDecision::Expected;
         }
         if is(found, after, |row| row.as_after) {
-            return Verdict::Agreed;
+            return ConflictDecision::Agreed;
         }
         match (self, found) {
-            (Self::Stop, _) => Verdict::Undecided("the rule is to stop"),
-            (Self::Source, _) => Verdict::SourceWins,
-            (Self::Destination, _) => Verdict::DestinationWins,
+            (Self::Stop, _) => ConflictDecision::Undecided("the rule is to stop"),
+            (Self::Source, _) => ConflictDecision::SourceWins,
+            (Self::Destination, _) => ConflictDecision::DestinationWins,
             (Self::Newest { source_wins_ties, .. }, Some(row)) if after => match row.newer {
-                Ordering::Greater => Verdict::SourceWins,
-                Ordering::Equal if *source_wins_ties => Verdict::SourceWins,
-                _ => Verdict::DestinationWins,
+                Ordering::Greater => ConflictDecision::SourceWins,
+                Ordering::Equal if *source_wins_ties => ConflictDecision::SourceWins,
+                _ => ConflictDecision::DestinationWins,
             },
-            (Self::Newest { .. }, _) => {
-                Verdict::Undecided("one end has deleted the row, and which change was later cannot be told")
-            }
+            (Self::Newest { .. }, _) => ConflictDecision::Undecided(
+                "one end has deleted the row, and which change was later cannot be told",
+            ),
         }
     }
 }
@@ -89,7 +90,7 @@ impl ConflictRule {
 /// The list of a component's records that holds its decisions about conflicts ([`RowConflict`]), oldest first.
 pub const CONFLICTS: &str = "conflicts";
 
-/// A conflict that was decided.
+/// A conflict that was resolved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowConflict {
     /// When, in microseconds since the epoch, by the clock of the node that decided.

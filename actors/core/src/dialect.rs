@@ -1,15 +1,15 @@
-//! The SQL that is shown to users.
+//! Database-specific formatting of the SQL that is shown to users.
 
 use oms_charset::Charsets;
 
 use crate::{ColumnType, RowCondition, TableName, Value};
 
-/// How a database writes names, values and the few clauses that differ between products. Pure.
+/// Formats identifiers, literals and the few clauses that differ between database products. Pure.
 ///
-/// Literals are exact: executed after [`SqlDialect::preamble`] they store the very value. Errors say why there is none, and never
-/// hold the value.
+/// Literals are exact: executed after [`SqlDialect::preamble`], they store exactly the given value. An error says why a
+/// value has no literal, and never contains the value.
 pub trait SqlDialect: Send + Sync {
-    /// What must be executed once on a connection before statements with these literals.
+    /// The SQL that must be executed once on a connection before any statement with these literals.
     fn preamble(&self) -> &'static str;
 
     /// The quoted name of a column.
@@ -48,7 +48,7 @@ pub trait SqlDialect: Send + Sync {
         charsets: &dyn Charsets,
     ) -> Result<String, &'static str>;
 
-    /// A statement that deletes so many of the rows that meet a condition.
+    /// A statement that deletes `rows` of the rows that match a condition.
     fn delete_some(&self, table: &TableName, condition: &str, rows: u64) -> String;
 
     /// A row filter as it is sent to the server.

@@ -1,7 +1,7 @@
-//! Digests of rows that a server computes itself.
+//! Row and chunk checksums that the database server computes.
 
-/// How a column's value enters a digest. Each form is *injective*: two values that a client would read as
-/// different never enter alike, on one server or on two.
+/// How a column's value is encoded for a checksum. Each form is *injective*: two values that a client would read as
+/// different never have the same encoding, on one server or across two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DigestForm {
     /// The exact digits of an integer, DECIMAL, BIT or YEAR.
@@ -20,7 +20,7 @@ pub enum DigestForm {
     Characters,
 }
 
-/// A column of a digest.
+/// A column included in a checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DigestColumn {
     /// Index into [`crate::TableSchema::columns`].
@@ -34,10 +34,10 @@ pub struct DigestColumn {
 /// The SHA-256 of a row's columns, in lower-case hexadecimal, which is how servers give it.
 pub type RowDigest = [u8; 64];
 
-/// What a server says of a chunk's rows, as they are committed now.
+/// A server-computed checksum of a chunk's currently committed rows.
 ///
-/// Two digests over columns of the same forms are equal only if the chunks have equal rows in the same
-/// order, as far as SHA-256 has no collision. Equal rows in another order have different digests.
+/// Barring SHA-256 collisions, two checksums over columns of the same forms are equal only if the chunks have equal
+/// rows in the same order. Equal rows in a different order have different checksums.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChunkDigest {
     /// Rows of the chunk.

@@ -1,8 +1,8 @@
 //! Storage engines of the MySQL family.
 
-/// What a table's storage engine allows a migration to do.
+/// The class of a table's storage engine, which determines how the table can be migrated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Engine {
+pub enum StorageEngineClass {
     /// InnoDB: it has transactions and consistent snapshots.
     Transactional,
     /// MyISAM, Aria and MEMORY: a statement locks the whole table, and is logged before the lock is released.
@@ -11,7 +11,7 @@ pub enum Engine {
     Unsupported,
 }
 
-impl Engine {
+impl StorageEngineClass {
     /// The class of an engine, by the name that the server shows.
     pub fn of(name: &str) -> Self {
         match name.to_ascii_lowercase().as_str() {

@@ -4,11 +4,10 @@ use std::{error::Error as StdError, fmt, time::Duration};
 
 use oms_types::{Disposition, ErrorCode};
 
-/// What went wrong, in public terms.
+/// An error with a public error code and a message for users.
 ///
-/// The detail names the object (table, statement kind, position) and never holds row values or
-/// secrets, because it is logged and shown in the API. Row values that a user asked for travel in
-/// results, not in failures.
+/// The detail names the object (table, statement kind, position) and never holds row values or secrets, because it is
+/// logged and shown in the API. Row values that a user asked for are returned in results, not in failures.
 #[derive(Debug)]
 pub struct Failure {
     code: ErrorCode,

@@ -45,7 +45,7 @@ impl fmt::Display for Gtid {
     }
 }
 
-/// Why a text is not a GTID set.
+/// An error from parsing a GTID set.
 #[derive(Debug, Error, Clone, PartialEq, Eq)]
 #[error("{text:?} is not a {what}: {reason}")]
 pub struct GtidParseError {

@@ -1,14 +1,12 @@
 //! Rows, positions, checkpoints and the connector traits.
 //!
-//! Everything that moves data speaks in the terms of this crate and knows databases only through
-//! its traits:
+//! All code that moves data uses the types of this crate, and accesses databases only through its traits:
 //!
-//! * a [`Row`] is one contiguous buffer with offsets; its values are borrowed [`Value`] views. The
-//!   encoding is canonical: a row read by a snapshot query and the same row decoded from the log
-//!   have equal bytes;
+//! * a [`Row`] is one contiguous buffer with offsets; its values are borrowed [`Value`] views. The encoding is
+//!   canonical: a row read by a snapshot query and the same row decoded from the log have equal bytes;
 //! * a [`Position`] is a coordinate in a source's log. Positions are only partially ordered;
-//! * a [`Source`] reads (schema, snapshot chunks, log), a [`Sink`] writes. The only way to write
-//!   rows is a [`Claim`], which fences every earlier owner first.
+//! * a [`Source`] reads (schema, snapshot chunks, log), a [`Sink`] writes. Rows can only be written through a
+//!   [`Claim`], which first fences every earlier owner.
 
 mod backoff;
 mod capabilities;
@@ -56,21 +54,21 @@ mod value;
 
 pub use backoff::Backoff;
 pub use capabilities::{Capabilities, LoopPrevention, MessageSection};
-pub use captured_tables::{CapturedTables, Selects};
+pub use captured_tables::{CapturedTables, TablePredicate};
 pub use cascade::{Cascade, CascadeAction, CascadeEdge, CascadeGraph, Collator, ParentChange};
 pub use catalog::{CatalogObject, ObjectType};
 pub use change::{DdlContext, LogEvent, LoggedDdl, RowChange, TableMap};
 pub use checkpoint::{AppliedSet, ApplyCheckpoint, LaneState, Watermark};
 pub use chunk_ends::ChunkEnds;
 pub use condition::{ConditionValue, RowCondition, RowOperator};
-pub use conflict_rule::{CONFLICTS, ChangeKind, ConflictRule, RowConflict, RowMatch, Verdict};
+pub use conflict_rule::{CONFLICTS, ChangeKind, ConflictDecision, ConflictRule, RowConflict, RowMatch};
 pub use dialect::SqlDialect;
 pub use digest::{ChunkDigest, DigestColumn, DigestForm, RowDigest};
-pub use engine::Engine;
+pub use engine::StorageEngineClass;
 pub use error::Failure;
 pub use gtid::{Gtid, GtidParseError, MariaDbGtidPosition, MysqlGtidSet};
 pub use loop_filter::LoopFilter;
-pub use mapping::Mapping;
+pub use mapping::TableNameMapping;
 pub use members::{enum_label, set_labels};
 pub use message_sink::{Message, MessageClaim, MessageProducer, MessageSink, PARTITION_NOTES, TopicPlan};
 pub use name::{ObjectKind, ObjectName, TableName};
@@ -81,8 +79,8 @@ pub use precheck::{
     are_connected, listed,
 };
 pub use pressure::{Memstore, PressureGauge, ReplicaLag};
-pub use progress::{Counters, CountersSnapshot};
-pub use proof::{BinlogProof, BinlogSample, MessageProof, Proof, ScnProof, WalProof};
+pub use progress::{CountersSnapshot, ProgressCounters};
+pub use proof::{BinlogProof, BinlogSample, ContinuityProof, MessageProof, ScnProof, WalProof};
 pub use record_flags::RecordFlags;
 pub use records::{Record, RecordReader, RecordWriter};
 pub use row::{Row, RowBuilder, RowError};
@@ -90,14 +88,15 @@ pub use row_writer::RowWriter;
 pub use schema_registry::SchemaRegistry;
 pub use secret::Secret;
 pub use sink::{
-    Announcement, Applier, ApplyMode, ChunkReceipt, ChunkWriter, Claim, ClaimToken, Definer, DefinitionKind,
-    ExistingRows, FenceEpochs, LaneId, META_DATABASE, Origin, RowOp, Sink, SinkOptions, WriteOutcome,
+    Applier, ApplyMode, ChunkReceipt, ChunkWriter, Claim, ClaimToken, DdlAnnouncement, DdlExecutor,
+    DdlStatementKind, ExistingRows, FenceEpochs, LaneId, META_DATABASE, RowOp, Sink, SinkOptions,
+    TransactionOrigin, WriteOutcome,
 };
 pub use source::{
     Capture, CapturedRecord, ChunkRange, DecodeProgress, KeyOrder, LogDecoder, LogRetention, RowBatch,
     SnapshotReader, Source, TableRead,
 };
-pub use table::{Column, ColumnType, Generated, Key, KeyPart, TableSchema};
+pub use table::{Column, ColumnType, GeneratedKind, Key, KeyPart, TableSchema};
 pub use table_pair::{ColumnPair, TablePair};
 pub use temporal::{CivilDate, CivilDateTime, Duration, format_fraction};
 pub use tso_position::TsoPosition;

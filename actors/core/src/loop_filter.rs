@@ -1,4 +1,4 @@
-//! Loop prevention: leaving out what the opposite direction of a link has written.
+//! Loop prevention: filters out the transactions that the opposite direction of replication wrote.
 
 use std::sync::{
     Arc,
@@ -7,8 +7,8 @@ use std::sync::{
 
 use crate::ProjectId;
 
-/// Tells a source to leave out the transactions that a project or its reverse projects wrote, and counts them. Clones count
-/// together.
+/// Tells a source to skip the transactions that a project or its reverse projects wrote, and counts them. Clones share
+/// the count.
 #[derive(Clone, Debug)]
 pub struct LoopFilter {
     project: ProjectId,

@@ -1,4 +1,4 @@
-//! Writing messages to a queue, fenced.
+//! The traits for writing to a message queue, with fencing against former owners.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,9 +10,9 @@ use crate::{ApplyCheckpoint, ClaimNumber, ClaimToken, ComponentId, Failure, Lane
 
 /// A queue that messages are written to. Cheap to share.
 ///
-/// What [`crate::Sink`] is for databases. A destination that has transactions keeps, beside the messages, each lane's
-/// [`LaneState`], and commits both together: a reader of committed messages sees the effects of exactly the source
-/// transactions that the checkpoint names. The only way to a producer is a claim, which fences all earlier ones.
+/// The counterpart of [`crate::Sink`] for queues. A transactional destination stores each lane's [`LaneState`] and
+/// commits it atomically with the messages, so a consumer of committed messages sees the effects of exactly the source
+/// transactions in the checkpoint. A producer can only be obtained from a claim, which fences all earlier claims.
 #[async_trait]
 pub trait MessageSink: Send + Sync + std::fmt::Debug {
     /// The number of partitions of a topic; `None` if there is no such topic.
@@ -21,32 +21,35 @@ pub trait MessageSink: Send + Sync + std::fmt::Debug {
     /// Creates a topic. One that exists already is left as it is.
     async fn create_topic(&self, topic: &TopicPlan) -> Result<(), Failure>;
 
-    /// Takes over writing for a component: ends what producers of earlier claims have under way, and makes it
-    /// impossible for them to commit anything from then on.
+    /// Takes over writing for a component. Ends the open transactions of earlier claims' producers, and prevents those
+    /// producers from ever committing again.
     ///
     /// # Errors
-    /// `OMS-APPLY-0004` when a higher epoch has claimed already. Such an attempt may void what that owner has under
-    /// way, but it writes nothing and can never commit.
+    /// `OMS-APPLY-0004` when a higher epoch has already claimed. The failed attempt may abort that owner's open
+    /// transactions, but it writes nothing and can never commit.
     async fn claim(&self, token: ClaimToken, lanes: u32) -> Result<Arc<dyn MessageClaim>, Failure>;
 
-    /// What was written for a component, without claiming: as far as it is committed now. The owner may commit more
-    /// at any moment. `None`: nothing ever.
+    /// Reads a component's currently committed checkpoint without claiming. The owner may commit more at any time.
+    /// `None` if nothing was ever written.
     async fn applied(&self, component: &ComponentId) -> Result<Option<ApplyCheckpoint>, Failure>;
 
-    /// The component's notes as they are committed now, without claiming. None where nothing was ever kept.
+    /// Reads the component's currently committed notes (named state entries) without claiming. Empty if none was ever
+    /// stored.
     async fn notes(&self, component: &ComponentId) -> Result<BTreeMap<String, Bytes>, Failure>;
 
-    /// The sum of a topic's end offsets, which falls only when messages are lost. By broker where partitions belong to brokers,
-    /// without those that are away; otherwise under an empty name. Empty for a missing topic.
+    /// Returns the sum of a topic's end offsets, which decreases only when messages are lost. If partitions belong to
+    /// brokers, there is one sum per broker, omitting unavailable brokers; otherwise there is one sum under the empty
+    /// name. The map is empty if the topic does not exist.
     async fn end_offsets(&self, topic: &str) -> Result<BTreeMap<String, u64>, Failure>;
 
-    /// The name of the empty topic whose existence records that a project has ended. A record in a topic could expire.
+    /// The name of the empty topic whose existence marks a project as ended. A topic is used because a record in a
+    /// topic could expire.
     fn end_topic(&self, project: &ProjectId) -> String;
 
-    /// Removes what the queue keeps for a component, but no message. Idempotent.
+    /// Removes the state that the queue stores for a component, but no messages. Idempotent.
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure>;
 
-    /// In words for the user: what [`MessageSink::forget`] would remove, and where it is.
+    /// Describes for the user what [`MessageSink::forget`] would remove and where it is stored.
     fn keeps(&self, component: &ComponentId) -> String;
 }
 
@@ -54,7 +57,7 @@ pub trait MessageSink: Send + Sync + std::fmt::Debug {
 /// takes such notes over, also those that the queue itself has made.
 pub const PARTITION_NOTES: &str = "partitions/";
 
-/// How a topic is created.
+/// The settings with which a topic is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicPlan {
     /// Its name.
@@ -67,19 +70,20 @@ pub struct TopicPlan {
     pub config: BTreeMap<String, String>,
 }
 
-/// The right to write for a component until somebody claims after us.
+/// The right to write messages for a component, valid until a later claim is made.
 #[async_trait]
 pub trait MessageClaim: Send + Sync + std::fmt::Debug {
     /// The number of this claim within the epoch.
     fn number(&self) -> ClaimNumber;
 
-    /// What was written, as of this claim. `None`: nothing ever.
+    /// Returns the checkpoint as of this claim, or `None` if nothing was ever written.
     fn checkpoint(&self) -> Option<ApplyCheckpoint>;
 
     /// The component's notes as of this claim, by name.
     fn notes(&self) -> &BTreeMap<String, Bytes>;
 
-    /// The producer of a lane. At most one per lane at a time: a second is refused while the first lives.
+    /// Returns the producer of a lane. At most one per lane may exist at a time: a second is refused while the first
+    /// exists.
     fn producer(&self, lane: LaneId) -> Result<Box<dyn MessageProducer>, Failure>;
 }
 
@@ -98,10 +102,11 @@ pub struct Message {
     pub headers: Vec<(&'static str, Bytes)>,
 }
 
-/// Writes the transactions of one lane: `begin`, any number of `write`, then `commit` or `rollback`.
+/// Writes the transactions of one lane. The call sequence is `begin`, any number of `write`, then `commit` or
+/// `rollback`.
 ///
-/// After an error the transaction is void, or, with `OMS-APPLY-0005`, may or may not have happened; the producer must be
-/// dropped and the component claims again, which settles it.
+/// After an error the transaction is aborted or, with `OMS-APPLY-0005`, its outcome is unknown. The producer must be
+/// dropped and the component claims again, which resolves the outcome.
 #[async_trait]
 pub trait MessageProducer: Send {
     /// Begins a transaction.
@@ -111,8 +116,8 @@ pub trait MessageProducer: Send {
     /// durable; memory is bounded by the producer.
     async fn write(&mut self, messages: Vec<Message>) -> Result<(), Failure>;
 
-    /// Writes messages to one partition and waits until they are there, if not committed. Answers at which place of it the
-    /// first is.
+    /// Writes messages to one partition and waits until they are stored, though not yet committed. Returns the offset
+    /// of the first.
     async fn place(&mut self, _messages: &[Message]) -> Result<u64, Failure> {
         Err(Failure::new(
             codes::apply::INTERNAL,
@@ -120,19 +125,19 @@ pub trait MessageProducer: Send {
         ))
     }
 
-    /// Writes the lane's state and commits: messages and state are there together, or neither.
+    /// Writes the lane's state and commits it atomically with the messages.
     ///
     /// # Errors
     /// `OMS-APPLY-0004` when this claim is no longer the latest.
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure>;
 
-    /// Writes notes of the component and commits: messages and notes are there together, or neither. A note replaces the
-    /// one of the same name; `None` removes it.
+    /// Writes notes of the component and commits them atomically with the messages. A note replaces the one with the
+    /// same name; `None` removes it.
     ///
     /// # Errors
     /// As [`MessageProducer::commit`].
     async fn commit_notes(&mut self, notes: &[(String, Option<Bytes>)]) -> Result<(), Failure>;
 
-    /// Gives the transaction up.
+    /// Rolls the transaction back.
     async fn rollback(&mut self) -> Result<(), Failure>;
 }

@@ -1,4 +1,4 @@
-//! A coordinate in what HBase has sent to a replication peer.
+//! A position in the stream of edits that HBase sends to a replication peer.
 
 use std::{cmp::Ordering, fmt};
 
@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::Position;
 
-/// HBase has no position that a peer could see, so the receiver numbers what it gets. The order is that of the fields.
+/// A position in an HBase replication stream. HBase exposes no position to a peer, so the receiver numbers what it
+/// receives. Positions are ordered by their fields, in declaration order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PeerPosition {
     /// The id of the cluster.

@@ -5,7 +5,8 @@ use std::{cmp::Ordering, fmt, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BinlogProof, MariaDbGtidPosition, MysqlGtidSet, PeerPosition, Proof, ScnProof, TsoPosition, WalProof,
+    BinlogProof, ContinuityProof, MariaDbGtidPosition, MysqlGtidSet, PeerPosition, ScnProof, TsoPosition,
+    WalProof,
 };
 
 /// A coordinate in a source's log: everything before it was read, nothing after it.
@@ -95,8 +96,8 @@ pub struct LsnPosition {
     #[serde(default)]
     pub part: u32,
     /// Evidence of its history.
-    #[serde(default, skip_serializing_if = "Proof::is_none")]
-    pub proof: Proof<WalProof>,
+    #[serde(default, skip_serializing_if = "ContinuityProof::is_none")]
+    pub proof: ContinuityProof<WalProof>,
 }
 
 impl PartialOrd for LsnPosition {
@@ -115,7 +116,7 @@ impl fmt::Display for LsnPosition {
     }
 }
 
-/// A moment of a database that numbers its commits: what is committed at or before `scn` is before it.
+/// A position given by a system change number (SCN): everything committed at or before `scn` is before it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ScnPosition {
     /// Identity of the server or tenant whose numbers are meant.
@@ -129,11 +130,11 @@ pub struct ScnPosition {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defined: Option<ScnStatement>,
     /// Evidence of its history.
-    #[serde(default, skip_serializing_if = "Proof::is_none")]
-    pub proof: Proof<ScnProof>,
+    #[serde(default, skip_serializing_if = "ContinuityProof::is_none")]
+    pub proof: ContinuityProof<ScnProof>,
 }
 
-/// A DDL statement, in the order in which a database that numbers its commits made them take effect.
+/// Identifies a DDL statement of an SCN-based source, in the order in which the statements took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ScnStatement {
     /// The number of its commit.
@@ -171,8 +172,8 @@ pub struct BinlogPosition {
     /// The transactions up to here, where the source numbers them.
     pub gtid: GtidState,
     /// Evidence of its history.
-    #[serde(default, skip_serializing_if = "Proof::is_none")]
-    pub proof: Proof<BinlogProof>,
+    #[serde(default, skip_serializing_if = "ContinuityProof::is_none")]
+    pub proof: ContinuityProof<BinlogProof>,
 }
 
 /// The transactions before a position.
@@ -239,7 +240,7 @@ mod tests {
             file: file.into(),
             offset,
             gtid: GtidState::None,
-            proof: Proof::default(),
+            proof: ContinuityProof::default(),
         })
     }
 
@@ -265,7 +266,7 @@ mod tests {
                 scn,
                 shape,
                 defined,
-                proof: Proof::default(),
+                proof: ContinuityProof::default(),
             })
         };
         assert!(at("s", 1, "b") < at("s", 2, "a"));

@@ -1,4 +1,4 @@
-//! What a destination tells of how it bears what is written.
+//! Load signals of a destination, used for back-pressure: memstore usage and replica lag.
 
 use std::time::Duration;
 
@@ -6,18 +6,18 @@ use async_trait::async_trait;
 
 use crate::Failure;
 
-/// Reads a destination's own signals. It writes nothing, connects when it is asked, and may be asked again after an
-/// error or a call that was dropped.
+/// Reads a destination's load signals. It writes nothing, connects on demand, and may be called again after an error or
+/// a dropped call.
 #[async_trait]
 pub trait PressureGauge: Send {
-    /// One for each server; none where the destination has no such thing.
+    /// Returns the memstore usage of each server. Empty if the destination has no memstores.
     async fn memstores(&mut self) -> Result<Vec<Memstore>, Failure>;
 
-    /// The replicas that are connected to the destination. Logs in to each with the destination's account.
+    /// Returns the lag of the replicas connected to the destination. Logs in to each with the destination's account.
     async fn replicas(&mut self) -> Result<Vec<ReplicaLag>, Failure>;
 }
 
-/// The memory in which a server keeps what was written until it is flushed, in bytes.
+/// The usage, in bytes, of the memory in which a server buffers writes until they are flushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Memstore {
     /// What it holds.
@@ -28,7 +28,7 @@ pub struct Memstore {
     pub limit: u64,
 }
 
-/// How far a replica is behind.
+/// The replication lag of one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaLag {
     /// `host:port`.

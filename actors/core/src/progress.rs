@@ -1,16 +1,16 @@
-//! Counters that a worker raises and everybody else reads.
+//! Progress counters that a worker increments and other tasks read.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Totals since the worker started. Raised without locks, read at any time.
+/// Totals since the worker started. Incremented without locks; may be read at any time.
 #[derive(Debug, Default)]
-pub struct Counters {
+pub struct ProgressCounters {
     rows: AtomicU64,
     bytes: AtomicU64,
     transactions: AtomicU64,
 }
 
-/// A reading of [`Counters`].
+/// The values of [`ProgressCounters`] at one time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CountersSnapshot {
     /// Rows.
@@ -21,7 +21,7 @@ pub struct CountersSnapshot {
     pub transactions: u64,
 }
 
-impl Counters {
+impl ProgressCounters {
     /// Adds rows and their bytes.
     pub fn add_rows(&self, rows: u64, bytes: u64) {
         self.rows.fetch_add(rows, Ordering::Relaxed);

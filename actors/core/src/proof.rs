@@ -1,4 +1,5 @@
-//! Evidence of the history that a position belongs to. The argument is in `node/docs/design/source-continuity.md`.
+//! Evidence that ties a position to one history of the source, to detect a restored source. See
+//! `node/docs/design/source-continuity.md`.
 
 use std::hash::{Hash, Hasher};
 
@@ -6,36 +7,37 @@ use serde::{Deserialize, Serialize};
 
 use crate::{BinlogPosition, GtidState, Position};
 
-/// Tells a position from one with the same coordinates in another history of the source, such as after a restore.
+/// Distinguishes a position from one with the same coordinates in another history of the source, such as after a
+/// restore.
 ///
-/// All proofs are equal, so that they take no part in the equality and order of positions. Positions that were stored before
-/// feature level 8, and those of [`Source::current_position`](crate::Source::current_position), may have none.
+/// All proofs compare equal, so they do not affect the equality or order of positions. Positions stored before feature
+/// level 8, and those from [`Source::current_position`](crate::Source::current_position), may have no proof.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Proof<T>(pub Option<T>);
+pub struct ContinuityProof<T>(pub Option<T>);
 
-impl<T> Proof<T> {
+impl<T> ContinuityProof<T> {
     /// Whether there is no evidence.
     pub fn is_none(&self) -> bool {
         self.0.is_none()
     }
 }
 
-impl<T> Default for Proof<T> {
+impl<T> Default for ContinuityProof<T> {
     fn default() -> Self {
         Self(None)
     }
 }
 
-impl<T> PartialEq for Proof<T> {
+impl<T> PartialEq for ContinuityProof<T> {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl<T> Eq for Proof<T> {}
+impl<T> Eq for ContinuityProof<T> {}
 
-impl<T> Hash for Proof<T> {
+impl<T> Hash for ContinuityProof<T> {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
@@ -151,7 +153,7 @@ mod tests {
             file: "b.000001".into(),
             offset,
             gtid: GtidState::None,
-            proof: Proof(Some(BinlogProof {
+            proof: ContinuityProof(Some(BinlogProof {
                 created: Some(created),
                 last,
             })),
@@ -182,7 +184,7 @@ mod tests {
     #[test]
     fn a_commit_that_only_one_wal_has_is_a_contradiction() {
         let at = |since, committed_us| {
-            let proof = Proof(Some(WalProof {
+            let proof = ContinuityProof(Some(WalProof {
                 timeline: 1,
                 since,
                 committed_us,

@@ -1,13 +1,13 @@
-//! Where a log record stands in its transaction.
+//! Flags that mark transaction boundaries and heartbeats in log records.
 
 use std::{fmt, ops::BitOr};
 
 use serde::{Deserialize, Serialize};
 
-/// Where a log record stands in its transaction. The bits are stored in change logs.
+/// The role of a log record in its transaction. The bits are stored in change logs.
 ///
-/// Data records lie between `TXN_FIRST` and `TXN_LAST` (one record may be both), transactions do not nest, and heartbeats
-/// stand between transactions.
+/// Data records lie between `TXN_FIRST` and `TXN_LAST` (one record may be both), transactions do not nest, and
+/// heartbeats occur only between transactions.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct RecordFlags(pub u8);

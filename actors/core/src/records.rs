@@ -1,14 +1,14 @@
-//! Small records that a component keeps at the destination.
+//! Small state records that a component stores at the destination.
 
 use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::Failure;
 
-/// A record: something small that a component must find again wherever it runs next.
+/// A small piece of state that a component must be able to read on whichever node it runs next.
 ///
-/// Records lie in lists, in which they are numbered. A list needs no creation. Its name is ASCII, at most
-/// 64 bytes; a `/` in it makes the part before it a group that can be removed at once.
+/// Records are numbered within named lists. A list does not have to be created. Its name is ASCII, at most 64 bytes; if
+/// it contains a `/`, the part before that names a group of lists that can be removed together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The list.
@@ -22,21 +22,19 @@ pub struct Record {
 /// Reads a component's records, from any node and without a claim.
 #[async_trait]
 pub trait RecordReader: Send + Sync + std::fmt::Debug {
-    /// The committed records of a list with numbers from `from` on, ascending, at most `limit`.
+    /// Returns at most `limit` committed records of a list, in ascending order starting at number `from`.
     async fn read(&self, list: &str, from: u64, limit: u32) -> Result<Vec<Record>, Failure>;
 }
 
-/// Writes a component's records under a claim ([`crate::Claim::record_writer`]). Calls from several places
-/// are executed one after the other.
+/// Writes a component's records under a claim ([`crate::Claim::record_writer`]). Concurrent calls are serialized.
 ///
-/// After an error or a dropped call it is not known whether the call's effect is there; each call may be
-/// repeated.
+/// After an error or a dropped call it is unknown whether the call took effect; every call may be repeated.
 ///
 /// # Errors
-/// `OMS-APPLY-0004` when the claim is no longer the latest; nothing is changed then.
+/// `OMS-APPLY-0004` when the claim is no longer the latest; nothing is changed in that case.
 #[async_trait]
 pub trait RecordWriter: Send + Sync + std::fmt::Debug {
-    /// Writes the records in one transaction. A record that is there already is replaced.
+    /// Writes the records in one transaction, replacing existing ones.
     async fn put(&self, records: &[Record]) -> Result<(), Failure>;
 
     /// Removes the records of a list with numbers below `below`, lowest first, in transactions of bounded size.

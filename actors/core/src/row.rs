@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use crate::{CivilDate, CivilDateTime, Duration, RowWriter, Value, ValueKind};
 
-/// Why bytes are not a row.
+/// An error from building or decoding a row.
 #[derive(Debug, Error, Clone, Copy, PartialEq, Eq)]
 pub enum RowError {
     /// The buffer ends too early, or an offset points outside.

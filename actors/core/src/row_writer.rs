@@ -1,11 +1,11 @@
-//! Writing the values of a row.
+//! Encodes the values of a row into a preallocated buffer.
 
 use std::mem::take;
 
 use crate::{Duration, Value};
 
-/// Writes the values of one row into room that is there already ([`crate::RowBuilder::write`]). What does not fit is counted and not
-/// written.
+/// Writes the values of one row into a preallocated buffer ([`crate::RowBuilder::write`]). Values that do not fit are
+/// counted but not written.
 // Decoders hand it on by value, so that it can stay in registers.
 #[derive(Debug, Default)]
 pub struct RowWriter<'r> {

@@ -1,15 +1,15 @@
-//! Where consumers look up what messages are made of.
+//! The trait for a registry of message schemas.
 
 use async_trait::async_trait;
 
 use crate::Failure;
 
-/// Where consumers look up what messages are made of. A schema has a number there, which stands in front of each message.
+/// A registry in which consumers look up message schemas. Each schema has a numeric id, which prefixes each message.
 #[async_trait]
 pub trait SchemaRegistry: Send + Sync + std::fmt::Debug {
-    /// Gives a schema of a subject its number; one that is known keeps its own.
+    /// Registers a schema under a subject and returns its id. A schema that is already registered keeps its id.
     ///
     /// # Errors
-    /// `OMS-MESSAGE-0010` when the registry refuses the schema, `OMS-MESSAGE-0011` while it does not answer.
+    /// `OMS-MESSAGE-0010` when the registry rejects the schema, `OMS-MESSAGE-0011` while it does not respond.
     async fn register(&self, subject: &str, schema: &str) -> Result<u32, Failure>;
 }

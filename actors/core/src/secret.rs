@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A text that must not be shown.
+/// A string that must never be displayed or logged.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(String);
 

@@ -1,4 +1,4 @@
-//! Writing, fenced.
+//! The traits for writing to a destination database, with fencing against former owners.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -13,14 +13,14 @@ use crate::{
 
 /// A database that rows are written to. Cheap to share.
 ///
-/// The destination keeps, in a hidden table of its own, one row per (component, lane) with the
-/// owner's epoch, the number of its claim and the lane's [`LaneState`]. Every transaction that
-/// writes rows updates such a row under the condition that epoch and claim are still the writer's,
-/// *in the same transaction*. A transaction of a former owner therefore cannot commit, and position
-/// and data commit together. A claim is also fenced once the destination has lost a transaction that was committed under it.
+/// The destination has a hidden fence table with one row per (component, lane). The row holds the owner's epoch, its
+/// claim number and the lane's [`LaneState`]. Every transaction that writes rows also updates such a row, *in the same
+/// transaction*, on the condition that the epoch and claim number are still the writer's. A former owner's transaction
+/// therefore cannot commit, and position and data commit atomically. A claim is also fenced once the destination has
+/// lost a transaction that was committed under it.
 #[async_trait]
 pub trait Sink: Send + Sync + std::fmt::Debug {
-    /// The definitions of the tables, in the order asked for; `None` for one that does not exist.
+    /// Returns the schemas of the tables in the order requested, with `None` for a table that does not exist.
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<Option<TableSchema>>, Failure>;
 
     /// Whether the table holds any row.
@@ -32,61 +32,63 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
 
     /// Takes over writing for a component.
     ///
-    /// Raises epoch and claim number on all of the component's rows and waits until transactions of
-    /// earlier claims have ended, so that what the claim reads afterwards is final. Claiming again
-    /// with the same epoch is how an owner reconnects; its earlier claim is fenced too.
+    /// Raises the epoch and claim number in all of the component's fence rows, then waits until the transactions of
+    /// earlier claims have ended, so that what the new claim reads is final. An owner reconnects by claiming again with
+    /// the same epoch, which also fences its own earlier claim.
     ///
     /// # Errors
-    /// `OMS-APPLY-0004` when a higher epoch has claimed already.
+    /// `OMS-APPLY-0004` when a higher epoch has already claimed.
     async fn claim(&self, token: ClaimToken, options: SinkOptions) -> Result<Arc<dyn Claim>, Failure>;
 
-    /// What was applied for a component, without claiming: as far as it is committed now. The owner may
-    /// commit more at any moment. `None`: nothing ever.
+    /// Reads a component's currently committed checkpoint without claiming. The owner may commit more at any time.
+    /// `None` if nothing was ever applied.
     async fn applied(&self, component: &ComponentId) -> Result<Option<ApplyCheckpoint>, Failure>;
 
-    /// The epochs that have claimed for a project's components, without claiming. `None`: there is no fence table.
+    /// Reads the epochs that have claimed a project's components, without claiming. `None` if there is no fence table.
     async fn fence_epochs(&self, _project: &ProjectId) -> Result<Option<FenceEpochs>, Failure> {
         Ok(None)
     }
 
-    /// A reader of the component's records ([`Claim::record_writer`]); `None` where the destination cannot
-    /// keep any.
+    /// Returns a reader of the component's records ([`Claim::record_writer`]), or `None` if the destination cannot
+    /// store records.
     fn records(&self, _component: &ComponentId) -> Option<Arc<dyn RecordReader>> {
         None
     }
 
-    /// Whether DDL statements are told of ([`Claim::announce`]) instead of executed: its tables then look as they
-    /// do at the source.
+    /// Whether DDL statements are published ([`Claim::announce`]) instead of executed. If so, the destination's tables
+    /// have the same schemas as the source's.
     fn announces(&self) -> bool {
         false
     }
 
-    /// How often it wants to be told up to when the source was read ([`Applier::tell_time`]); `None`: never.
+    /// The interval at which the sink wants to be told the source time that reading has reached
+    /// ([`Applier::tell_time`]), or `None` for never.
     fn heartbeat(&self) -> Option<Duration> {
         None
     }
 
-    /// What reads the destination's own signals of load; `None` where it has none.
+    /// Returns a reader of the destination's load signals, or `None` if it has none.
     fn pressure_gauge(&self) -> Option<Box<dyn PressureGauge>> {
         None
     }
 
-    /// Drops the indexes that appliers have added to these tables to find rows without a key, and tells how many there were. An
-    /// applier adds one again when it needs it. Idempotent; tables that do not exist have none.
+    /// Drops the indexes that appliers added to these tables to look up rows without a key, and returns their number.
+    /// An applier recreates an index when it needs it. Idempotent; a table that does not exist counts as having none.
     async fn drop_lookup_indexes(&self, _tables: &[TableName]) -> Result<usize, Failure> {
         Ok(0)
     }
 
-    /// Removes everything that the sink keeps for a component, except that [`Epoch::ENDED`] has claimed. Idempotent.
+    /// Removes everything that the sink stores for a component, except the record that [`Epoch::ENDED`] has claimed.
+    /// Idempotent.
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure>;
 
-    /// In words for the user: what [`Sink::forget`] would remove, and where it is.
+    /// Describes for the user what [`Sink::forget`] would remove and where it is stored.
     fn keeps(&self, component: &ComponentId) -> String {
         format!("what the destination keeps for {component}")
     }
 
-    /// A reader of the destination's rows, for verification. Values come as the source's reader
-    /// would give them for the destination's definition.
+    /// Opens a reader of the destination's rows, for verification. It returns values as the source's reader would for
+    /// the destination's schema.
     async fn open_snapshot(&self) -> Result<Box<dyn crate::SnapshotReader>, Failure>;
 }
 
@@ -96,7 +98,7 @@ pub type FenceEpochs = BTreeMap<ComponentKind, Epoch>;
 /// The usual name of the hidden database.
 pub const META_DATABASE: &str = "omsnode_meta";
 
-/// Who claims.
+/// Identifies the component and epoch that make a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimToken {
     /// The component.
@@ -105,7 +107,7 @@ pub struct ClaimToken {
     pub epoch: Epoch,
 }
 
-/// What a claim will write.
+/// The tables, lane count and conflict rule of a claim.
 #[derive(Clone, Debug)]
 pub struct SinkOptions {
     /// The tables; [`RowOp::table`] counts in this list.
@@ -117,39 +119,42 @@ pub struct SinkOptions {
     pub conflicts: Option<ConflictRule>,
 }
 
-/// A lane: one ordered stream of destination transactions.
+/// Identifies a lane: an apply worker, which writes one ordered stream of destination transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct LaneId(pub u32);
 
-/// Executes DDL statements, one after the other ([`Claim::definer`]).
+/// A session that executes DDL statements one at a time ([`Claim::definer`]).
 ///
-/// The claim is checked in the packet of the statement and, where there is one, under the component's lock: once a later
-/// claim has got a definer, no statement of this one begins to run, and with the lock none runs.
+/// The claim check is sent in the same packet as the statement, and runs under the component's lock if the destination
+/// has one. Once a later claim has opened its own session, no statement of this session can start; with the lock, none
+/// is still running either.
 #[async_trait]
-pub trait Definer: Send {
-    /// Executes one statement and commits. Its names are complete.
+pub trait DdlExecutor: Send {
+    /// Executes one statement and commits. Names in the statement are fully qualified.
     ///
     /// # Errors
-    /// `OMS-APPLY-0004` when the claim is no longer the latest: the statement was not executed. After a transient
-    /// error, or when the call was dropped, it is not known whether it was, or still is: get another definer, let it
-    /// [`settle`](Definer::settle), and look at the outcome.
+    /// `OMS-APPLY-0004` when the claim is no longer the latest; the statement was not executed. After a transient error
+    /// or a dropped call, the statement may have been executed or may still be running: open another session, call
+    /// [`settle`](DdlExecutor::settle), and inspect the result.
     async fn execute(&mut self, statement: &str) -> Result<(), Failure>;
 
-    /// Waits until a statement that an earlier definer of the component began, about something in these databases, has taken
-    /// effect or is taken back. Until then the destination may show a key or a constraint that it will not keep.
+    /// Waits until any statement that an earlier DDL session of the component started on an object in these databases
+    /// has taken effect or been rolled back. Until then the destination may show a key or constraint that it will not
+    /// keep.
     ///
     /// # Errors
-    /// A transient one when it has waited for a while; another one when the destination does not tell.
+    /// A transient error after waiting for some time; a non-transient one if the destination does not report such
+    /// statements.
     async fn settle(&mut self, databases: &[&str]) -> Result<(), Failure>;
 
-    /// Gives the lock back. Without it the destination does when it notices that the connection is gone.
+    /// Releases the lock. Without this call the destination releases it when it notices that the connection is gone.
     async fn close(self: Box<Self>);
 }
 
-/// What kind of definition a statement changes, as far as messages tell it.
+/// The kind of a DDL statement, as far as message formats distinguish kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum DefinitionKind {
+pub enum DdlStatementKind {
     /// CREATE TABLE.
     CreateTable,
     /// ALTER TABLE.
@@ -170,14 +175,14 @@ pub enum DefinitionKind {
     Other,
 }
 
-/// A DDL statement, for destinations that tell of it instead of executing it ([`Claim::announce`]).
+/// A DDL statement for a destination that publishes it instead of executing it ([`Claim::announce`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Announcement {
+pub struct DdlAnnouncement {
     /// Which of the component's announcements: these numbers only rise. First the statement in the component's history, then
     /// its part.
     pub number: (u64, u64),
     /// What kind of statement.
-    pub kind: DefinitionKind,
+    pub kind: DdlStatementKind,
     /// Its text.
     pub statement: String,
     /// The tables of the project that it is about, before and after it: at the source and at the destination.
@@ -188,28 +193,28 @@ pub struct Announcement {
     pub source_time_us: i64,
 }
 
-/// The right to write for a component until somebody claims after us.
+/// The right to write for a component, valid until a later claim is made.
 #[async_trait]
 pub trait Claim: Send + Sync + std::fmt::Debug {
     /// The number of this claim within the epoch.
     fn number(&self) -> ClaimNumber;
 
-    /// What was applied, as of this claim. `None`: nothing ever.
+    /// Returns the checkpoint as of this claim, or `None` if nothing was ever applied.
     async fn checkpoint(&self) -> Result<Option<ApplyCheckpoint>, Failure>;
 
-    /// Writes the first checkpoint of a component that has none. Refused if there is one.
+    /// Writes a component's first checkpoint. Fails if it already has one.
     async fn initialize(&self, state: &LaneState) -> Result<(), Failure>;
 
-    /// The writer of a lane, on its own connection. At most one per lane at a time.
+    /// Opens the writer of a lane, on its own connection. At most one per lane may exist at a time.
     async fn applier(&self, lane: LaneId) -> Result<Box<dyn Applier>, Failure>;
 
-    /// A writer of import chunks, on its own connection. Any number at a time.
+    /// Opens a writer of import chunks, on its own connection. Any number may exist at a time.
     async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure>;
 
-    /// The writer of the component's records.
+    /// Returns the writer of the component's records.
     ///
     /// # Errors
-    /// `OMS-APPLY-0008` where the destination cannot keep any ([`Sink::records`] tells before).
+    /// `OMS-APPLY-0008` if the destination cannot store records, which [`Sink::records`] shows in advance.
     fn record_writer(&self) -> Result<Arc<dyn RecordWriter>, Failure> {
         Err(Failure::new(
             codes::apply::INTERNAL,
@@ -217,17 +222,17 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
         ))
     }
 
-    /// A session for DDL, under these session settings; those that the server does not know
-    /// are passed over. At most one at a time.
+    /// Opens a DDL session with these session settings, ignoring those that the server does not know. At most one may
+    /// exist at a time.
     ///
-    /// Where the destination has locks that end with their session, this waits until no statement of an earlier claim is
-    /// executed any more: such statements cannot be rolled back with the fence, so they run under a lock of the component
-    /// at the destination, which this takes. Elsewhere none of an earlier claim begins any more.
+    /// DDL cannot be rolled back by the fence. If the destination has session-scoped locks, DDL therefore runs under a
+    /// lock of the component; this method takes that lock, and so waits until no statement of an earlier claim is
+    /// running. On other destinations the guarantee is that no statement of an earlier claim can start any more.
     ///
     /// # Errors
-    /// `OMS-APPLY-0004` when the claim is no longer the latest; a transient one while a former owner's statement
-    /// still runs; `OMS-APPLY-0008` where the destination has none.
-    async fn definer(&self, settings: &[&str]) -> Result<Box<dyn Definer>, Failure> {
+    /// `OMS-APPLY-0004` when the claim is no longer the latest; a transient error while a former owner's statement is
+    /// still running; `OMS-APPLY-0008` if the destination has no DDL sessions.
+    async fn definer(&self, settings: &[&str]) -> Result<Box<dyn DdlExecutor>, Failure> {
         let _ = settings;
         Err(Failure::new(
             codes::apply::INTERNAL,
@@ -240,13 +245,14 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
         Ok(())
     }
 
-    /// Tells of a DDL statement, where [`Sink::announces`]. In order behind everything that was committed before.
-    /// Idempotent: one that was told under this or an earlier claim is not told again. No lane may have a transaction
-    /// under way.
+    /// Publishes a DDL statement, if [`Sink::announces`] is true. It is ordered after everything committed earlier.
+    /// Idempotent: a statement published under this or an earlier claim is not published again. No lane may have an
+    /// open transaction.
     ///
     /// # Errors
-    /// `OMS-APPLY-0004` when the claim is no longer the latest; `OMS-APPLY-0008` where statements are executed.
-    async fn announce(&self, announcement: &Announcement) -> Result<(), Failure> {
+    /// `OMS-APPLY-0004` when the claim is no longer the latest; `OMS-APPLY-0008` if the destination executes DDL
+    /// instead.
+    async fn announce(&self, announcement: &DdlAnnouncement) -> Result<(), Failure> {
         Err(Failure::new(
             codes::apply::INTERNAL,
             format!(
@@ -256,17 +262,19 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
         ))
     }
 
-    /// The receipts of a table's chunks, by chunk number.
+    /// Returns a table's chunk checkpoints, ordered by chunk number.
     async fn receipts(&self, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure>;
 
-    /// Removes all rows of a destination table and its receipts, in fenced transactions of bounded
-    /// size (never TRUNCATE, which a former owner could execute too late). The receipts go last: who ends in
-    /// between leaves what tells the next owner that the rows are its own. A table whose import is complete
-    /// would still look so in between: the caller must be able to tell otherwise that it is not.
+    /// Deletes all rows of a destination table and its chunk checkpoints, in fenced transactions of bounded size. It
+    /// never uses TRUNCATE, which a former owner could execute too late.
+    ///
+    /// The checkpoints are deleted last, so that after an interruption they show the next owner that the remaining rows
+    /// are the component's own. A completely imported table still looks complete after such an interruption, so the
+    /// caller needs another way to know that it is not.
     async fn clear_table(&self, table: u32) -> Result<(), Failure>;
 }
 
-/// What is done when the destination is not as the change expects.
+/// How a change is applied when the destination row is not in the expected state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ApplyMode {
@@ -290,16 +298,16 @@ pub struct RowOp {
     /// The row after: of inserts and updates.
     pub after: Option<Row>,
     /// The transaction it is of, for destinations that tell it. `None` where nobody asked.
-    pub origin: Option<Arc<Origin>>,
+    pub origin: Option<Arc<TransactionOrigin>>,
     /// It is the action of a foreign key ([`crate::TableSchema::cascades`]) or a range delete, and no change of one row: every row
     /// whose columns equal those that `before` carries is deleted, or gets the values that `after` carries and no others, and the keys that refer to
     /// these rows act in turn. It is no error if there is none. Never given with a [`ConflictRule`].
     pub cascades: bool,
 }
 
-/// The source's transaction that a change is of.
+/// The source transaction that a change belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Origin {
+pub struct TransactionOrigin {
     /// Its number in the component.
     pub number: u64,
     /// The source's name of it.
@@ -313,9 +321,9 @@ pub struct Origin {
 
 /// Writes the transactions of one lane.
 ///
-/// `begin`, any number of `write`, then `commit` or `rollback`. After an error the transaction is
-/// void and the applier must be dropped; the component claims again. An error with
-/// `OMS-APPLY-0005` means that the commit may or may not have happened: claiming again settles it.
+/// The call sequence is `begin`, any number of `write`, then `commit` or `rollback`. After an error the transaction is
+/// aborted, the applier must be dropped, and the component claims again. The error `OMS-APPLY-0005` means that the
+/// outcome of the commit is unknown; claiming again resolves it.
 #[async_trait]
 pub trait Applier: Send {
     /// Begins a destination transaction and locks the lane's fence row.
@@ -324,54 +332,55 @@ pub trait Applier: Send {
     /// `OMS-APPLY-0004` when this claim is no longer the latest.
     async fn begin(&mut self) -> Result<(), Failure>;
 
-    /// As [`Applier::begin`], for a transaction whose size is not known and that may take long: one that is
-    /// streamed because it does not fit into memory. A destination may bound the time of others more tightly.
+    /// Like [`Applier::begin`], for a transaction that is streamed because it does not fit into memory. Its size is
+    /// unknown and it may take long. A destination may set a shorter time limit on other transactions.
     async fn begin_streamed(&mut self) -> Result<(), Failure> {
         self.begin().await
     }
 
-    /// [`Applier::begin`] and the first [`Applier::write`] in one call, which a destination may turn into one round trip.
+    /// Combines [`Applier::begin`] and the first [`Applier::write`], which a destination may do in one round trip.
     /// Nothing is written under a claim that is no longer the latest.
     ///
     /// # Errors
-    /// As the two.
+    /// The errors of those two methods.
     async fn begin_writing(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         self.begin().await?;
         self.write(ops).await
     }
 
-    /// A whole transaction, from [`Applier::begin`] to [`Applier::commit`], in one round trip and without waiting for a lock.
-    /// `true`: it is committed. `false`: nothing has happened, for whatever reason; done in steps it succeeds or says why not.
+    /// Tries to run a whole transaction, from [`Applier::begin`] to [`Applier::commit`], in one round trip and without
+    /// waiting for a lock. Returns `true` if it committed. Returns `false` if it had no effect, for whatever reason;
+    /// running it step by step then either succeeds or reports the cause.
     ///
-    /// Like a commit it may take effect although its future is dropped.
+    /// Like a commit, it may take effect even if its future is dropped.
     ///
     /// # Errors
-    /// As those steps.
+    /// The errors of those steps.
     async fn try_at_once(&mut self, _ops: &[RowOp], _state: &LaneState) -> Result<bool, Failure> {
         Ok(false)
     }
 
-    /// Applies changes in order. May be called often in one transaction; memory is bounded by the
-    /// call's arguments.
+    /// Applies changes in order. May be called many times in one transaction; memory use is bounded by the call's
+    /// arguments.
     ///
     /// # Errors
-    /// `OMS-APPLY-0001`/`-0002` in strict mode, naming table and key columns (not values).
+    /// `OMS-APPLY-0001`/`-0002` in strict mode, naming the table and key columns but no values.
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure>;
 
-    /// Tells, as a part of the transaction, that everything is written that the source committed up to this time, in
-    /// microseconds since the epoch.
+    /// Reports, as part of the transaction, that everything the source committed up to this time (microseconds since
+    /// the epoch) has been written.
     async fn tell_time(&mut self, _source_time_us: i64) -> Result<(), Failure> {
         Ok(())
     }
 
-    /// Writes the lane's state and commits; durable as far as the destination is.
+    /// Writes the lane's state and commits. The commit is as durable as the destination makes it.
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure>;
 
-    /// Gives the transaction up.
+    /// Rolls the transaction back.
     async fn rollback(&mut self) -> Result<(), Failure>;
 }
 
-/// What to do with rows that are at the destination already when a chunk is written.
+/// How a chunk write treats rows that already exist at the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ExistingRows {
@@ -381,7 +390,7 @@ pub enum ExistingRows {
     Ignore,
 }
 
-/// A chunk that was imported.
+/// The checkpoint of one imported chunk, committed with the chunk's rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChunkReceipt {
     /// The source table.
@@ -407,16 +416,16 @@ pub struct WriteOutcome {
     pub kept: u64,
 }
 
-/// Writes import chunks: `begin`, any number of `write`, `commit`. Rows and receipt commit
-/// together. After an error the chunk is void and the writer must be dropped.
+/// Writes import chunks. The call sequence is `begin`, any number of `write`, then `commit`. The rows and the chunk
+/// checkpoint commit atomically. After an error the chunk is aborted and the writer must be dropped.
 #[async_trait]
 pub trait ChunkWriter: Send {
     /// Begins a chunk of a table and locks the fence.
     async fn begin(&mut self, table: u32, existing: ExistingRows) -> Result<(), Failure>;
 
-    /// Inserts rows of the source's definition.
+    /// Inserts rows, which have the source table's schema.
     async fn write(&mut self, rows: &[Row]) -> Result<WriteOutcome, Failure>;
 
-    /// Writes the receipt and commits.
+    /// Writes the chunk checkpoint and commits.
     async fn commit(&mut self, receipt: &ChunkReceipt) -> Result<(), Failure>;
 }

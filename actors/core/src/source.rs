@@ -1,4 +1,4 @@
-//! Reading: schema, snapshot and log.
+//! The traits for reading from a source database: table schemas, snapshots and the log.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,29 +11,31 @@ use crate::{
     TableMap, TableName, TableSchema, codes,
 };
 
-/// A database that rows are read from. Cheap to share; every method may be called at any time and
-/// from many places at once.
+/// A database that rows are read from. Cheap to share; every method may be called at any time and concurrently.
 ///
-/// Nothing here changes rows of the source; only [`Source::prepare`] and [`Source::release`] create and remove anything there.
+/// No method changes rows in the source. Only [`Source::prepare`] and [`Source::release`] create or remove anything
+/// there.
 #[async_trait]
 pub trait Source: Send + Sync + std::fmt::Debug {
-    /// The definitions of the tables, in the order asked for.
+    /// Returns the schemas of the tables, in the order requested.
     ///
     /// # Errors
-    /// `OMS-SRC-0011` names every table that does not exist; `OMS-SRC-0016` the columns whose type
-    /// cannot be read exactly.
+    /// `OMS-SRC-0011` names every table that does not exist; `OMS-SRC-0016` names the columns whose type cannot be read
+    /// exactly.
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure>;
 
-    /// How a table looks through this source whose definition came from elsewhere than [`Source::load_tables`], for
-    /// example because statements of the log were followed. Differs only where rows or columns are chosen.
+    /// Applies this source's row filter and column projection to a schema that did not come from
+    /// [`Source::load_tables`], for example one derived from DDL in the log. A table with neither is returned
+    /// unchanged.
     ///
     /// # Errors
-    /// `OMS-FILTER-0001` when what is chosen does not fit the definition.
+    /// `OMS-FILTER-0001` when the filter or projection does not fit the schema.
     fn seen(&self, table: TableSchema) -> Result<TableSchema, Failure> {
         Ok(table)
     }
 
-    /// The facts that decoders need of a loaded table besides its [`TableSchema`], serialized; `None` if they need none.
+    /// Returns, serialized, what decoders need to know about a loaded table in addition to its [`TableSchema`], or
+    /// `None` if they need nothing.
     fn decoder_state(&self, _table: &TableName) -> Option<String> {
         None
     }
@@ -42,94 +44,97 @@ pub trait Source: Send + Sync + std::fmt::Debug {
     /// cannot be read, [`Source::decoder`] fails with a transient error until the table is loaded.
     fn restore_decoder_state(&self, _table: &TableName, _state: &str) {}
 
-    /// Whether its changes include the rows that foreign keys change. Where not, [`Source::load_tables`] gives
-    /// [`TableSchema::cascades`], and changes tell whether these acted.
+    /// Whether the log includes the row changes made by cascading foreign keys. If it does not, [`Source::load_tables`]
+    /// fills [`TableSchema::cascades`], and each change says whether those keys were in effect.
     async fn logs_cascades(&self) -> Result<bool, Failure> {
         Ok(true)
     }
 
-    /// Creates what the source needs to keep its changes for this reader, such as a replication slot. The Store calls it before
-    /// it takes the start position, and before every later capture. Idempotent.
+    /// Creates what the source needs to retain its changes for this reader, such as a replication slot. The Store calls
+    /// it before it takes the start position, and before every later capture. Idempotent.
     async fn prepare(&self) -> Result<(), Failure> {
         Ok(())
     }
 
-    /// Removes what [`Source::prepare`] created, when the project is released. Idempotent, also if nothing was prepared; tried
-    /// again until it succeeds or the release is forced.
+    /// Removes what [`Source::prepare`] created, when the project is released. Idempotent, even if nothing was
+    /// prepared. The caller retries until it succeeds or the release is forced.
     async fn release(&self) -> Result<(), Failure> {
         Ok(())
     }
 
-    /// In words for the user: what [`Source::release`] would remove; `None` if nothing.
+    /// Describes for the user what [`Source::release`] would remove, or returns `None` if it would remove nothing.
     fn keeps(&self) -> Option<String> {
         None
     }
 
-    /// The end of the log now. Everything committed before the call is before it.
+    /// Returns the current end of the log. Everything committed before the call is before this position.
     async fn current_position(&self) -> Result<Position, Failure>;
 
-    /// A position to begin capture at. Everything committed before the call is before it, and every
-    /// transaction that a capture from it delivers is behind it, by the order of positions.
+    /// Returns a position at which to start capture. In the order of positions, everything committed before the call is
+    /// before it, and every transaction that a capture from it delivers is after it.
     ///
-    /// [`Source::current_position`] promises the second only of servers whose log's end and list of
-    /// transactions are one.
+    /// [`Source::current_position`] gives the second guarantee only on servers where the end of the log and the list of
+    /// transactions always agree.
     async fn start_position(&self) -> Result<Position, Failure> {
         self.current_position().await
     }
 
-    /// The position before the first transaction that the log dates at this time, in microseconds since 1970, or later,
-    /// in the log's order; the end of the log if there is none. So every transaction of such a date is behind it.
+    /// Returns the position before the first transaction, in log order, whose timestamp is `time_us` (microseconds
+    /// since 1970) or later, or the end of the log if there is none. Every transaction with such a timestamp is
+    /// therefore after the position.
     ///
     /// # Errors
-    /// `OMS-SRC-0008` when the log does not reach back so far, with the earliest time that it does; `OMS-API-0001` from a
-    /// source whose log cannot be searched by time.
+    /// `OMS-SRC-0008`, with the earliest available time, when the log does not reach back that far; `OMS-API-0001` if
+    /// this source's log cannot be searched by time.
     async fn position_at(&self, time_us: i64) -> Result<Position, Failure> {
         let _ = time_us;
         let words = "the log of this source cannot be searched by time";
         Err(Failure::new(codes::api::INVALID_ARGUMENT, words))
     }
 
-    /// Whether the log can still be read from the position.
+    /// Checks that the log can still be read from the position.
     ///
     /// # Errors
-    /// `OMS-SRC-0008` names the missing range, `OMS-SRC-0014` when another server answers.
+    /// `OMS-SRC-0008` names the missing range; `OMS-SRC-0014` means that a different server answered.
     async fn check_position(&self, position: &Position) -> Result<(), Failure>;
 
-    /// Checks that the source's history is still the one that the position was taken from, by its [`Proof`](crate::Proof) where it
-    /// has one. Passes where the evidence is gone or another server answers: [`Source::check_position`] judges these cases.
-    /// Changes nothing, and needs no [`Source::prepare`].
+    /// Checks that the source still has the history that the position was taken from, using the position's
+    /// [`ContinuityProof`](crate::ContinuityProof) if it has one. Succeeds if the evidence is gone or a different
+    /// server answers: [`Source::check_position`] handles those cases. Changes nothing, and does not require
+    /// [`Source::prepare`].
     ///
     /// # Errors
-    /// `OMS-SRC-0035` when the source went back in time; those of asking it.
+    /// `OMS-SRC-0035` when the source was reset to an earlier state; any error from querying the source.
     async fn check_continuity(&self, position: &Position) -> Result<(), Failure> {
         let _ = position;
         Ok(())
     }
 
-    /// For how long from now on the source keeps what follows a position, at least: so long may it go unread. `None`: it does not
-    /// tell.
+    /// Returns the minimum time, from now, for which the source retains the log after a position: reading may pause for
+    /// that long. `None` if the source does not report it.
     async fn kept_for(&self, position: &Position) -> Result<Option<Duration>, Failure> {
         let _ = position;
         Ok(None)
     }
 
-    /// Bytes of log that the source keeps because of what [`Source::prepare`] created. `None`: it keeps none for this reader.
+    /// Returns the bytes of log that the source retains because of what [`Source::prepare`] created, or `None` if it
+    /// retains none for this reader.
     async fn retained_bytes(&self) -> Result<Option<u64>, Failure> {
         Ok(None)
     }
 
-    /// When the source removes log by its settings, read or not.
+    /// Returns the configured limits at which the source purges its log, whether or not it has been read.
     async fn log_retention(&self) -> Result<LogRetention, Failure> {
         Ok(LogRetention::default())
     }
 
-    /// Follows the log from a position. The position must lie between transactions.
+    /// Starts streaming the log from a position, which must be a transaction boundary.
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure>;
 
-    /// A decoder of this source's records for the given tables, starting after a position.
+    /// Creates a decoder of this source's records for the given tables, starting after a position.
     fn decoder(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn LogDecoder>, Failure>;
 
-    /// A reader of rows, on its own connection.
+    /// Opens a row reader on its own connection.
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure>;
 }
 
@@ -146,29 +151,30 @@ pub struct CapturedRecord {
     pub payload: Bytes,
 }
 
-/// A running capture: one connection that follows a log.
+/// A running capture: one connection that streams a source's log.
 ///
-/// Records come in the order of the log, transactions never interleave. After an error the capture
-/// is finished; the caller opens a new one after the last `TXN_LAST` it made durable, and notes an
-/// abort if it had made part of a transaction durable.
+/// Records arrive in log order, and transactions never interleave. An error ends the capture. The caller then opens a
+/// new one after the last `TXN_LAST` that it made durable, and records an abort if it had made part of a transaction
+/// durable.
 #[async_trait]
 pub trait Capture: Send {
-    /// The next record; waits for it. Cancel safe: a record is never lost by dropping the future.
-    /// An idle source yields heartbeats at least every few seconds.
+    /// Waits for the next record. Cancel safe: dropping the future never loses a record. An idle source yields a
+    /// heartbeat at least every few seconds.
     async fn next(&mut self) -> Result<CapturedRecord, Failure>;
 
-    /// Tells the source that everything up to here is durable on our side, if the source wants to
-    /// know (semi-synchronous replication).
+    /// Reports that everything up to the position is durable on our side, if the source expects such reports
+    /// (semi-synchronous replication).
     async fn acknowledge(&mut self, position: &Position) -> Result<(), Failure>;
 
-    /// Tells that no capture will ever begin before this position, because the destination has everything up to it. Only this may
-    /// advance a replication slot: what is merely acknowledged is lost with the Store's node. Does not wait.
+    /// Reports that no capture will ever start before this position, because the destination has everything up to it.
+    /// Only this method may advance a replication slot: records that are merely acknowledged are lost if the Store's
+    /// node is lost. Does not wait.
     fn confirm(&mut self, applied: &Position) {
         let _ = applied;
     }
 
-    /// Whether a later capture from an earlier position gives the same transactions with the same positions. Only then may they
-    /// be applied before they are durable on our side.
+    /// Whether a later capture from an earlier position delivers the same transactions with the same positions. Only
+    /// then may transactions be applied before they are durable on our side.
     fn is_repeatable(&self) -> bool {
         false
     }
@@ -179,14 +185,14 @@ pub trait LogDecoder: Send {
     /// Decodes one record and appends its events to `out`.
     ///
     /// # Errors
-    /// Anything unknown stops with a code and the position (`OMS-SRC-0009`, `-0010`); a row event
-    /// that does not fit the table's definition with `OMS-SCHEMA-0005`. Nothing is skipped
-    /// silently. After an error the decoder must not be used again.
+    /// Anything unrecognized fails with a code and the position (`OMS-SRC-0009`, `-0010`). A row event that does not
+    /// match the table's schema fails with `OMS-SCHEMA-0005`. Nothing is skipped silently. The decoder must not be used
+    /// after an error.
     fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure>;
 
-    /// Like [`LogDecoder::decode`], in parts: for records that hold more than should be in memory
-    /// at once. Stops when the rows appended have about `max_bytes`. After
-    /// [`DecodeProgress::More`] it is called again with the same record, and with no other.
+    /// Like [`LogDecoder::decode`], but incremental, for records too large to decode into memory at once. Stops when
+    /// the appended rows total about `max_bytes`. After [`DecodeProgress::More`], the next call must pass the same
+    /// record.
     fn decode_part(
         &mut self,
         record: &CapturedRecord,
@@ -199,7 +205,7 @@ pub trait LogDecoder: Send {
     }
 }
 
-/// The limits of a source's log; `None` where it has none or does not tell.
+/// The retention limits of a source's log. A field is `None` if there is no such limit or it is not reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogRetention {
     /// Older log may be removed.
@@ -217,8 +223,8 @@ pub enum DecodeProgress {
     More,
 }
 
-/// A part of a table by its row key: `after < key <= through`, in the order of the server that is
-/// asked. `None` is open. Bounds are rows of the key's columns only, in key order.
+/// A range of a table's row key: `after < key <= through`, in the sort order of the server being queried. `None` means
+/// unbounded. A bound is a row of the key columns only, in key order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChunkRange {
     /// The greatest key before the chunk.
@@ -227,7 +233,7 @@ pub struct ChunkRange {
     pub through: Option<Row>,
 }
 
-/// Rows read together.
+/// A batch of rows from a [`SnapshotReader`].
 #[derive(Clone, Debug, Default)]
 pub struct RowBatch {
     /// The rows: all columns of the table, in its order, generated ones included.
@@ -239,7 +245,7 @@ pub struct RowBatch {
     pub room: Option<Arc<OwnedSemaphorePermit>>,
 }
 
-/// How rows of a chunk come.
+/// The order in which a chunk's rows are returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyOrder {
     /// In key order, by the server's collations.
@@ -248,13 +254,15 @@ pub enum KeyOrder {
     Any,
 }
 
-/// Reads rows over one connection. Used by one reader at a time.
+/// Reads table rows over one connection. Used by one caller at a time.
 #[async_trait]
 pub trait SnapshotReader: Send {
-    /// The least and the greatest key of a table. `None`: it has no rows. Takes no longer the more rows there are.
+    /// Returns the minimum and maximum key of a table, or `None` if it is empty. The time taken does not grow with the
+    /// number of rows.
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure>;
 
-    /// About how many rows lie in a range, as the server's index tells without reading them. `None`: it does not tell.
+    /// Estimates the number of rows in a range from the server's index, without reading them. `None` if the server
+    /// gives no estimate.
     async fn estimate_rows(
         &mut self,
         table: &TableSchema,
@@ -264,12 +272,12 @@ pub trait SnapshotReader: Send {
         Ok(None)
     }
 
-    /// A key of the table that lies between two others, after `after` and before `before`, near a guess: the least
-    /// that is not less than `guess`, and if there is none the greatest. `None`: no key lies between the two, or this reader does
-    /// not tell. Takes no longer the more rows there are.
+    /// Finds an existing key near a guess. Among the keys strictly between `after` and `before`, returns the smallest
+    /// that is not less than `guess`, or the greatest if there is no such key. `None` if no key lies between the
+    /// bounds, or this reader does not support the lookup. The time taken does not grow with the number of rows.
     ///
-    /// All comparisons are the server's. A guess need not exist nor lie between the two, and may have fewer values than the key
-    /// has columns: then it lies before all keys that begin with these values.
+    /// The server makes all comparisons. The guess need not exist or lie between the bounds. It may have fewer values
+    /// than the key has columns, and then sorts before all keys that start with those values.
     async fn key_near(
         &mut self,
         table: &TableSchema,
@@ -281,9 +289,9 @@ pub trait SnapshotReader: Send {
         Ok(None)
     }
 
-    /// The key of the row that lies `rows` rows after `after` in key order, that is the end of a
-    /// chunk of `rows` rows. `None`: fewer rows are left, the chunk is open-ended. So many keys are read for it:
-    /// [`ChunkEnds`](crate::ChunkEnds) finds ends without it where the server tells enough.
+    /// Returns the key that is `rows` rows after `after` in key order, which is the upper bound of a chunk of `rows`
+    /// rows. `None` if fewer rows remain: the chunk is then open-ended. This scans that many keys;
+    /// [`ChunkEnds`](crate::ChunkEnds) avoids the scan where the server gives enough information.
     async fn chunk_end(
         &mut self,
         table: &TableSchema,
@@ -291,8 +299,8 @@ pub trait SnapshotReader: Send {
         rows: u64,
     ) -> Result<Option<Row>, Failure>;
 
-    /// Starts reading the rows of a chunk as they are committed now. The batches are read with
-    /// [`SnapshotReader::next_batch`]. Starting again drops what was not read.
+    /// Starts reading the currently committed rows of a chunk. Fetch them with [`SnapshotReader::next_batch`]. Starting
+    /// another read discards the rows not yet fetched.
     async fn read_chunk(
         &mut self,
         table: Arc<TableSchema>,
@@ -300,15 +308,14 @@ pub trait SnapshotReader: Send {
         order: KeyOrder,
     ) -> Result<(), Failure>;
 
-    /// Of this table, rows for which the condition is not true may be left out of what is read from now on: of chunks,
-    /// keys and whole tables. They need not be. `None`: all rows are wanted again. The ends of chunks are found among
-    /// all rows in any case.
+    /// Allows, but does not require, later reads of this table (chunks, keys or the whole table) to omit rows for which
+    /// the condition is not true. `None` removes the restriction. Chunk boundaries are always computed over all rows.
     fn restrict(&mut self, table: &TableName, condition: Option<&RowCondition>) {
         let _ = (table, condition);
     }
 
-    /// Lets the server digest the rows of a chunk as they are committed now, in key order. `None`: this server
-    /// cannot, or not this chunk, or what it said is not certain; nothing is known then.
+    /// Has the server compute a checksum of the currently committed rows of a chunk, in key order. `None` if the server
+    /// cannot do so, at all or for this chunk, or if its result is not reliable; nothing is then known about the chunk.
     async fn digest_chunk(
         &mut self,
         table: &TableSchema,
@@ -319,8 +326,9 @@ pub trait SnapshotReader: Send {
         Ok(None)
     }
 
-    /// The SHA-256 of each row of a chunk, in key order for certain: as they were when [`SnapshotReader::digest_chunk`] was asked for it last,
-    /// or as they are committed now. `None`: as there.
+    /// Returns the SHA-256 of each row of a chunk, guaranteed to be in key order. The rows are either those of the last
+    /// [`SnapshotReader::digest_chunk`] call for this chunk or those committed now. `None` has the same meaning as for
+    /// that method.
     async fn digest_rows(
         &mut self,
         table: &TableSchema,
@@ -331,8 +339,8 @@ pub trait SnapshotReader: Send {
         Ok(None)
     }
 
-    /// The key of the row that lies `rows` rows after `after` in key order, as it is committed now, and the row's SHA-256 as in
-    /// [`SnapshotReader::digest_rows`]. `None`: there is none, or this server cannot digest.
+    /// Returns the key and the SHA-256 (as in [`SnapshotReader::digest_rows`]) of the currently committed row that is
+    /// `rows` rows after `after` in key order. `None` if there is no such row or the server cannot compute checksums.
     async fn digested_key(
         &mut self,
         table: &TableSchema,
@@ -347,32 +355,35 @@ pub trait SnapshotReader: Send {
     /// Starts reading the rows with these keys (rows of the key's columns), in any order.
     async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure>;
 
-    /// From now on a chunk that is read in [`KeyOrder::Any`] gives its large rows last, each as it is then, in a batch
-    /// of its own, and only when the room has as many permits, one per KiB, as the largest of them needs; one that is
-    /// larger than all of it takes all. They are given back after the last one. So what is on the way of large rows
-    /// is bounded over all readers that share a room. Without it, or where a reader cannot, rows come as they are.
+    /// Sets a memory budget for large rows, one permit per KiB, that bounds the large rows in flight across all readers
+    /// that share it.
+    ///
+    /// From now on, a chunk read with [`KeyOrder::Any`] returns its large rows last, each in its own batch and in its
+    /// state at that time. The reader first acquires the permits that the largest of them needs, or all permits if that
+    /// row exceeds the whole budget. The permits are released after the last large row. Without this call, or if the
+    /// reader does not support it, large rows get no special treatment.
     fn share_room(&mut self, room: Arc<Semaphore>, permits: u32) {
         let _ = (room, permits);
     }
 
-    /// From now on values of SQL types inside JSON documents are marked as they are in the log ([`crate::json`]), which may take
-    /// further queries. Without it documents come as the server prints them.
+    /// From now on, marks values of SQL types inside JSON documents as they are marked in the log ([`crate::json`]),
+    /// which may take extra queries. Without this call, documents are returned as the server prints them.
     fn mark_json_types(&mut self) {}
 
-    /// Whether a row with this key (a row of the key's columns) would be past the time to live of a table that was read. Such rows
-    /// vanish without a change in the log, so a copy that still has one does not differ.
+    /// Whether a row with this key (a row of the key columns) would have exceeded the time to live of a table that was
+    /// read. Expired rows disappear without a change in the log, so a copy that still has one does not count as
+    /// different.
     fn has_expired(&self, table: &TableSchema, key: &Row) -> bool {
         let _ = (table, key);
         false
     }
 
-    /// Begins one consistent snapshot over the tables and returns the position it is at: for each
-    /// of these tables, a change is in the snapshot if and only if its transaction ends at or
-    /// before that position. Taken without locking tables. All reads until
-    /// [`SnapshotReader::end_consistent`] are in it.
+    /// Begins one consistent snapshot of the tables, without locking them, and returns its position. For each of these
+    /// tables, a change is in the snapshot if and only if its transaction ends at or before that position. All reads
+    /// until [`SnapshotReader::end_consistent`] use the snapshot.
     ///
     /// # Errors
-    /// `OMS-IMPORT-0002` when the source cannot tell the position.
+    /// `OMS-IMPORT-0002` when the source cannot report the position.
     async fn begin_consistent(&mut self, tables: &[TableName]) -> Result<Position, Failure>;
 
     /// Ends the snapshot.
@@ -381,16 +392,16 @@ pub trait SnapshotReader: Send {
     /// Starts reading all rows of a table in any order.
     async fn read_all(&mut self, table: Arc<TableSchema>) -> Result<TableRead, Failure>;
 
-    /// The next rows of what was started, at most about `max_bytes` (at least one row); `None` at
-    /// the end. Memory is bounded by `max_bytes` and the largest row. Not cancel safe: after a
-    /// dropped call the read must be started again.
+    /// Returns the next rows of the current read: at least one row, and at most about `max_bytes`. `None` at the end.
+    /// Memory use is bounded by `max_bytes` and the largest row. Not cancel safe: after a dropped call the read must be
+    /// restarted.
     async fn next_batch(&mut self, max_bytes: usize) -> Result<Option<RowBatch>, Failure>;
 
     /// Counts the rows of a table exactly.
     async fn count(&mut self, table: &TableSchema) -> Result<u64, Failure>;
 }
 
-/// What a started read is like.
+/// Information about a full-table read that has been started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TableRead {
     /// The server's estimate of the rows to come.

@@ -1,10 +1,10 @@
-//! Table definitions, as far as moving rows needs them.
+//! Table schemas, limited to what is needed to move rows.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Cascade, TableName};
 
-/// The definition of a table at one moment.
+/// The schema of a table at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableSchema {
     /// Its name.
@@ -34,15 +34,15 @@ pub struct Column {
     /// Whether it may hold NULL.
     pub nullable: bool,
     /// Set when the server computes the value; such a column is never written.
-    pub generated: Option<Generated>,
+    pub generated: Option<GeneratedKind>,
     /// Whether `SELECT *` leaves it out.
     pub invisible: bool,
 }
 
-/// How a generated column is kept.
+/// The storage kind of a generated column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Generated {
+pub enum GeneratedKind {
     /// Computed when read.
     Virtual,
     /// Computed when written.
@@ -251,11 +251,5 @@ impl TableSchema {
             let lower = name.to_lowercase();
             self.columns.iter().position(|c| c.name.to_lowercase() == lower)
         })
-    }
-
-    /// Whether a key besides the row key restricts the rows.
-    pub fn has_other_unique_keys(&self) -> bool {
-        let row_key = self.row_key().map(|k| &k.name);
-        self.keys.iter().any(|k| Some(&k.name) != row_key)
     }
 }

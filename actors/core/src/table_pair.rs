@@ -1,4 +1,4 @@
-//! A source table and where its rows go.
+//! Pairs a source table and its columns with the destination table and its columns.
 
 use std::sync::Arc;
 

@@ -1,11 +1,11 @@
-//! What tables must be like to be moved. The precheck asks it of the tables that exist, DDL synchronization of those
-//! that a statement creates or changes.
+//! The requirements that a table must meet to be migrated. The precheck applies them to existing tables, and DDL
+//! replication to the tables that a statement creates or alters.
 
 use std::collections::BTreeMap;
 
 use crate::{Column, ColumnType, TableName, TableSchema};
 
-/// Why a column of the row key does not find rows at the destination.
+/// The reason why a row key column cannot be used to look up rows at the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyProblem {
     /// It is generated, and the destination computes its own values.

@@ -1,4 +1,4 @@
-//! Dates and times as the databases store them, which includes dates that no calendar has.
+//! Dates and times as databases store them, including zero and partial dates.
 
 use jiff::{SignedDuration, civil};
 

@@ -1,4 +1,4 @@
-//! A coordinate in the changes of TiDB.
+//! A position in TiDB's change stream.
 
 use std::{
     cmp::Ordering,
@@ -8,12 +8,12 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::{MessageProof, Position, Proof};
+use crate::{ContinuityProof, MessageProof, Position};
 
-/// A moment of a TiDB cluster: what is committed at or before `tso` is before it.
+/// A timestamp (TSO) of a TiDB cluster: everything committed at or before `tso` is before it.
 ///
-/// `topic` and `offsets` tell where reading goes on. They take no part in order and equality: two captures may reach the same
-/// moment with different offsets.
+/// `topic` and `offsets` say where reading resumes. They do not affect order or equality, because two captures may
+/// reach the same timestamp with different offsets.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct TsoPosition {
     /// The timestamp: Unix milliseconds above 18 bits of a counter.
@@ -28,8 +28,8 @@ pub struct TsoPosition {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub offsets: Vec<i64>,
     /// Evidence of its history.
-    #[serde(default, skip_serializing_if = "Proof::is_none")]
-    pub proof: Proof<MessageProof>,
+    #[serde(default, skip_serializing_if = "ContinuityProof::is_none")]
+    pub proof: ContinuityProof<MessageProof>,
 }
 
 impl TsoPosition {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use oms_core::{ConflictRule, RowMatch, Verdict};
+use oms_core::{ConflictDecision, ConflictRule, RowMatch};
 use proptest::prelude::*;
 
 /// A row: the value of the deciding column, and everything else, which is new with each change.
@@ -60,9 +60,9 @@ impl End {
         });
         match rule.judge(found, before.is_some(), after.is_some()) {
             // What both ends did alike is given all the same: a change that was given before may still cross.
-            Verdict::DestinationWins | Verdict::Agreed => return true,
-            Verdict::Undecided(_) => return false,
-            Verdict::Expected | Verdict::SourceWins => {
+            ConflictDecision::DestinationWins | ConflictDecision::Agreed => return true,
+            ConflictDecision::Undecided(_) => return false,
+            ConflictDecision::Expected | ConflictDecision::SourceWins => {
                 match after {
                     Some(row) => self.rows.insert(key, row),
                     None => self.rows.remove(&key),
@@ -191,9 +191,9 @@ fn what_no_rule_decides_is_said() {
         as_after: false,
         newer: std::cmp::Ordering::Greater,
     };
-    let undecided = |verdict| matches!(verdict, Verdict::Undecided(_));
+    let undecided = |verdict| matches!(verdict, ConflictDecision::Undecided(_));
     assert!(undecided(ConflictRule::Stop.judge(Some(other), true, true)));
     assert!(undecided(newest(true).judge(None, true, true)));
     assert!(undecided(newest(true).judge(Some(other), true, false)));
-    assert_eq!(newest(true).judge(None, true, false), Verdict::Agreed);
+    assert_eq!(newest(true).judge(None, true, false), ConflictDecision::Agreed);
 }

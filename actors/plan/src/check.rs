@@ -1,4 +1,4 @@
-//! The checks of a spec that need no database.
+//! Validates a spec without connecting to a database.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use oms_proto::v1::{MatchRules, ProjectSpec, StepKind};
 use crate::{
     messages::{check_kafka, check_rocketmq},
     options::{conflicts, full, incremental, schema, verify},
-    selection::{Rule, check_transforms},
+    selection::{MatchRule, check_transforms},
 };
 
 /// Checks a spec as far as that needs no database. `source` is [`Capabilities::NONE`] while the source is not known.
@@ -151,7 +151,7 @@ fn check_rules(rules: &MatchRules, source: &Capabilities, problems: &mut Vec<Str
     ] {
         let mut seen = BTreeSet::new();
         for (i, text) in texts.iter().enumerate() {
-            let problem = match Rule::parse(text) {
+            let problem = match MatchRule::parse(text) {
                 Err(error) => error.to_string(),
                 Ok(rule) if (source.is_system_database)(&rule.database) => {
                     format!("{:?} belongs to the server", rule.database)

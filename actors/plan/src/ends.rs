@@ -1,4 +1,4 @@
-//! What a spec may ask of the data sources at its ends.
+//! Validates a spec against the capabilities of its source and destination.
 
 use oms_core::{Capabilities, Failure, LoopPrevention, MessageSection, codes};
 use oms_proto::v1::{LostChanges, ProjectSpec};

@@ -1,4 +1,4 @@
-//! Numbers that are derived from names, so that every node finds the same.
+//! Derives change-log and replica ids from names, so that every node computes the same ones.
 
 /// What the identities of all change logs of a project begin with.
 pub fn log_family(project: &str) -> [u8; 8] {

@@ -1,10 +1,10 @@
-//! From a spec to what a project does. Nothing here connects to anything.
+//! Validates a project's spec and derives its settings and selected objects. Nothing here opens a connection.
 //!
 //! * [`check_spec`], [`check_ends`] and [`check_against`] are all checks of a spec: alone, against the capabilities of its data
 //!   sources, and against its tables;
 //! * [`options`] has the defaults of each section and the engine settings that it becomes; [`effective_spec`] shows them;
 //! * [`resolve`] finds the objects that a spec selects, and [`publication`] their topics;
-//! * [`reverse_record`] makes the project of the opposite direction.
+//! * [`reverse_record`] builds the record of the reverse replication project.
 
 mod check;
 mod effective;
@@ -31,9 +31,9 @@ pub use messages::{
 };
 pub use objects::{can_be_prepared, deferred, label, losses, summary};
 pub use record::{facts, position, spec_of, steps_include};
-pub use reverse::{ReverseStart, WantedReverse, named_besides, reverse_record};
+pub use reverse::{ReverseProjectRequest, ReverseStart, named_besides, reverse_record};
 pub use selection::{
-    NewTables, Resolved, check_against, check_expression_level, databases, resolve, transforms,
+    NewTables, ResolvedObjects, check_against, check_expression_level, databases, resolve, transforms,
 };
 pub use switchover::{SwitchoverScope, items};
 pub use tables::{all_mappings, captured_tables, mappings, merged, server_charsets, table_name, transformed};

@@ -1,4 +1,4 @@
-//! The objects of a schema migration, as the API shows them.
+//! Summarizes and labels the objects of a schema migration for the API.
 
 use oms_proto::v1::{self, ObjectKind, ObjectState, SchemaObject};
 

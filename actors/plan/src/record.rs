@@ -1,4 +1,4 @@
-//! What the record of a project says of its progress.
+//! Accessors for the spec, steps and recorded progress in a project's record.
 
 use oms_core::{ComponentKind, Failure, Position, codes};
 use oms_proto::{

@@ -1,14 +1,14 @@
-//! The tables of a project, as its record has them.
+//! Derives table mappings, transforms and merged tables from a project's record.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_charset::{Charsets, ServerCharsets};
-use oms_core::{CapturedTables, Mapping, Source, TableName};
+use oms_core::{CapturedTables, Source, TableName, TableNameMapping};
 use oms_proto::{
     meta::{ProjectRecord, QualifiedName},
     v1::{ObjectKind, ObjectState},
 };
-use oms_transform::{LeftOut, MergedSource, MergedTables, ShapedSource};
+use oms_transform::{FilterCounters, MergedSource, MergedTables, TransformedSource};
 
 use crate::{NewTables, transforms};
 
@@ -22,7 +22,7 @@ pub fn server_charsets() -> Arc<dyn Charsets> {
 pub fn transformed(
     source: Arc<dyn Source>,
     project: &ProjectRecord,
-) -> (Arc<dyn Source>, Option<Arc<LeftOut>>) {
+) -> (Arc<dyn Source>, Option<Arc<FilterCounters>>) {
     let spec = project.public.as_ref().and_then(|p| p.spec.as_ref());
     let choice = spec
         .map(|spec| transforms(spec, &project.selection))
@@ -30,7 +30,7 @@ pub fn transformed(
     let (source, left_out): (Arc<dyn Source>, _) = if choice.is_empty() {
         (source, None)
     } else {
-        let source = ShapedSource::new(source, choice, server_charsets());
+        let source = TransformedSource::new(source, choice, server_charsets());
         let left_out = source.left_out();
         (Arc::new(source), Some(left_out))
     };
@@ -71,7 +71,7 @@ pub fn captured_tables(project: &ProjectRecord) -> CapturedTables {
 }
 
 /// The tables whose rows move, as [`transformed`] shows them: of tables that become one the first, which stands for all.
-pub fn mappings(project: &ProjectRecord) -> Vec<Mapping> {
+pub fn mappings(project: &ProjectRecord) -> Vec<TableNameMapping> {
     let merged = merged(project);
     let mut tables = all_mappings(project);
     tables.retain(|m| !merged.is_hidden(&m.source));
@@ -79,7 +79,7 @@ pub fn mappings(project: &ProjectRecord) -> Vec<Mapping> {
 }
 
 /// The selection without views and without what the user removed.
-pub fn all_mappings(project: &ProjectRecord) -> Vec<Mapping> {
+pub fn all_mappings(project: &ProjectRecord) -> Vec<TableNameMapping> {
     let removed = |t: &QualifiedName| {
         project.objects.iter().any(|o| {
             o.state() == ObjectState::Removed
@@ -94,7 +94,7 @@ pub fn all_mappings(project: &ProjectRecord) -> Vec<Mapping> {
         .filter(|o| !o.view && !o.gone)
         .filter_map(|o| Some((o.source.as_ref()?, o.destination.as_ref()?)))
         .filter(|(s, _)| !removed(s))
-        .map(|(s, d)| Mapping {
+        .map(|(s, d)| TableNameMapping {
             source: table_name(s),
             destination: table_name(d),
         })

@@ -1,4 +1,4 @@
-//! Contents that are too large for their message: they lie in a topic of their own, and the message says where.
+//! The claim-check pattern: an oversized payload is stored in a separate topic, and its message refers to it.
 
 use std::{
     num::NonZeroUsize,
@@ -19,7 +19,7 @@ use crate::composer::{PART_HEADER, PARTS_OF_HEADER};
 /// [`PARTS_OF_HEADER`].
 const HEADER: &str = "oms-claim-check";
 
-/// Puts large contents aside.
+/// Moves oversized payloads to a separate topic.
 #[derive(Debug)]
 pub(crate) struct ClaimCheck {
     topic: Arc<str>,

@@ -1,19 +1,19 @@
-//! Changes and rows into messages.
+//! Builds routed messages from changes and snapshot rows.
 
 use std::{collections::BTreeSet, num::NonZeroUsize, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use oms_codec::{
-    Change, ChangeMetadata, Ddl, DdlKind, Encoder, PartitionRule, Router, Sequence, TablePlan, Target,
-    Written,
+    Change, ChangeMetadata, Ddl, DdlKind, EncodeOutcome, Encoder, PartitionRule, PartitionTarget, Router,
+    Sequence, TablePlan,
 };
 use oms_core::{
-    Announcement, DefinitionKind, Failure, Message, MessageProducer, Origin, Position, Row, RowOp,
-    SchemaRegistry, TableName, TablePair, codes,
+    DdlAnnouncement, DdlStatementKind, Failure, Message, MessageProducer, Position, Row, RowOp,
+    SchemaRegistry, TableName, TablePair, TransactionOrigin, codes,
 };
 use parking_lot::Mutex;
 
-use crate::{Oversized, Publication, claim_check::ClaimCheck, topic_sink::Clock};
+use crate::{OversizePolicy, Publication, claim_check::ClaimCheck, topic_sink::Clock};
 
 /// Bytes of keys and contents after which messages are handed on: the rest of a call follows in another portion. They
 /// are still in the processor's cache when the queue takes them.
@@ -24,26 +24,26 @@ pub(crate) const PART_HEADER: &str = "oms-part";
 /// The header that all parts of one message have in common, and no part of another.
 pub(crate) const PARTS_OF_HEADER: &str = "oms-parts-of";
 
-/// A table, ready to be written about.
+/// A table's encoding plan, topic and partition count.
 #[derive(Debug)]
-pub(crate) struct Subject {
+pub(crate) struct PreparedTable {
     plan: TablePlan,
     topic: Arc<str>,
     partitions: u32,
 }
 
-impl Subject {
+impl PreparedTable {
     fn place(&self) -> (&Arc<str>, u32) {
         (&self.topic, self.partitions)
     }
 }
 
-/// What the composers of a claim share.
+/// The encoder, router and prepared tables that all composers of a claim share.
 #[derive(Debug)]
-pub(crate) struct Subjects {
+pub(crate) struct ComposerContext {
     encoder: Encoder,
     router: Router,
-    tables: Vec<Subject>,
+    tables: Vec<PreparedTable>,
     /// What messages name as the stream they came by.
     stream: String,
     /// The last sequence number: a millisecond and a counter within it.
@@ -52,7 +52,7 @@ pub(crate) struct Subjects {
     aside: Option<ClaimCheck>,
 }
 
-impl Subjects {
+impl ComposerContext {
     /// Prepares the tables of a claim, in their order. `partitions` tells how many the topic of a table has.
     ///
     /// # Errors
@@ -84,7 +84,7 @@ impl Subjects {
                 );
                 return Err(missing(what));
             }
-            tables.push(Subject {
+            tables.push(PreparedTable {
                 plan,
                 topic: table.topic.as_str().into(),
                 partitions: count,
@@ -97,8 +97,8 @@ impl Subjects {
             stream,
             last: Mutex::default(),
             split_bytes: match publication.oversized {
-                Oversized::Split(bytes) => Some(bytes),
-                Oversized::Whole | Oversized::PutAside { .. } => None,
+                OversizePolicy::Split(bytes) => Some(bytes),
+                OversizePolicy::Whole | OversizePolicy::PutAside { .. } => None,
             },
             aside: None,
         })
@@ -152,7 +152,7 @@ impl Subjects {
     /// none.
     pub(crate) fn statement(
         &self,
-        announcement: &Announcement,
+        announcement: &DdlAnnouncement,
         (topic, partitions): (&str, u32),
         table: &TableName,
         now_ms: i64,
@@ -201,7 +201,7 @@ impl Subjects {
         producer.write(messages).await
     }
 
-    fn table(&self, number: u32) -> Result<&Subject, Failure> {
+    fn table(&self, number: u32) -> Result<&PreparedTable, Failure> {
         self.tables.get(number as usize).ok_or_else(|| {
             Failure::new(
                 codes::apply::INTERNAL,
@@ -211,17 +211,17 @@ impl Subjects {
     }
 }
 
-fn kind(kind: DefinitionKind) -> DdlKind {
+fn kind(kind: DdlStatementKind) -> DdlKind {
     match kind {
-        DefinitionKind::CreateTable => DdlKind::CreateTable,
-        DefinitionKind::AlterTable => DdlKind::AlterTable,
-        DefinitionKind::DropTable => DdlKind::DropTable,
-        DefinitionKind::TruncateTable => DdlKind::TruncateTable,
-        DefinitionKind::RenameTable => DdlKind::RenameTable,
-        DefinitionKind::CreateIndex => DdlKind::CreateIndex,
-        DefinitionKind::DropIndex => DdlKind::DropIndex,
-        DefinitionKind::TruncatePartition => DdlKind::TruncatePartition,
-        DefinitionKind::Other => DdlKind::Other,
+        DdlStatementKind::CreateTable => DdlKind::CreateTable,
+        DdlStatementKind::AlterTable => DdlKind::AlterTable,
+        DdlStatementKind::DropTable => DdlKind::DropTable,
+        DdlStatementKind::TruncateTable => DdlKind::TruncateTable,
+        DdlStatementKind::RenameTable => DdlKind::RenameTable,
+        DdlStatementKind::CreateIndex => DdlKind::CreateIndex,
+        DdlStatementKind::DropIndex => DdlKind::DropIndex,
+        DdlStatementKind::TruncatePartition => DdlKind::TruncatePartition,
+        DdlStatementKind::Other => DdlKind::Other,
     }
 }
 
@@ -241,9 +241,9 @@ fn file(position: &Position) -> Option<&str> {
     }
 }
 
-/// Composes the messages of one lane.
-pub(crate) struct Composer {
-    subjects: Arc<Subjects>,
+/// Builds the messages of one apply worker.
+pub(crate) struct MessageComposer {
+    subjects: Arc<ComposerContext>,
     clock: Clock,
     /// The transaction of the last change, and that change's place in it.
     place: Option<(u64, u32)>,
@@ -295,8 +295,8 @@ impl Draft {
     }
 }
 
-impl Composer {
-    pub(crate) fn new(subjects: Arc<Subjects>, clock: Clock) -> Self {
+impl MessageComposer {
+    pub(crate) fn new(subjects: Arc<ComposerContext>, clock: Clock) -> Self {
         Self {
             subjects,
             clock,
@@ -313,7 +313,7 @@ impl Composer {
     }
 
     /// What it shares with others of its claim.
-    pub(crate) fn subjects(&self) -> Arc<Subjects> {
+    pub(crate) fn subjects(&self) -> Arc<ComposerContext> {
         self.subjects.clone()
     }
 
@@ -375,10 +375,10 @@ impl Composer {
 
     fn change(
         &mut self,
-        subjects: &Subjects,
-        subject: &Subject,
+        subjects: &ComposerContext,
+        subject: &PreparedTable,
         (change, twin): (&Change<'_>, Option<&Change<'_>>),
-        (origin, last, now_ms): (&Origin, bool, i64),
+        (origin, last, now_ms): (&TransactionOrigin, bool, i64),
         draft: &mut Draft,
     ) -> Result<(), Failure> {
         let ordinal = if let Some((number, ordinal)) = self.place
@@ -482,7 +482,7 @@ impl Composer {
 
 /// Appends the messages about a change. `twin` is the other part of an update that was split.
 fn append(
-    subjects: &Subjects,
+    subjects: &ComposerContext,
     (topic, partitions): (&Arc<str>, u32),
     (change, twin): (&Change<'_>, Option<&Change<'_>>),
     moment: &ChangeMetadata<'_>,
@@ -491,7 +491,7 @@ fn append(
     let start = draft.bytes.len();
     let target = subjects.router.route(change, partitions, &mut draft.bytes)?;
     let middle = draft.bytes.len();
-    if subjects.encoder.encode(change, moment, &mut draft.bytes)? == Written::Nothing {
+    if subjects.encoder.encode(change, moment, &mut draft.bytes)? == EncodeOutcome::Nothing {
         draft.bytes.truncate(start);
         return Ok(());
     }
@@ -508,7 +508,7 @@ fn append(
     }
     let forgets = subjects.encoder.settings().tombstones && subjects.router.has_tombstone(change);
     // Nearly every change is one message.
-    if let (Target::One(partition), None, false) = (target, subjects.split_bytes, forgets) {
+    if let (PartitionTarget::One(partition), None, false) = (target, subjects.split_bytes, forgets) {
         draft.pieces.push(Piece {
             topic: topic.clone(),
             partition,
@@ -520,8 +520,8 @@ fn append(
     }
     let parts = parts(middle..end, subjects.split_bytes);
     let partitions = match target {
-        Target::One(partition) => partition..partition.saturating_add(1),
-        Target::Every => 0..partitions,
+        PartitionTarget::One(partition) => partition..partition.saturating_add(1),
+        PartitionTarget::Every => 0..partitions,
     };
     // Unlike any other message's of the run, and those of a later run are of a later time.
     let id = (parts.len() > 1)

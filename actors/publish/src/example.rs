@@ -1,17 +1,17 @@
-//! What the messages of a table would look like, without a row of it.
+//! Builds example messages for a table from its schema, without reading its rows.
 
 use std::sync::Arc;
 
 use oms_codec::Encoding;
 use oms_core::{
-    ApplyMode, BinlogPosition, CivilDate, CivilDateTime, Column, ColumnType, Duration, Failure, Gtid,
-    GtidState, Message, Origin, Position, Proof, Row, RowBuilder, RowOp, TablePair, TableSchema, Value,
-    codes,
+    ApplyMode, BinlogPosition, CivilDate, CivilDateTime, Column, ColumnType, ContinuityProof, Duration,
+    Failure, Gtid, GtidState, Message, Position, Row, RowBuilder, RowOp, TablePair, TableSchema,
+    TransactionOrigin, Value, codes,
 };
 
 use crate::{
     Publication,
-    composer::{Composer, Subjects},
+    composer::{ComposerContext, MessageComposer},
     topic_sink::Clock,
 };
 
@@ -52,14 +52,15 @@ pub fn example(
     let pair = TablePair::by_name(table.clone(), Arc::new(destination))?;
     let mut publication = publication.clone();
     publication.settings.encoding = Encoding::Json;
-    let subjects = Subjects::new(&publication, &[pair], "example".to_owned(), |_| Some(partitions))?;
-    let (messages, _) = Composer::new(Arc::new(subjects), clock).changes(&[insert(table, 1)?], None)?;
+    let subjects = ComposerContext::new(&publication, &[pair], "example".to_owned(), |_| Some(partitions))?;
+    let (messages, _) =
+        MessageComposer::new(Arc::new(subjects), clock).changes(&[insert(table, 1)?], None)?;
     Ok(messages)
 }
 
 /// The insert of an invented row by the first transaction, whose GTID ends in `sequence`.
 fn insert(table: &TableSchema, sequence: u64) -> Result<RowOp, Failure> {
-    let origin = Origin {
+    let origin = TransactionOrigin {
         number: 1,
         id: Some(Gtid::MariaDb {
             domain: 0,
@@ -72,7 +73,7 @@ fn insert(table: &TableSchema, sequence: u64) -> Result<RowOp, Failure> {
             file: "binlog.000001".to_owned(),
             offset: 4,
             gtid: GtidState::None,
-            proof: Proof::default(),
+            proof: ContinuityProof::default(),
         }),
     };
     Ok(RowOp {
@@ -158,7 +159,7 @@ fn text(charset: &str, length: u32) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use oms_codec::{DbType, Format, PartitionRule, Settings};
+    use oms_codec::{DbType, Format, MessageSettings, PartitionRule};
     use oms_core::{Key, KeyPart, TableName};
 
     use super::*;
@@ -258,9 +259,9 @@ mod tests {
 
     fn publication(format: Format, table: &TableSchema, published: &TableName) -> Publication {
         Publication {
-            settings: Settings {
+            settings: MessageSettings {
                 business: Some("b".into()),
-                ..Settings::new(format, DbType::Mysql)
+                ..MessageSettings::new(format, DbType::Mysql)
             },
             rule: PartitionRule::Hash,
             split_key_change: false,
@@ -270,7 +271,7 @@ mod tests {
                 topic: "topic".into(),
                 key_columns: Vec::new(),
             }],
-            oversized: crate::Oversized::Whole,
+            oversized: crate::OversizePolicy::Whole,
             follows: None,
             heartbeat: None,
             registry: None,
@@ -284,8 +285,8 @@ mod tests {
         let table = table();
         let pairs = [TablePair::by_name(table.clone(), table.clone()).unwrap()];
         let publication = publication(Format::Shareplex, &table, &table.name);
-        let subjects = Subjects::new(&publication, &pairs, "s".to_owned(), |_| Some(1)).unwrap();
-        let mut composer = Composer::new(Arc::new(subjects), Arc::new(|| 0));
+        let subjects = ComposerContext::new(&publication, &pairs, "s".to_owned(), |_| Some(1)).unwrap();
+        let mut composer = MessageComposer::new(Arc::new(subjects), Arc::new(|| 0));
         for sequence in [1, 2] {
             composer.forget();
             let (messages, _) = composer

@@ -1,9 +1,9 @@
-//! A queue of messages as the destination of a project.
+//! A message queue as the destination of a project.
 //!
-//! [`TopicSink`] is an [`oms_core::Sink`] that writes to an [`oms_core::MessageSink`]: incremental synchronization and full
-//! import run over it as they run over a database. What they rest on (positions, receipts and effects that commit
-//! together, behind a claim) is what the queue's transactions give. The argument is on the page
-//! `node/docs/design/synchronization-projects.md`.
+//! [`TopicSink`] is an [`oms_core::Sink`] that writes to an [`oms_core::MessageSink`], so incremental synchronization
+//! and full import run on it as they do on a database. They require that positions, chunk checkpoints and data commit
+//! atomically, fenced by a claim; the queue's transactions provide that. See
+//! `node/docs/design/synchronization-projects.md` for the reasoning.
 
 mod claim_check;
 mod composer;
@@ -20,5 +20,7 @@ mod topic_sink;
 
 pub use example::example;
 pub use note_records::NoteRecords;
-pub use publication::{NewTopics, Oversized, PlanOf, Publication, PublishedTable, TopicOf};
+pub use publication::{
+    NewTableTopics, OversizePolicy, Publication, PublishedTable, TopicPlanner, TopicResolver,
+};
 pub use topic_sink::{Clock, TopicSink};

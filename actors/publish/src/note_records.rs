@@ -1,4 +1,4 @@
-//! Records of a component as its notes.
+//! Stores a component's records as notes (named values) in the message queue.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use oms_core::{ComponentId, Failure, MessageSink, Record, RecordReader, RecordWriter};
 use parking_lot::Mutex;
 
-use crate::state_store::{Notes, StateStore};
+use crate::state_store::{SharedNotes, StateStore};
 
 /// What names of these notes begin with.
 const PREFIX: &str = "record/";
@@ -22,13 +22,13 @@ fn number(list: &str, name: &str) -> Option<u64> {
     (rest.len() == 20).then(|| rest.parse().ok()).flatten()
 }
 
-/// Reads a component's records in a queue of messages: under a claim what was written under it, too; without one what was
-/// committed when this was used first.
+/// Reads a component's records from a message queue. Under a claim it also sees the records written under that claim;
+/// without one it sees those that were committed at its first use.
 #[derive(Debug)]
 pub struct NoteRecords {
     queue: Arc<dyn MessageSink>,
     component: ComponentId,
-    notes: Mutex<Option<Notes>>,
+    notes: Mutex<Option<SharedNotes>>,
 }
 
 impl NoteRecords {
@@ -42,7 +42,7 @@ impl NoteRecords {
     }
 
     /// Under a claim, whose notes these are.
-    pub(crate) fn claimed(queue: Arc<dyn MessageSink>, component: ComponentId, notes: Notes) -> Self {
+    pub(crate) fn claimed(queue: Arc<dyn MessageSink>, component: ComponentId, notes: SharedNotes) -> Self {
         Self {
             queue,
             component,
@@ -50,7 +50,7 @@ impl NoteRecords {
         }
     }
 
-    async fn notes(&self) -> Result<Notes, Failure> {
+    async fn notes(&self) -> Result<SharedNotes, Failure> {
         if let Some(notes) = &*self.notes.lock() {
             return Ok(notes.clone());
         }

@@ -1,15 +1,15 @@
-//! What goes to which topic, and how.
+//! The publication: a project's mapping of tables to topics, with its format and partitioning settings.
 
 use std::{borrow::Cow, num::NonZeroUsize, sync::Arc, time::Duration};
 
-use oms_codec::{PartitionRule, Settings};
+use oms_codec::{MessageSettings, PartitionRule};
 use oms_core::{Failure, SchemaRegistry, TableName, TopicPlan, codes};
 
-/// What goes to which topic, and how.
+/// A project's mapping of tables to topics, with its format and partitioning settings.
 #[derive(Clone, Debug)]
 pub struct Publication {
     /// How messages are written.
-    pub settings: Settings,
+    pub settings: MessageSettings,
     /// How they are spread over partitions.
     pub rule: PartitionRule,
     /// Whether an update that changes the key of its message becomes a delete and an insert.
@@ -17,9 +17,9 @@ pub struct Publication {
     /// The tables.
     pub tables: Vec<PublishedTable>,
     /// What becomes of large contents.
-    pub oversized: Oversized,
+    pub oversized: OversizePolicy,
     /// DDL statements are told, and tables may come while the project runs.
-    pub follows: Option<NewTopics>,
+    pub follows: Option<NewTableTopics>,
     /// How often every partition is told up to when the source was read. `None`: never.
     pub heartbeat: Option<Duration>,
     /// Where the schemas of messages are registered that need it.
@@ -28,9 +28,9 @@ pub struct Publication {
     pub import_lanes: u32,
 }
 
-/// What becomes of large contents.
+/// The policy for large payloads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Oversized {
+pub enum OversizePolicy {
     /// They are sent whole, whatever their size.
     Whole,
     /// Those of more bytes are sent in parts of at most so many.
@@ -57,23 +57,23 @@ pub struct PublishedTable {
     pub key_columns: Vec<String>,
 }
 
-/// What becomes of tables that come while a project runs.
+/// The topic settings for tables that are created while a project runs.
 #[derive(Clone)]
-pub struct NewTopics {
+pub struct NewTableTopics {
     /// The topic of a table, by its names at the source and in messages.
-    pub topic_of: TopicOf,
+    pub topic_of: TopicResolver,
     /// How a topic is created that is missing. `None`: it is not, and the project stops.
-    pub plan: Option<PlanOf>,
+    pub plan: Option<TopicPlanner>,
 }
 
-/// The topic of a table, by its names at the source and in messages.
-pub type TopicOf = Arc<dyn Fn(&TableName, &TableName) -> Result<PublishedTable, Failure> + Send + Sync>;
-/// How the topic of this name is created.
-pub type PlanOf = Arc<dyn Fn(&str) -> TopicPlan + Send + Sync>;
+/// Returns the topic of a table, given its names at the source and in messages.
+pub type TopicResolver = Arc<dyn Fn(&TableName, &TableName) -> Result<PublishedTable, Failure> + Send + Sync>;
+/// Returns the creation settings for the topic of the given name.
+pub type TopicPlanner = Arc<dyn Fn(&str) -> TopicPlan + Send + Sync>;
 
-impl std::fmt::Debug for NewTopics {
+impl std::fmt::Debug for NewTableTopics {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("NewTopics")
+        f.debug_struct("NewTableTopics")
             .field("creates", &self.plan.is_some())
             .finish_non_exhaustive()
     }

@@ -1,4 +1,4 @@
-//! Receipts of chunks as notes of the component.
+//! Stores chunk checkpoints as notes of the component.
 
 use bytes::Bytes;
 use oms_core::{ChunkRange, ChunkReceipt, Failure, Position, Row, TableName, codes};

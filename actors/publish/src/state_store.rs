@@ -1,4 +1,4 @@
-//! A component's notes under a claim.
+//! Caches and writes a component's notes (named values) under a claim.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -6,15 +6,15 @@ use bytes::Bytes;
 use oms_core::{Failure, LaneId, Message, MessageClaim};
 use parking_lot::Mutex;
 
-/// Notes by name, of whoever has a part in writing them.
-pub(crate) type Notes = Arc<Mutex<BTreeMap<String, Bytes>>>;
+/// A component's notes by name, shared by all their writers.
+pub(crate) type SharedNotes = Arc<Mutex<BTreeMap<String, Bytes>>>;
 
-/// A component's notes under a claim, and the lane over which they are written while others carry changes.
+/// Holds a component's notes under a claim, and writes them on a dedicated lane while other lanes carry changes.
 #[derive(Debug)]
 pub(crate) struct StateStore {
     claim: Arc<dyn MessageClaim>,
     lane: LaneId,
-    notes: Notes,
+    notes: SharedNotes,
     /// One transaction at a time.
     turn: tokio::sync::Mutex<()>,
 }
@@ -32,7 +32,7 @@ impl StateStore {
     }
 
     /// As they are now.
-    pub(crate) fn notes(&self) -> &Notes {
+    pub(crate) fn notes(&self) -> &SharedNotes {
         &self.notes
     }
 

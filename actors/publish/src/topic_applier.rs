@@ -1,13 +1,13 @@
-//! Changes of one lane to their topics.
+//! Publishes one apply worker's changes to their topics.
 
 use async_trait::async_trait;
 use oms_core::{Applier, Failure, LaneState, MessageProducer, RowOp};
 
-use crate::composer::Composer;
+use crate::composer::MessageComposer;
 
 pub(crate) struct TopicApplier {
     pub(crate) producer: Box<dyn MessageProducer>,
-    pub(crate) composer: Composer,
+    pub(crate) composer: MessageComposer,
     /// Where messages tell the last change of a transaction: one of which it is not known yet.
     pub(crate) held: Option<RowOp>,
 }

@@ -1,4 +1,4 @@
-//! Chunks of full import to their topics.
+//! Publishes full import chunks to their topics.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,21 +8,21 @@ use oms_core::{
 };
 use parking_lot::Mutex;
 
-use crate::{composer::Composer, receipt_note};
+use crate::{composer::MessageComposer, receipt_note};
 
-/// Lanes of a claim that no writer has, and the receipts as of now.
+/// The state that a claim's chunk writers share: the free lanes and the current chunk checkpoints.
 #[derive(Debug, Default)]
-pub(crate) struct Import {
+pub(crate) struct ImportState {
     pub(crate) free: Mutex<Vec<LaneId>>,
     pub(crate) receipts: Mutex<BTreeMap<(TableName, u64), ChunkReceipt>>,
 }
 
-/// Writes chunks over one lane, and gives it back if nothing is under way there.
+/// Writes chunks on one lane. Releases the lane when dropped, unless a transaction is open or its outcome is unknown.
 pub(crate) struct TopicChunkWriter {
-    pub(crate) import: Arc<Import>,
+    pub(crate) import: Arc<ImportState>,
     pub(crate) lane: LaneId,
     pub(crate) producer: Option<Box<dyn MessageProducer>>,
-    pub(crate) composer: Composer,
+    pub(crate) composer: MessageComposer,
     pub(crate) table: u32,
     /// A transaction is under way, or its end is not known.
     pub(crate) open: bool,

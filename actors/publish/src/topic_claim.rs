@@ -1,23 +1,24 @@
-//! The right to write messages for a component.
+//! A claim on a [`crate::TopicSink`]: the fenced right to write a component's messages.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{
-    Announcement, Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, Failure, LaneId,
-    LaneState, MessageClaim, MessageSink, PARTITION_NOTES, RecordWriter, SinkOptions, TableName, codes,
+    Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, DdlAnnouncement, Failure,
+    LaneId, LaneState, MessageClaim, MessageSink, PARTITION_NOTES, RecordWriter, SinkOptions, TableName,
+    codes,
 };
 
 use crate::{
-    Oversized, Publication,
+    OversizePolicy, Publication,
     claim_check::ClaimCheck,
-    composer::{Composer, Subjects},
+    composer::{ComposerContext, MessageComposer},
     note_records::NoteRecordWriter,
     receipt_note,
     state_store::StateStore,
     topic_applier::TopicApplier,
-    topic_chunk_writer::{Import, TopicChunkWriter},
+    topic_chunk_writer::{ImportState, TopicChunkWriter},
     topic_sink::{Clock, TopicSink},
 };
 
@@ -31,9 +32,9 @@ const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
 pub(crate) struct TopicClaim {
     claim: Arc<dyn MessageClaim>,
-    subjects: Arc<Subjects>,
+    subjects: Arc<ComposerContext>,
     clock: Clock,
-    import: Arc<Import>,
+    import: Arc<ImportState>,
     options: SinkOptions,
     queue: Arc<dyn MessageSink>,
     publication: Arc<Publication>,
@@ -59,11 +60,11 @@ impl TopicClaim {
     ) -> Result<Self, Failure> {
         let partitions = partitions(sink, &*claim, &options, &state_store).await?;
         let find = |topic: &str| partitions.get(topic).copied();
-        let mut subjects = Subjects::new(&sink.publication, &options.tables, stream, find)?;
+        let mut subjects = ComposerContext::new(&sink.publication, &options.tables, stream, find)?;
         if let Some(registry) = &sink.publication.registry {
             subjects.register(&**registry).await?;
         }
-        if let Oversized::PutAside { most, topic } = &sink.publication.oversized {
+        if let OversizePolicy::PutAside { most, topic } = &sink.publication.oversized {
             let partitions = sink.queue.partitions(topic).await?.ok_or_else(|| {
                 let what = format!("topic `{topic}`, into which large contents are put");
                 Failure::new(codes::message::TOPIC_MISSING, what)
@@ -77,7 +78,7 @@ impl TopicClaim {
                 receipts.insert((receipt.table.clone(), receipt.number), receipt);
             }
         }
-        let import = Import {
+        let import = ImportState {
             free: (0..lanes).rev().map(LaneId).collect::<Vec<_>>().into(),
             receipts: receipts.into(),
         };
@@ -93,8 +94,8 @@ impl TopicClaim {
         })
     }
 
-    fn composer(&self) -> Composer {
-        Composer::new(self.subjects.clone(), self.clock.clone())
+    fn composer(&self) -> MessageComposer {
+        MessageComposer::new(self.subjects.clone(), self.clock.clone())
     }
 }
 
@@ -273,7 +274,7 @@ impl Claim for TopicClaim {
     }
 
     /// To each topic of the tables once, naming the first of them there.
-    async fn announce(&self, announcement: &Announcement) -> Result<(), Failure> {
+    async fn announce(&self, announcement: &DdlAnnouncement) -> Result<(), Failure> {
         let state_store = &self.state_store;
         let known = state_store.notes().lock().clone();
         let told: Option<(u64, u64)> = match known.get(TOLD) {

@@ -1,4 +1,4 @@
-//! A queue of messages as a destination.
+//! Adapts a message queue to the sink interface.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,10 +14,10 @@ use crate::{Publication, note_records::NoteRecords, state_store::StateStore, top
 /// The time now, in milliseconds since the epoch.
 pub type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
 
-/// A queue of messages as a destination. Cheap to share.
+/// A message queue as a destination. Cheap to share.
 ///
-/// Its tables look as they do at the source: a message has what a row has. It never holds rows, and what was written stays
-/// written: a change that is applied again in safe mode is another message.
+/// Its tables have the source's schemas, since a message carries the row's columns. It never holds rows, and writes
+/// cannot be undone: a change that is reapplied in safe mode becomes another message.
 pub struct TopicSink {
     pub(crate) queue: Arc<dyn MessageSink>,
     source: Arc<dyn Source>,

@@ -1,5 +1,4 @@
-//! Reading any text as a statement: what the fuzz target runs without end and the tests for a
-//! moment.
+//! Parses arbitrary text as a DDL statement. Shared by the fuzz target and by the tests, which run it briefly.
 
 use oms_schema::{DdlStatement, Flavor, StatementContext};
 

@@ -1,4 +1,4 @@
-//! Adds a column to a table whose rows must get another value than its default.
+//! Builds the statements that add a column and backfill existing rows with a value other than its default.
 
 use crate::{
     ColumnDefinition, DefaultValue, DestinationTraits, TableName, definition::column_clause, syntax,

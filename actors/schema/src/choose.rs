@@ -1,4 +1,4 @@
-//! Which columns of a table move, and under which names.
+//! Column projection: selects and renames the columns of a table that are migrated.
 
 use std::cell::Cell;
 
@@ -9,9 +9,9 @@ use crate::{
     TableDefinition, TableName, syntax,
 };
 
-/// What the user chose of a table's columns.
+/// The user's projection of a table: which columns are selected, renamed and added.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ColumnChoice {
+pub struct ColumnProjection {
     /// Only these; empty: all.
     pub only: Vec<String>,
     /// Not these.
@@ -29,7 +29,7 @@ fn same(a: &str, b: &str) -> bool {
     a.to_lowercase() == b.to_lowercase()
 }
 
-impl ColumnChoice {
+impl ColumnProjection {
     /// Whether a column moves.
     pub fn takes(&self, column: &str) -> bool {
         (self.only.is_empty() || self.only.iter().any(|c| same(c, column)))
@@ -81,7 +81,7 @@ impl ColumnChoice {
 
 impl ConvertOptions {
     /// What is chosen of a table.
-    pub fn choice(&self, table: &TableName) -> Option<&ColumnChoice> {
+    pub fn choice(&self, table: &TableName) -> Option<&ColumnProjection> {
         self.columns
             .iter()
             .find(|(name, _)| name == table)
@@ -206,7 +206,7 @@ fn foreign_keys(
     options: &ConvertOptions,
     notes: &mut Vec<ConversionNote>,
 ) {
-    let all = ColumnChoice::default();
+    let all = ColumnProjection::default();
     let here = options.choice(name).unwrap_or(&all);
     table.foreign_keys.retain_mut(|key| {
         let database = key.database.clone().unwrap_or_else(|| name.database.clone());
@@ -236,7 +236,7 @@ mod tests {
         UNIQUE KEY `by_secret` (`secret`,`id`),\n  CONSTRAINT `some` CHECK (`total` > 0 or `note` = 'x `secret`'),\n  \
         CONSTRAINT `hidden` CHECK (`secret` > `total`)\n) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4";
 
-    fn options(choice: ColumnChoice) -> ConvertOptions {
+    fn options(choice: ColumnProjection) -> ConvertOptions {
         ConvertOptions {
             columns: vec![(TableName::new("shop", "orders"), choice)],
             ..Default::default()
@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn what_is_built_on_columns_goes_with_them() {
         let mut table = TableDefinition::parse(TABLE).unwrap();
-        let choice = ColumnChoice {
+        let choice = ColumnProjection {
             omitted: vec!["SECRET".into()],
             renamed: vec![("total".into(), "sum".into())],
             added: vec![ColumnDefinition::new("region", crate::DataType::Char(2))],
@@ -271,7 +271,7 @@ mod tests {
     #[test]
     fn a_computed_column_needs_its_columns() {
         let mut table = TableDefinition::parse(TABLE).unwrap();
-        let choice = ColumnChoice {
+        let choice = ColumnProjection {
             only: vec!["id".into(), "double".into()],
             ..Default::default()
         };

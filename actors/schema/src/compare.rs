@@ -1,20 +1,20 @@
-//! Comparing tables of both sides.
+//! Compares a source table's definition with a destination table's.
 
 use std::fmt;
 
 use oms_core::{Column, ColumnType, Key, TableSchema};
 use serde::{Deserialize, Serialize};
 
-/// A reason why two tables do not fit.
+/// One mismatch between two table definitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Difference {
+pub struct SchemaDifference {
     /// The column or key; empty for the table itself.
     pub object: String,
     /// What differs, with both sides.
     pub reason: String,
 }
 
-impl fmt::Display for Difference {
+impl fmt::Display for SchemaDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.object.is_empty() {
             f.write_str(&self.reason)
@@ -24,8 +24,8 @@ impl fmt::Display for Difference {
     }
 }
 
-fn difference(object: impl Into<String>, reason: impl Into<String>) -> Difference {
-    Difference {
+fn difference(object: impl Into<String>, reason: impl Into<String>) -> SchemaDifference {
+    SchemaDifference {
         object: object.into(),
         reason: reason.into(),
     }
@@ -35,7 +35,7 @@ fn difference(object: impl Into<String>, reason: impl Into<String>) -> Differenc
 /// generated is there, and its type holds every value of the source's type. Empty: it fits.
 ///
 /// Used where the schema is not migrated. Definitions alone decide; values are not looked at.
-pub fn compatible(source: &TableSchema, destination: &TableSchema) -> Vec<Difference> {
+pub fn compatible(source: &TableSchema, destination: &TableSchema) -> Vec<SchemaDifference> {
     let mut list = Vec::new();
     for column in source.columns.iter().filter(|c| c.generated.is_none()) {
         let Some(other) = destination
@@ -64,7 +64,7 @@ pub fn compatible(source: &TableSchema, destination: &TableSchema) -> Vec<Differ
 
 /// What makes an existing destination table another one than the wanted one: columns by name and
 /// order, types, NULL, generated or not, primary and unique keys. Empty: they are the same.
-pub fn differences(wanted: &TableSchema, existing: &TableSchema) -> Vec<Difference> {
+pub fn differences(wanted: &TableSchema, existing: &TableSchema) -> Vec<SchemaDifference> {
     let mut list = Vec::new();
     let same_name = |a: &Column, b: &Column| a.name.to_lowercase() == b.name.to_lowercase();
     for column in &wanted.columns {
@@ -101,7 +101,7 @@ pub fn differences(wanted: &TableSchema, existing: &TableSchema) -> Vec<Differen
     list
 }
 
-fn column_differences(wanted: &Column, existing: &Column, list: &mut Vec<Difference>) {
+fn column_differences(wanted: &Column, existing: &Column, list: &mut Vec<SchemaDifference>) {
     let (a, b) = (normal(&wanted.ty), normal(&existing.ty));
     if a != b {
         list.push(difference(&wanted.name, format!("{b:?} instead of {a:?}")));

@@ -1,4 +1,4 @@
-//! Why a definition could not be read.
+//! Errors from parsing, tracking and renaming definitions.
 
 use oms_core::{ErrorCode, Failure, codes};
 use thiserror::Error;

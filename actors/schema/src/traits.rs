@@ -1,4 +1,4 @@
-//! What is known of the two servers.
+//! The dialects, defaults and capabilities of the source and destination servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ pub enum Flavor {
     MariaDb,
 }
 
-/// What a definition of the source leaves unsaid.
+/// Properties of the source server that its definitions leave implicit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceTraits {
     /// Its family.
@@ -26,7 +26,7 @@ pub struct SourceTraits {
     pub default_collations: BTreeMap<String, String>,
     /// The kinds of generated columns whose values its changes carry.
     #[serde(default)]
-    pub logged_generated: Vec<oms_core::Generated>,
+    pub logged_generated: Vec<oms_core::GeneratedKind>,
 }
 
 impl SourceTraits {
@@ -45,7 +45,7 @@ impl SourceTraits {
     }
 }
 
-/// What the destination accepts. Probed when the project starts, never derived from a version.
+/// The capabilities of the destination server. Probed when the project starts, never derived from a version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DestinationTraits {
     /// Its family.
@@ -59,7 +59,7 @@ pub struct DestinationTraits {
     /// Whether it creates names in lower case (`lower_case_table_names` is 1).
     pub lower_case_names: bool,
     /// Constructs it knows.
-    pub supports: Supports,
+    pub supports: SupportedFeatures,
 }
 
 impl DestinationTraits {
@@ -74,7 +74,7 @@ impl DestinationTraits {
             default_collations,
             collations,
             lower_case_names: false,
-            supports: Supports::of(flavor),
+            supports: SupportedFeatures::of(flavor),
         }
     }
 
@@ -114,9 +114,9 @@ impl DestinationTraits {
     }
 }
 
-/// Constructs of a definition that not every server knows.
+/// Which optional DDL features a server supports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Supports {
+pub struct SupportedFeatures {
     /// A literal default on TEXT, BLOB, JSON and geometry columns.
     pub literal_default_on_large: bool,
     /// An expression default on them.
@@ -174,7 +174,7 @@ pub struct Supports {
     pub sequences: bool,
 }
 
-impl Supports {
+impl SupportedFeatures {
     /// What the servers of a family do: OceanBase kernel 4.3.5, MySQL 8.0.16 and later, MariaDB
     /// 10.8 and later.
     pub fn of(flavor: Flavor) -> Self {

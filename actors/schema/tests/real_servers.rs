@@ -10,7 +10,7 @@ use std::{
 use oms_core::{ObjectKind, ObjectName};
 use oms_schema::{
     ConvertOptions, DataType, DestinationTraits, Flavor, IndexDefinition, IndexKind, IndexPartKey,
-    IndexPolicy, MigrationPlan, ObjectState, PlanRequest, Renames, SourceObject, SourceTraits,
+    IndexPolicy, MigrationPlan, NameMapping, ObjectState, PlanRequest, SourceObject, SourceTraits,
     TableDefinition, plan,
 };
 use oms_testbed::{Client, Server, ServerKind, ServerOptions};
@@ -368,20 +368,20 @@ async fn migrate(
     let objects = read(source).await;
     assert!(objects.len() > 45);
     let source_traits = SourceTraits {
-        logged_generated: vec![oms_core::Generated::Stored, oms_core::Generated::Virtual],
+        logged_generated: vec![oms_core::GeneratedKind::Stored, oms_core::GeneratedKind::Virtual],
         flavor: flavor(from),
         default_collations: default_collations(source).await,
     };
     let traits = destination_traits(destination, to).await;
     let suffix = format!("{}{}", from.name(), if later { "_later" } else { "" });
     let options = ConvertOptions {
-        renames: Renames {
+        renames: NameMapping {
             databases: [
                 ("corpus".to_owned(), format!("of_{suffix}")),
                 ("corpus_other".to_owned(), format!("of_{suffix}_other")),
             ]
             .into(),
-            ..Renames::default()
+            ..NameMapping::default()
         },
         indexes: if later {
             IndexPolicy::AfterData

@@ -1,6 +1,6 @@
 //! Whatever definition is written, reading it gives it back.
 
-use oms_core::{Generated, TableName};
+use oms_core::{GeneratedKind, TableName};
 use oms_schema::{
     CheckDefinition, ColumnDefinition, DataType, DatabaseDefinition, DefaultValue, Flavor,
     ForeignKeyDefinition, GeneratedColumn, IndexAlgorithm, IndexDefinition, IndexKind, IndexPart,
@@ -146,9 +146,9 @@ fn column() -> impl Strategy<Value = ColumnDefinition> {
                 column.generated = generated.map(|(expression, stored)| GeneratedColumn {
                     expression,
                     kept: if stored {
-                        Generated::Stored
+                        GeneratedKind::Stored
                     } else {
-                        Generated::Virtual
+                        GeneratedKind::Virtual
                     },
                 });
                 column.on_update_now = on_update_now;

@@ -1,10 +1,10 @@
-//! What quotes, comments and white space mean in a text.
+//! Lexer settings: how quotes, comments and white space are interpreted.
 
-use crate::Escapes;
+use crate::EscapeMode;
 
 /// How comments are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Comments {
+pub enum CommentSyntax {
     /// All are white space, versioned ones too.
     Skipped,
     /// The content of every versioned comment (`/*!50100 … */`, `/*M! … */`) is statement text; others are white space.
@@ -20,15 +20,15 @@ pub enum Comments {
     Printed,
 }
 
-/// What quotes, comments and white space mean in a text.
+/// Lexer settings that determine how quotes, comments and white space are interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dialect {
     /// Double quotes enclose identifiers (`ANSI_QUOTES`).
     pub ansi_quotes: bool,
     /// What backslashes mean in strings.
-    pub escapes: Escapes,
+    pub escapes: EscapeMode,
     /// How comments are read.
-    pub comments: Comments,
+    pub comments: CommentSyntax,
     /// White space beyond ASCII is skipped before a token. Servers take it for part of a name, unless the client's character
     /// set says otherwise.
     pub unicode_spaces: bool,
@@ -38,14 +38,14 @@ impl Dialect {
     /// What a client writes under the default `sql_mode`.
     pub const CLIENT: Self = Self {
         ansi_quotes: false,
-        escapes: Escapes::Server,
-        comments: Comments::Executed,
+        escapes: EscapeMode::Server,
+        comments: CommentSyntax::Executed,
         unicode_spaces: false,
     };
 
     /// What `SHOW CREATE` prints.
     pub const PRINTED: Self = Self {
-        comments: Comments::Printed,
+        comments: CommentSyntax::Printed,
         unicode_spaces: true,
         ..Self::CLIENT
     };
@@ -56,9 +56,9 @@ impl Dialect {
         Self {
             ansi_quotes,
             escapes: if no_backslash_escapes {
-                Escapes::None
+                EscapeMode::None
             } else {
-                Escapes::Server
+                EscapeMode::Server
             },
             ..self
         }
@@ -70,26 +70,29 @@ impl Dialect {
     }
 
     /// What backslashes mean between such quotes.
-    pub fn escapes_in(self, quote: char) -> Escapes {
+    pub fn escapes_in(self, quote: char) -> EscapeMode {
         if self.begins_string(quote) {
             self.escapes
         } else {
-            Escapes::None
+            EscapeMode::None
         }
     }
 
     /// Whether a character may be part of a word without quotes.
     pub fn is_word_character(self, c: char) -> bool {
-        c.is_alphanumeric() || c == '_' || c == '$' || !c.is_ascii() && self.comments != Comments::Printed
+        c.is_alphanumeric()
+            || c == '_'
+            || c == '$'
+            || !c.is_ascii() && self.comments != CommentSyntax::Printed
     }
 
     /// The number of digits of a versioned comment's version, if its content counts. `inner` follows its `!`.
     pub(crate) fn executes(self, for_mariadb: bool, inner: &str) -> Option<usize> {
         let digits = inner.bytes().take_while(u8::is_ascii_digit).count();
         let (mariadb, version) = match self.comments {
-            Comments::Skipped => return None,
-            Comments::Executed | Comments::Printed => return Some(digits),
-            Comments::ExecutedBy { mariadb, version } => (mariadb, version),
+            CommentSyntax::Skipped => return None,
+            CommentSyntax::Executed | CommentSyntax::Printed => return Some(digits),
+            CommentSyntax::ExecutedBy { mariadb, version } => (mariadb, version),
         };
         // Five digits, or six; what follows belongs to the text.
         let digits = if digits < 5 { 0 } else { digits.min(6) };

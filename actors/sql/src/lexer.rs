@@ -1,10 +1,10 @@
-//! From text to words, quotes and symbols.
+//! Splits SQL text into tokens: words, quoted strings and identifiers, and symbols.
 
 use thiserror::Error;
 
-use crate::{Comments, Dialect, Escapes, unquote};
+use crate::{CommentSyntax, Dialect, EscapeMode, unquote};
 
-/// What a token is.
+/// The kind of a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TokenKind {
     /// A keyword, an identifier without quotes, or digits.
@@ -17,7 +17,7 @@ pub enum TokenKind {
     Symbol(char),
 }
 
-/// A piece of a statement.
+/// A token of a statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token<'t> {
     /// What it is.
@@ -54,7 +54,7 @@ impl Token<'_> {
     }
 }
 
-/// Text that cannot be split, with the byte at which it begins.
+/// Text that cannot be tokenized, with the byte offset at which it begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum LexError {
     /// A quote without an end.
@@ -76,7 +76,7 @@ impl LexError {
     }
 }
 
-/// A place in a text. After an error it stands before what it could not read.
+/// Splits SQL text into tokens. After an error it is positioned before the text that it could not read.
 #[derive(Clone, Debug)]
 pub struct Lexer<'t> {
     text: &'t str,
@@ -145,7 +145,7 @@ impl<'t> Lexer<'t> {
     /// They are not closed.
     pub fn quoted(&mut self) -> Result<String, LexError> {
         let quote = self.rest().chars().next();
-        let escapes = quote.map_or(Escapes::None, |quote| self.dialect.escapes_in(quote));
+        let escapes = quote.map_or(EscapeMode::None, |quote| self.dialect.escapes_in(quote));
         let (content, length) = unquote(self.rest(), escapes).ok_or(LexError::OpenQuote(self.at))?;
         self.at += length;
         Ok(content)
@@ -165,7 +165,7 @@ impl<'t> Lexer<'t> {
             } else if rest.starts_with("*/") && self.open.pop().is_some() {
                 self.at += 2;
                 self.edges += 1;
-            } else if self.dialect.comments != Comments::Printed && is_line_comment(rest) {
+            } else if self.dialect.comments != CommentSyntax::Printed && is_line_comment(rest) {
                 self.take_while(|c| c != '\n');
             } else {
                 return match self.open.last() {
@@ -211,7 +211,7 @@ impl<'t> Lexer<'t> {
             self.at = self.text.len() - inner.len() + digits;
             return Ok(());
         }
-        if self.dialect.comments == Comments::Printed {
+        if self.dialect.comments == CommentSyntax::Printed {
             return Err(LexError::Comment(self.at));
         }
         let length = comment_length(body, versioned.is_some()).ok_or(LexError::OpenComment(self.at))?;
@@ -262,10 +262,10 @@ mod tests {
     #[test]
     fn versioned_comments_count_as_the_dialect_says() {
         let text = "a /*!50100 b */ /*!80000 c /* d */ */ /*M!100100 e */ /* f */ 5--3 -- g\n# h";
-        let by = |mariadb, version| Comments::ExecutedBy { mariadb, version };
+        let by = |mariadb, version| CommentSyntax::ExecutedBy { mariadb, version };
         for (comments, expected) in [
-            (Comments::Skipped, "a|5|-|-|3"),
-            (Comments::Executed, "a|b|c|e|5|-|-|3"),
+            (CommentSyntax::Skipped, "a|5|-|-|3"),
+            (CommentSyntax::Executed, "a|b|c|e|5|-|-|3"),
             (by(false, 50_744), "a|b|5|-|-|3"),
             (by(false, 80_400), "a|b|c|5|-|-|3"),
             (by(true, 101_106), "a|b|e|5|-|-|3"),

@@ -7,6 +7,6 @@ mod dialect;
 mod lexer;
 mod quote;
 
-pub use dialect::{Comments, Dialect};
+pub use dialect::{CommentSyntax, Dialect};
 pub use lexer::{LexError, Lexer, Token, TokenKind};
-pub use quote::{Escapes, quote_identifier, unquote};
+pub use quote::{EscapeMode, quote_identifier, unquote};

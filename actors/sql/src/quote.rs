@@ -1,8 +1,8 @@
 //! Quoted strings and identifiers.
 
-/// What a backslash means between quotes.
+/// How a backslash inside quotes is interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Escapes {
+pub enum EscapeMode {
     /// Itself.
     None,
     /// It escapes the next character; `\%` and `\_` keep it, for LIKE.
@@ -18,7 +18,7 @@ pub fn quote_identifier(name: &str) -> String {
 
 /// The content of the quotes that `text` begins with, and their length in bytes. A doubled quote stands for one. `None`: they
 /// are not closed.
-pub fn unquote(text: &str, escapes: Escapes) -> Option<(String, usize)> {
+pub fn unquote(text: &str, escapes: EscapeMode) -> Option<(String, usize)> {
     let mut chars = text.char_indices().peekable();
     let (_, quote) = chars.next()?;
     let mut content = String::new();
@@ -26,7 +26,7 @@ pub fn unquote(text: &str, escapes: Escapes) -> Option<(String, usize)> {
         if c == quote && chars.next_if(|(_, next)| *next == quote).is_none() {
             return Some((content, offset + c.len_utf8()));
         }
-        if c != '\\' || escapes == Escapes::None {
+        if c != '\\' || escapes == EscapeMode::None {
             content.push(c);
             continue;
         }
@@ -37,7 +37,7 @@ pub fn unquote(text: &str, escapes: Escapes) -> Option<(String, usize)> {
             'b' => content.push('\u{8}'),
             '0' => content.push('\0'),
             'Z' => content.push('\u{1a}'),
-            wildcard @ ('%' | '_') if escapes == Escapes::Server => content.extend(['\\', wildcard]),
+            wildcard @ ('%' | '_') if escapes == EscapeMode::Server => content.extend(['\\', wildcard]),
             other => content.push(other),
         }
     }
@@ -51,12 +51,12 @@ mod tests {
     #[test]
     fn backslashes_mean_what_the_dialect_says() {
         let content = |escapes| unquote(r"'a''\n\%\' b' rest", escapes);
-        assert_eq!(content(Escapes::Server), Some(("a'\n\\%' b".to_owned(), 13)));
-        assert_eq!(content(Escapes::Always), Some(("a'\n%' b".to_owned(), 13)));
-        assert_eq!(content(Escapes::None), Some((r"a'\n\%\".to_owned(), 10)));
-        assert_eq!(unquote(r"'open\'", Escapes::Server), None);
+        assert_eq!(content(EscapeMode::Server), Some(("a'\n\\%' b".to_owned(), 13)));
+        assert_eq!(content(EscapeMode::Always), Some(("a'\n%' b".to_owned(), 13)));
+        assert_eq!(content(EscapeMode::None), Some((r"a'\n\%\".to_owned(), 10)));
+        assert_eq!(unquote(r"'open\'", EscapeMode::Server), None);
         assert_eq!(
-            unquote(&quote_identifier("a`é"), Escapes::None),
+            unquote(&quote_identifier("a`é"), EscapeMode::None),
             Some(("a`é".to_owned(), 7))
         );
     }

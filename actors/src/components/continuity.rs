@@ -1,4 +1,4 @@
-//! Checks that the source still has the history that the destination was given.
+//! Checks that the source's log still contains the history that was applied to the destination.
 
 use std::time::Duration;
 
@@ -30,10 +30,10 @@ pub(super) async fn until_reset(source: &dyn Source, log: &dyn ChangeLog) -> Fai
     }
 }
 
-/// Checks the positions that incremental synchronization notes as applied during one capture.
+/// Checks the positions that incremental synchronization records as applied during one capture.
 ///
-/// The destination may be ahead of the change log, after that was lost or read ahead of the disk. Its reader then waits for a
-/// position that a source which went back may never reach.
+/// The destination may be ahead of the change log, if the log was lost or was read before it was durable. Its reader
+/// then waits for a position that a source restored to an earlier state may never reach.
 pub(super) struct AppliedCheck {
     checked: Position,
     /// The log may have been lost, so that the next note is not from this capture.

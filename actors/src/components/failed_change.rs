@@ -1,8 +1,8 @@
-//! The change that a destination refused: which it is, and its key for whoever asks.
+//! Finds the change that the destination rejected, and records its key for later lookup.
 
 use std::sync::Arc;
 
-use oms_apply::{DdlHandler, EventSource, RowByRow, SyncConfig, SyncPlan, Synchronizer};
+use oms_apply::{DdlHandler, EventSource, RowByRowClaim, SyncConfig, SyncPlan, Synchronizer};
 use oms_charset::Charsets;
 use oms_core::{
     ApplyCheckpoint, ChangeKind, Claim, ColumnPair, Failure, Record, RecordReader, Row, RowOp, SqlDialect,
@@ -10,7 +10,7 @@ use oms_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Blocker, Context, Facts};
+use crate::{Context, ReportedFact, SyncBlocker};
 
 /// The list of records that holds it. It is kept at the destination, because row values belong in no log and no metadata.
 const LIST: &str = "failed-change";
@@ -59,8 +59,8 @@ pub(super) fn is_about_a_row(failure: &Failure) -> bool {
     .contains(&failure.code())
 }
 
-/// A run that repeats what failed, one change at a time.
-pub(super) struct Diagnosis<'a> {
+/// A run that replays the failed transactions one change at a time, to find the rejected change.
+pub(super) struct FailedChangeSearch<'a> {
     pub(super) plan: SyncPlan,
     pub(super) config: &'a SyncConfig,
     pub(super) ddl: Arc<dyn DdlHandler>,
@@ -73,12 +73,12 @@ pub(super) struct Diagnosis<'a> {
     pub(super) charsets: &'a dyn Charsets,
 }
 
-impl Diagnosis<'_> {
+impl FailedChangeSearch<'_> {
     /// Applies all transactions before the one that fails, and records that one. Gives its failure; `None` if none fails now.
     pub(super) async fn run(self, context: &Context) -> Result<Option<Failure>, Failure> {
         let pairs = self.plan.tables.clone();
-        let serial = Synchronizer::new(self.plan, RowByRow::config(self.config)).following(self.ddl);
-        let claim = RowByRow::new(self.claim.clone());
+        let serial = Synchronizer::new(self.plan, RowByRowClaim::config(self.config)).following(self.ddl);
+        let claim = RowByRowClaim::new(self.claim.clone());
         let mut progress = serial.progress();
         let passed = async {
             let beyond = |now: &oms_apply::ApplyProgress| {
@@ -123,12 +123,12 @@ impl Diagnosis<'_> {
                 .log
                 .warn(format!("the key of the failed change is not kept: {why}"));
         }
-        let blocker = Blocker::Transaction {
+        let blocker = SyncBlocker::Transaction {
             number: origin.number,
             table: pair.source.name.clone(),
             description: description.clone(),
         };
-        context.reporter.facts(Facts::Blocked(blocker)).await?;
+        context.reporter.facts(ReportedFact::Blocked(blocker)).await?;
         Ok(Some(failure.context(description)))
     }
 }

@@ -1,4 +1,4 @@
-//! Reading a project's change log wherever its Store is.
+//! Reads a project's change log from whichever node runs its Store.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -26,9 +26,9 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), LONGEST_PAUSE)
 /// Attempts to find a position in a log that others read, too, and that does not reach back to it.
 const PATIENCE: u32 = 30;
 
-/// The log that is read now, for those who tell it what is still needed.
+/// A handle to the change log that is currently read, for reporting which records are still needed.
 #[derive(Default)]
-pub(crate) struct LogLink {
+pub(crate) struct CurrentLogHandle {
     now: Mutex<Option<Linked>>,
 }
 
@@ -39,7 +39,7 @@ struct Linked {
     consumer: Arc<dyn LogConsumer>,
 }
 
-impl LogLink {
+impl CurrentLogHandle {
     fn set(&self, linked: Option<Linked>) {
         *self.now.lock().unwrap_or_else(PoisonError::into_inner) = linked;
     }
@@ -75,20 +75,20 @@ fn owner(site: StoreSite) -> String {
     }
 }
 
-/// A project's change log, from a position on, over restarts and moves of its Store.
+/// Reads a project's change log from a position on, across restarts and moves of its Store.
 ///
-/// Records come in the order of the source without a gap. In one log reading goes on at the next
-/// record, also within a transaction. When a log was begun anew, or was read ahead of the disk, numbers say nothing: a transaction of
-/// which a part was handed out is voided by a `TXN_ABORT` record, as a Store that reconnects voids it,
-/// and comes again as a whole.
-pub(crate) struct FollowedLog {
+/// Records arrive in source order without gaps. Within one log, reading resumes at the next record, even inside a
+/// transaction. If the log was recreated, or was read before it was durable, record numbers are meaningless: a partly
+/// delivered transaction is voided by a `TXN_ABORT` record, as a reconnecting Store does, and is delivered again in
+/// full.
+pub(crate) struct ResumingLogReader {
     log_registry: Arc<LogRegistry>,
     /// Whose log it is.
     project: ProjectId,
     consumer: String,
     /// Attempts to find a position that the log does not reach back to.
     patience: u32,
-    link: Arc<LogLink>,
+    link: Arc<CurrentLogHandle>,
     log: Arc<ComponentLog>,
     /// The last border that was handed out.
     border: Border,
@@ -107,7 +107,7 @@ enum Border {
     Encoded(EncodedPosition),
 }
 
-impl FollowedLog {
+impl ResumingLogReader {
     /// Opens the log behind a position; waits for the Store, and for the log to come there.
     ///
     /// # Errors
@@ -117,7 +117,7 @@ impl FollowedLog {
         log_registry: Arc<LogRegistry>,
         (project, reader): (ProjectId, &ProjectId),
         from: &Position,
-        link: Arc<LogLink>,
+        link: Arc<CurrentLogHandle>,
         log: Arc<ComponentLog>,
     ) -> Result<Self, Failure> {
         let mut followed = Self {
@@ -145,12 +145,12 @@ impl FollowedLog {
     /// that only now, and then begins the log anew.
     ///
     /// # Errors
-    /// As [`FollowedLog::open`].
+    /// As [`ResumingLogReader::open`].
     pub(crate) async fn open_needed(
         log_registry: Arc<LogRegistry>,
         who: (ProjectId, &ProjectId),
         from: &Position,
-        link: Arc<LogLink>,
+        link: Arc<CurrentLogHandle>,
         log: Arc<ComponentLog>,
     ) -> Result<Self, Failure> {
         let mut attempts = 0;
@@ -183,7 +183,7 @@ impl FollowedLog {
     /// The next records: at least one. Not cancel safe: reading then begins anew.
     ///
     /// # Errors
-    /// As [`FollowedLog::open`]. Everything that passes by itself is waited for.
+    /// As [`ResumingLogReader::open`]. Everything that passes by itself is waited for.
     pub(crate) async fn next_batch(&mut self, max_bytes: usize) -> Result<Vec<LogRecord>, Failure> {
         loop {
             if std::mem::take(&mut self.void) {

@@ -1,14 +1,14 @@
-//! Full import: copies the rows that exist.
+//! Full import: copies the existing rows.
 
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_apply::{
-    CascadeScope, ImportConfig, ImportEnd, ImportReport, ImportTuning, Importer, TableState, Workers,
+    CascadeScope, ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer, TableState,
 };
-use oms_core::{ClaimToken, Failure, Mapping, Sink, SinkOptions, Source, TableName};
+use oms_core::{ClaimToken, Failure, Sink, SinkOptions, Source, TableName, TableNameMapping};
 use oms_proto::v1::{StepState, TableCounts};
-use oms_transform::LeftOut;
+use oms_transform::FilterCounters;
 
 use super::{
     definitions::{Baseline, BaselineReader},
@@ -16,18 +16,20 @@ use super::{
     pairs::{load_pairs, with_reproduced_keys},
     plural::counted,
 };
-use crate::{Behavior, Completion, Context, Facts, Live, Retrying, destination::DestinationGuard};
+use crate::{
+    Behavior, Context, Live, ReportedFact, RetriedError, RunCompletion, destination::DestinationGuard,
+};
 
 /// How often progress is published.
 const TICK: Duration = Duration::from_millis(250);
 /// Failed tables that are named in the component's error.
 const NAMED: usize = 5;
 
-/// What full import copies, and how.
+/// The tables and options of a full import.
 #[derive(Clone, Debug)]
 pub struct FullImportSettings {
     /// The tables.
-    pub tables: Vec<Mapping>,
+    pub tables: Vec<TableNameMapping>,
     /// Sizes and policies.
     pub config: ImportConfig,
     /// Workers and limits, which may change at any time.
@@ -36,13 +38,13 @@ pub struct FullImportSettings {
     pub log_position: bool,
 }
 
-/// Copies rows chunk by chunk without locks. Each chunk and its receipt commit together, so that a
-/// later run goes on where this one ended. A table that fails does not stop the others.
+/// Copies rows chunk by chunk without locks. Each chunk commits together with its chunk checkpoint, so that a later run
+/// resumes where this one ended. A table that fails does not stop the others.
 pub struct FullImport {
     source: Arc<dyn Source>,
     sink: Arc<dyn Sink>,
     settings: FullImportSettings,
-    left_out: Option<Arc<LeftOut>>,
+    left_out: Option<Arc<FilterCounters>>,
     cascades: Option<CascadeScope>,
     guard: Option<Arc<DestinationGuard>>,
     baseline: Option<(BaselineReader, Vec<TableName>)>,
@@ -69,7 +71,7 @@ impl FullImport {
     }
 
     /// Tells in its progress what the source leaves out.
-    pub fn leaving_out(self, left_out: Option<Arc<LeftOut>>) -> Self {
+    pub fn leaving_out(self, left_out: Option<Arc<FilterCounters>>) -> Self {
         Self { left_out, ..self }
     }
 
@@ -117,7 +119,7 @@ async fn follow(
     context: &Context,
     importer: &Importer,
     tuning: &Live<ImportTuning>,
-    left_out: Option<&LeftOut>,
+    left_out: Option<&FilterCounters>,
 ) {
     let mut tick = tokio::time::interval(TICK);
     let mut known = tuning.now();
@@ -148,9 +150,9 @@ async fn follow(
 /// Workers and limits for people.
 fn words(tuning: &ImportTuning) -> String {
     let mut words = match tuning.workers {
-        Workers::Fixed(1) => "1 worker".to_owned(),
-        Workers::Fixed(n) => format!("{n} workers"),
-        Workers::Auto(most) => format!("up to {most} workers, as many as make it faster"),
+        ImportWorkers::Fixed(1) => "1 worker".to_owned(),
+        ImportWorkers::Fixed(n) => format!("{n} workers"),
+        ImportWorkers::Auto(most) => format!("up to {most} workers, as many as make it faster"),
     };
     for (limit, unit) in [
         (tuning.rows_per_second, "rows/s"),
@@ -166,7 +168,7 @@ fn words(tuning: &ImportTuning) -> String {
     words
 }
 
-fn publish(context: &Context, importer: &Importer, left_out: Option<&LeftOut>) {
+fn publish(context: &Context, importer: &Importer, left_out: Option<&FilterCounters>) {
     let tables = importer.progress().read();
     let running: Vec<_> = tables
         .iter()
@@ -208,7 +210,7 @@ fn publish(context: &Context, importer: &Importer, left_out: Option<&LeftOut>) {
         p.retrying = importer
             .progress()
             .retrying()
-            .map(|(code, message)| Retrying { code, message });
+            .map(|(code, message)| RetriedError { code, message });
         p.detail = match held_back.filter(|_| !running.is_empty()) {
             Some(reason) => format!("held back: {reason}"),
             None => running.join(", ") + &left_out_words(left_out),
@@ -251,7 +253,7 @@ fn verdict(report: &ImportReport) -> Result<String, Failure> {
 
 #[async_trait]
 impl Behavior for FullImport {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         context.progress.advance();
         let pairs = load_pairs(&*self.source, &*self.sink, &self.settings.tables).await?;
         let scope = self.cascades.as_ref().filter(|_| self.settings.log_position);
@@ -263,7 +265,7 @@ impl Behavior for FullImport {
         let storing = Box::pin(self.store_baseline(context, token.clone()));
         match context.cancel.run_until_cancelled(storing).await {
             Some(stored) => stored?,
-            None => return Ok(Completion::Stopped),
+            None => return Ok(RunCompletion::Stopped),
         }
         let importer = Importer::new(
             self.source.clone(),
@@ -274,11 +276,11 @@ impl Behavior for FullImport {
         );
         let end = tokio::select! {
             end = importer.run(&context.cancel) => end?,
-            () = follow(context, &importer, &self.settings.tuning, self.left_out.as_deref()) => return Ok(Completion::Stopped),
+            () = follow(context, &importer, &self.settings.tuning, self.left_out.as_deref()) => return Ok(RunCompletion::Stopped),
         };
         publish(context, &importer, self.left_out.as_deref());
         let report = match end {
-            ImportEnd::Cancelled => return Ok(Completion::Stopped),
+            ImportEnd::Cancelled => return Ok(RunCompletion::Stopped),
             ImportEnd::Finished(report) => report,
         };
         for table in report.tables.iter().filter(|t| t.conflicts > 0) {
@@ -314,13 +316,13 @@ impl Behavior for FullImport {
                 .collect();
             context
                 .reporter
-                .facts(Facts::Imported {
+                .facts(ReportedFact::Imported {
                     safe_until,
                     snapshots,
                 })
                 .await?;
         }
-        Ok(Completion::Done(summary))
+        Ok(RunCompletion::Done(summary))
     }
 
     async fn remove(&self, context: &Context) -> Result<(), Failure> {

@@ -1,20 +1,20 @@
-//! Full verification: proves both sides equal, or names what differs.
+//! Full verification: proves the source and the destination equal, or reports their differences.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_connector::{SchemaCheck, SchemaFindings};
 use oms_core::{
-    Backoff, ClaimToken, Failure, Mapping, Sink, SinkOptions, Source, TableName, TablePair, codes,
+    Backoff, ClaimToken, Failure, Sink, SinkOptions, Source, TableName, TableNameMapping, TablePair, codes,
 };
 use oms_types::{ComponentId, ComponentKind};
 use oms_verify::{
-    Barrier, Charsets, Ended, Results, RunSummary, Scope, SourceAndSink, TableResult, TableStage,
-    TableVerdict, Verification, Verifier, VerifyOptions, VerifyProgress,
+    Charsets, ReplicationBarrier, RunScope, RunSummary, SourceAndSink, TableResult, TableStage, TableVerdict,
+    Verifier, VerifyOptions, VerifyOutcome, VerifyPlan, VerifyProgress, VerifyResults,
 };
 
 use super::{pairs::load_pairs_each, plural::counted};
-use crate::{Behavior, Completion, Context, Facts, ProgressCell};
+use crate::{Behavior, Context, ProgressCell, ReportedFact, RunCompletion};
 
 /// How often progress is published.
 const TICK: Duration = Duration::from_millis(250);
@@ -23,15 +23,15 @@ const ASK: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_sec
 /// How long DDL may take to be applied before a difference in definitions counts.
 const DDL_APPLIED_WITHIN: Duration = Duration::from_secs(60);
 
-/// What full verification compares, and how.
+/// The tables and options of a full verification.
 #[derive(Clone)]
 pub struct FullVerificationSettings {
     /// The tables.
-    pub tables: Vec<Mapping>,
+    pub tables: Vec<TableNameMapping>,
     /// Number of the run.
     pub run: u32,
     /// What to look at.
-    pub scope: Scope,
+    pub scope: RunScope,
     /// Settings of the engine.
     pub options: VerifyOptions,
     /// Decodes texts where both sides use different character sets.
@@ -46,17 +46,16 @@ pub struct FullVerificationSettings {
     pub schema: Arc<dyn SchemaCheck>,
 }
 
-/// Compares all columns of all rows while both sides are written to. Differences are a result, not
-/// a failure. What it finds lies at the destination, so that a run that is interrupted goes on where it ended,
-/// on whichever node, and every node can show the results.
+/// Compares all columns of all rows while both sides are written to. Differences are a result, not a failure. Results
+/// are stored at the destination, so that an interrupted run resumes on any node and every node can show them.
 pub struct FullVerification {
     source: Arc<dyn Source>,
     sink: Arc<dyn Sink>,
     settings: FullVerificationSettings,
 }
 
-/// A run that is complete and reported.
-pub(super) struct Verified {
+/// The result of a verification run that has completed and been reported.
+pub(super) struct CompletedVerification {
     pub(super) tables: Vec<TableResult>,
     /// One line about it.
     pub(super) line: String,
@@ -73,7 +72,7 @@ impl FullVerification {
     }
 
     /// Tables that the run before this one found equal; none where it is not kept, or nothing is applied between the two.
-    async fn equal_before(&self, results: &Results) -> Result<BTreeSet<TableName>, Failure> {
+    async fn equal_before(&self, results: &VerifyResults) -> Result<BTreeSet<TableName>, Failure> {
         let before = self.settings.run.saturating_sub(1);
         if !self.settings.synchronized || !results.runs().await?.contains(&before) {
             return Ok(BTreeSet::new());
@@ -117,19 +116,21 @@ impl FullVerification {
     /// The tables of the run that the project does not list. A run that is continued has those with which it began.
     async fn further_tables(
         &self,
-        results: &Results,
+        results: &VerifyResults,
         found: &SchemaFindings,
-    ) -> Result<Vec<Mapping>, Failure> {
+    ) -> Result<Vec<TableNameMapping>, Failure> {
         let s = &self.settings;
         if !results.runs().await?.contains(&s.run) {
             return Ok(found.unlisted.iter().chain(&found.missing).cloned().collect());
         }
         let listed: BTreeSet<&TableName> = s.tables.iter().map(|m| &m.source).collect();
         let begun = results.run(s.run).await?.tables().await?.into_iter();
-        let further = begun.filter(|t| !listed.contains(&t.source)).map(|t| Mapping {
-            source: t.source,
-            destination: t.destination,
-        });
+        let further = begun
+            .filter(|t| !listed.contains(&t.source))
+            .map(|t| TableNameMapping {
+                source: t.source,
+                destination: t.destination,
+            });
         Ok(further.collect())
     }
 
@@ -138,9 +139,9 @@ impl FullVerification {
         &self,
         context: &Context,
         found: &SchemaFindings,
-    ) -> Result<Verification, Failure> {
+    ) -> Result<VerifyPlan, Failure> {
         let s = &self.settings;
-        let results = Results::at(&*self.sink, &context.id)?;
+        let results = VerifyResults::at(&*self.sink, &context.id)?;
         let token = ClaimToken {
             component: context.id.clone(),
             epoch: context.epoch,
@@ -179,7 +180,7 @@ impl FullVerification {
             source: self.source.clone(),
             sink: self.sink.clone(),
         });
-        let mut plan = Verification::new(results, claim.record_writer()?, s.run, tables, sides);
+        let mut plan = VerifyPlan::new(results, claim.record_writer()?, s.run, tables, sides);
         plan.scope = s.scope;
         plan.unpaired = unpaired;
         plan.options = s.options.clone();
@@ -199,9 +200,9 @@ impl FullVerification {
     pub(super) async fn verify(
         &self,
         context: &Context,
-        plan: Verification,
+        plan: VerifyPlan,
         found: &SchemaFindings,
-    ) -> Result<Option<Verified>, Failure> {
+    ) -> Result<Option<CompletedVerification>, Failure> {
         for remark in &found.remarks {
             context.log.warn(remark.clone());
         }
@@ -219,8 +220,8 @@ impl FullVerification {
         };
         publish(context, &verifier.progress());
         match ended {
-            Ended::Cancelled => Ok(None),
-            Ended::Completed(summary) => {
+            VerifyOutcome::Cancelled => Ok(None),
+            VerifyOutcome::Completed(summary) => {
                 let run = results.run(self.settings.run).await.map_err(Failure::from)?;
                 let tables = run.tables().await?;
                 let mut line = words(&summary, &tables);
@@ -240,12 +241,12 @@ impl FullVerification {
                 }
                 context
                     .reporter
-                    .facts(Facts::Verified {
+                    .facts(ReportedFact::Verified {
                         summary,
                         tables: tables.clone(),
                     })
                     .await?;
-                Ok(Some(Verified { tables, line }))
+                Ok(Some(CompletedVerification { tables, line }))
             }
         }
     }
@@ -262,7 +263,7 @@ struct AppliedBarrier {
 }
 
 #[async_trait]
-impl Barrier for AppliedBarrier {
+impl ReplicationBarrier for AppliedBarrier {
     async fn settled(&self) -> Result<(), Failure> {
         let target = self.source.current_position().await?;
         let mut asked = 0u32;
@@ -362,18 +363,18 @@ fn newly_different<'t>(
 
 #[async_trait]
 impl Behavior for FullVerification {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let compared = async {
             self.await_backlog(context).await?;
             self.compare_schemas(context).await
         };
         let found = tokio::select! {
             found = compared => found?,
-            () = context.cancel.cancelled() => return Ok(Completion::Stopped),
+            () = context.cancel.cancelled() => return Ok(RunCompletion::Stopped),
         };
         let plan = self.plan(context, &found).await?;
         let verified = self.verify(context, plan, &found).await?;
-        Ok(verified.map_or(Completion::Stopped, |v| Completion::Done(v.line)))
+        Ok(verified.map_or(RunCompletion::Stopped, |v| RunCompletion::Done(v.line)))
     }
 
     async fn remove(&self, context: &Context) -> Result<(), Failure> {

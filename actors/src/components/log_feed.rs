@@ -1,4 +1,4 @@
-//! From the change log to events.
+//! Decodes change-log records into events for the apply engine.
 
 use std::{
     collections::VecDeque,
@@ -18,7 +18,7 @@ use oms_core::{
 use oms_types::ProjectId;
 
 use super::{
-    followed_log::{FollowedLog, LogLink},
+    followed_log::{CurrentLogHandle, ResumingLogReader},
     log_registry::LogRegistry,
     store::failure_of,
 };
@@ -35,20 +35,19 @@ pub(crate) struct LogEventSource {
     pub(crate) reader: ProjectId,
     pub(crate) source: Arc<dyn Source>,
     pub(crate) tables: Arc<TableMap>,
-    pub(crate) marks: Arc<Marks>,
-    pub(crate) link: Arc<LogLink>,
+    pub(crate) marks: Arc<PositionIndex>,
+    pub(crate) link: Arc<CurrentLogHandle>,
     pub(crate) log: Arc<ComponentLog>,
 }
 
-/// Which record of which log follows which position, now and then: lets a position be turned back
-/// into the record number that retention needs.
+/// A sampled index from source positions to change-log record numbers, which retention needs.
 #[derive(Debug, Default)]
-pub(crate) struct Marks {
+pub(crate) struct PositionIndex {
     marks: Mutex<VecDeque<(LogId, LogSeq, Position)>>,
     batches: AtomicU64,
 }
 
-impl Marks {
+impl PositionIndex {
     /// How many batches of events were read.
     pub(crate) fn batches(&self) -> u64 {
         self.batches.load(Ordering::Relaxed)
@@ -80,7 +79,7 @@ impl EventSource for LogEventSource {
     async fn open(&self, from: &Position) -> Result<Box<dyn EventFeed>, Failure> {
         let decoder = self.source.decoder(self.tables.clone(), from)?;
         let who = (self.project.clone(), &self.reader);
-        let reader = FollowedLog::open_needed(
+        let reader = ResumingLogReader::open_needed(
             self.log_registry.clone(),
             who,
             from,
@@ -102,9 +101,9 @@ impl EventSource for LogEventSource {
 }
 
 struct LogEventFeed {
-    reader: FollowedLog,
+    reader: ResumingLogReader,
     decoder: Box<dyn LogDecoder>,
-    marks: Arc<Marks>,
+    marks: Arc<PositionIndex>,
     since_mark: u64,
     /// Records that were read and not decoded yet.
     waiting: VecDeque<LogRecord>,

@@ -1,4 +1,4 @@
-//! Where components find a project's change log.
+//! The registry in which components look up a project's change log.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,8 +9,8 @@ use oms_types::ProjectId;
 use tokio::sync::watch;
 
 use super::{
-    other_nodes::{Alone, LogConsumer, LogStart, LogStream, OtherNodes},
-    preview::{Preview, PreviewReader},
+    other_nodes::{LogConsumer, LogStart, LogStream, NoOtherNodes, OtherNodes},
+    preview::{LogPreview, PreviewReader},
     store::failure_of,
 };
 
@@ -21,7 +21,7 @@ pub struct OpenLog {
     pub log: Arc<dyn ChangeLog>,
     /// Its identity: another one each time a log is recreated.
     pub log_id: LogId,
-    pub(crate) preview: Preview,
+    pub(crate) preview: LogPreview,
 }
 
 impl OpenLog {
@@ -30,7 +30,7 @@ impl OpenLog {
         Self {
             log,
             log_id,
-            preview: Preview::default(),
+            preview: LogPreview::default(),
         }
     }
 
@@ -58,7 +58,7 @@ impl OpenLog {
     }
 }
 
-/// The change logs that are open on this node, by project, and the way to those on others.
+/// The change logs that are open on this node, by project, and access to those on other nodes.
 pub struct LogRegistry {
     others: Arc<dyn OtherNodes>,
     logs: watch::Sender<BTreeMap<ProjectId, OpenLog>>,
@@ -67,7 +67,7 @@ pub struct LogRegistry {
 impl Default for LogRegistry {
     /// the registry of a node without others.
     fn default() -> Self {
-        Self::new(Arc::new(Alone))
+        Self::new(Arc::new(NoOtherNodes))
     }
 }
 
@@ -86,11 +86,11 @@ impl LogRegistry {
     }
 
     /// Puts a log up. It is taken down when the guard is dropped.
-    pub fn put(self: &Arc<Self>, project: ProjectId, log: OpenLog) -> Registration {
+    pub fn put(self: &Arc<Self>, project: ProjectId, log: OpenLog) -> LogRegistration {
         self.logs.send_modify(|logs| {
             logs.insert(project.clone(), log);
         });
-        Registration {
+        LogRegistration {
             log_registry: self.clone(),
             project,
         }
@@ -114,13 +114,13 @@ impl LogRegistry {
     }
 }
 
-/// Takes a log down when dropped.
-pub struct Registration {
+/// Removes a log from the [`LogRegistry`] when dropped.
+pub struct LogRegistration {
     log_registry: Arc<LogRegistry>,
     project: ProjectId,
 }
 
-impl Drop for Registration {
+impl Drop for LogRegistration {
     fn drop(&mut self) {
         self.log_registry.logs.send_modify(|logs| {
             logs.remove(&self.project);
@@ -128,7 +128,7 @@ impl Drop for Registration {
     }
 }
 
-/// A log of this node as incremental synchronization reads it.
+/// A [`LogStream`] over a change log on this node.
 pub(crate) struct LocalStream {
     open_log: OpenLog,
     reader: PreviewReader,

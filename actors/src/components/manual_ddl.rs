@@ -7,9 +7,9 @@ use oms_apply::{AfterDdl, ApplyError, DdlHandler};
 use oms_core::{Failure, LoggedDdl, Position, Watermark};
 use serde::{Deserialize, Serialize};
 
-use crate::{Blocker, Facts, Reporter};
+use crate::{ReportedFact, Reporter, SyncBlocker};
 
-/// Where a statement lies in the log.
+/// The position of a DDL statement in the source's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DdlPosition {
     /// As [`LoggedDdl::position`].
@@ -52,11 +52,11 @@ impl DdlHandler for ManualDdl {
 
     async fn on_ddl(&self, ddl: &LoggedDdl, _: &Watermark) -> Result<AfterDdl, Failure> {
         let error = ApplyError::not_followed(ddl);
-        let blocker = Blocker::Ddl {
+        let blocker = SyncBlocker::Ddl {
             at: DdlPosition::of(ddl),
             description: error.to_string(),
         };
-        self.reporter.facts(Facts::Blocked(blocker)).await?;
+        self.reporter.facts(ReportedFact::Blocked(blocker)).await?;
         Err(error.into())
     }
 }

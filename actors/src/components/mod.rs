@@ -30,23 +30,27 @@ mod topic_creation;
 mod truncation;
 
 pub(crate) use definitions::{BaselineReader, HistorySettings, HistorySource};
-pub use definitions::{DdlDecision, DdlEntry, EntryState, EntryStep, FollowedSelection, History, NewTables};
+pub use definitions::{
+    DdlDecision, DdlEntry, EntryState, EntryStep, FollowedSelection, NewTables, SchemaHistoryReader,
+};
 pub use failed_change::FailedChange;
 pub use full_import::{FullImport, FullImportSettings};
 pub use full_verification::{FullVerification, FullVerificationSettings};
-pub use incr_sync::{FollowSettings, IncrSync, IncrSyncSettings, Interventions, LoopCount, Settle};
-pub use log_registry::{LogRegistry, OpenLog, Registration};
+pub use incr_sync::{
+    DdlReplicationSettings, IncrSync, IncrSyncSettings, LoopCount, SettleTarget, UserInterventions,
+};
+pub use log_registry::{LogRegistration, LogRegistry, OpenLog};
 pub use manual_ddl::DdlPosition;
-pub use other_nodes::{Alone, LogConsumer, LogStart, LogStream, OtherNodes, StoreSite, log_consumer};
+pub use other_nodes::{LogConsumer, LogStart, LogStream, NoOtherNodes, OtherNodes, StoreSite, log_consumer};
 pub use pairs::load_pairs_each;
 pub(crate) use precheck::{Precheck, cascade_scope};
 pub use precheck::{precheck_items, refuse_cycles, shared_topics};
 pub use primary_watch::PrimaryWatch;
-pub use reconciled_log::{AsOf, Reconciling};
+pub use reconciled_log::{AsOfSourceFactory, ReconcileSettings};
 pub(crate) use recopy::{Recopy, StoppedSync};
-pub(crate) use schema_migration::{MissedTables, Phase, SchemaMigration};
+pub(crate) use schema_migration::{MissedTables, SchemaMigration, SchemaPhase};
 pub use shared_store::SharedStore;
 pub use store::{LogReaders, Store, StoreSettings};
-pub(crate) use switchover::{ContinuousVerification, Switchover, VerificationOf};
-pub use switchover::{Ends, reverse_missing, sub_step, untracked_plan};
+pub(crate) use switchover::{ContinuousVerification, Switchover, VerificationFactory};
+pub use switchover::{SwitchoverDatabases, reverse_missing, sub_step, untracked_plan};
 pub(crate) use topic_creation::TopicCreation;

@@ -1,4 +1,4 @@
-//! What runs on other nodes, as components of this node reach it.
+//! The interfaces through which components locate a Store and read its change log, on this node or another.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use oms_types::{Epoch, ProjectId};
 
 use super::store::CONSUMER;
 
-/// Where a project's Store is assigned to.
+/// The node that a project's Store is assigned to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreSite {
     /// To this node: its log comes on this node's registry.
@@ -25,7 +25,7 @@ pub enum StoreSite {
     Nowhere,
 }
 
-/// Where reading of a change log begins.
+/// The point at which a reader starts in a change log.
 #[derive(Clone, Debug)]
 pub struct LogStart {
     /// A border of the source: every transaction that ends behind it is wanted.
@@ -46,54 +46,54 @@ pub fn log_consumer(log: &ProjectId, reader: &ProjectId) -> String {
     }
 }
 
-/// A change log that is being read, on this node or another.
+/// A reader of a change log on this node or another.
 #[async_trait]
 pub trait LogStream: Send {
-    /// The log's identity. With one that [`LogStart::next`] named reading goes on at that record,
-    /// with any other behind [`LogStart::position`].
+    /// Returns the log's identity. If it is the one in [`LogStart::next`], reading resumes at that record; otherwise it
+    /// starts after [`LogStart::position`].
     fn log_id(&self) -> LogId;
 
-    /// The next records, in order and without a gap: at least one, waiting for it if need be, and not
-    /// more than `max_bytes` unless the first alone is larger.
+    /// Returns the next records, in order and without gaps: at least one, waiting if necessary, and at most `max_bytes`
+    /// unless the first record alone is larger.
     ///
-    /// After an error, and after a dropped call, the stream must not be used again: the caller opens
-    /// another one at the record behind the last one it got, or by position if records are [unconfirmed](LogStream::unconfirmed).
+    /// After an error or a cancelled call the stream must not be used again. The caller opens a new one at the record
+    /// after the last one it received, or by position if records are [unconfirmed](LogStream::unconfirmed).
     async fn next_batch(&mut self, max_bytes: usize) -> Result<Vec<LogRecord>, Failure>;
 
-    /// The first record that was given and is not known to be durable. It and those behind it are true records of the source, but
-    /// the log may give their numbers to others when it is opened again. Also answers after an error.
+    /// Returns the first delivered record that is not known to be durable. It and all later ones are genuine records of
+    /// the source, but the log may reassign their numbers when it is reopened. May also be called after an error.
     fn unconfirmed(&self) -> Option<LogSeq> {
         None
     }
 
-    /// Tells this log what is still needed of it, also while records are waited for.
+    /// Returns a handle for reporting which records are still needed. It works while the stream waits for records, too.
     fn consumer(&self) -> Arc<dyn LogConsumer>;
 }
 
-/// Tells a log what incremental synchronization still needs.
+/// Reports to a change log which records incremental synchronization still needs.
 #[async_trait]
 pub trait LogConsumer: Send + Sync {
-    /// No record before this one will be asked for again. May arrive late or never; then more is kept
-    /// than needed.
+    /// Declares that no record before `seq` will be requested again. The report may arrive late or never; the log then
+    /// retains more than necessary.
     async fn needs_from(&self, seq: LogSeq) -> Result<(), Failure>;
 }
 
-/// Reaches components on other nodes. Answers come from this node's copy of the metadata and may be
-/// behind: a caller that meets an error looks again.
+/// Access to components on other nodes. Answers come from this node's copy of the metadata and may be stale, so a
+/// caller that gets an error must repeat the lookup.
 #[async_trait]
 pub trait OtherNodes: Send + Sync + 'static {
-    /// Where the Store of a project is.
+    /// Returns the node that a project's Store is assigned to.
     fn store_site(&self, project: &ProjectId) -> StoreSite;
 
-    /// Returns when the Store of a project is elsewhere than at `site`. Cancel safe.
+    /// Waits until a project's Store is no longer at `site`. Cancel safe.
     async fn store_left(&self, project: &ProjectId, site: StoreSite);
 
-    /// Opens the log of a Store on another node. Waits while the log has not come as far; gives up with
-    /// a transient error when the node does not answer for a few seconds.
+    /// Opens the log of a Store on another node. Waits until the log has reached `from`, but fails with a transient
+    /// error if the node does not answer for a few seconds.
     ///
     /// # Errors
-    /// `OMS-STORE-0004` when the log does not reach back to the position; transient ones when the node
-    /// cannot be reached or the Store is not up there.
+    /// `OMS-STORE-0004` if the log does not reach back to the position; transient errors if the node is unreachable or
+    /// the Store is not running there.
     async fn open_log(
         &self,
         project: &ProjectId,
@@ -102,12 +102,12 @@ pub trait OtherNodes: Send + Sync + 'static {
     ) -> Result<Box<dyn LogStream>, Failure>;
 }
 
-/// There are no other nodes.
+/// The [`OtherNodes`] of a node that has no peers.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Alone;
+pub struct NoOtherNodes;
 
 #[async_trait]
-impl OtherNodes for Alone {
+impl OtherNodes for NoOtherNodes {
     fn store_site(&self, _: &ProjectId) -> StoreSite {
         StoreSite::Here
     }

@@ -1,9 +1,9 @@
-//! Definitions of both sides, paired.
+//! Loads the table schemas of the source and the destination, and pairs their columns.
 
 use std::sync::Arc;
 
 use oms_apply::CascadeScope;
-use oms_core::{Failure, Mapping, Sink, Source, TablePair, codes};
+use oms_core::{Failure, Sink, Source, TableNameMapping, TablePair, codes};
 
 /// Reads the definitions of all tables at both sides and pairs their columns by name.
 ///
@@ -12,7 +12,7 @@ use oms_core::{Failure, Mapping, Sink, Source, TablePair, codes};
 pub(crate) async fn load_pairs(
     source: &dyn Source,
     sink: &dyn Sink,
-    mappings: &[Mapping],
+    mappings: &[TableNameMapping],
 ) -> Result<Arc<Vec<TablePair>>, Failure> {
     let names: Vec<_> = mappings.iter().map(|m| m.source.clone()).collect();
     let targets: Vec<_> = mappings.iter().map(|m| m.destination.clone()).collect();
@@ -64,8 +64,8 @@ pub(crate) async fn with_reproduced_keys(
 pub async fn load_pairs_each(
     source: &dyn Source,
     sink: &dyn Sink,
-    mappings: &[Mapping],
-) -> Result<Vec<(Mapping, Result<TablePair, Failure>)>, Failure> {
+    mappings: &[TableNameMapping],
+) -> Result<Vec<(TableNameMapping, Result<TablePair, Failure>)>, Failure> {
     match load_pairs(source, sink, mappings).await {
         Ok(pairs) => {
             return Ok(mappings

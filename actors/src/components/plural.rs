@@ -1,4 +1,4 @@
-//! Numbers with their nouns, for summaries.
+//! Formats a count with its singular or plural noun, for summaries.
 
 use std::fmt::Display;
 

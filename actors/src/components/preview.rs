@@ -1,15 +1,15 @@
-//! Records that a Store has taken and not yet made durable, for readers in its process.
+//! Lets readers in a Store's process see captured records before they are durable.
 //!
-//! Why they may be applied is argued in `node/docs/design/change-log.md`, "Reading ahead of the disk".
+//! `node/docs/design/change-log.md`, "Reading ahead of the disk", explains why it is safe to apply them.
 
 use oms_changelog::{ChangeLogError, LogReader, LogRecord, LogSeq};
 use tokio::sync::watch;
 
-/// Records behind the durable end of one open log, without a gap and under the numbers that they have there if they get there.
+/// The records after the durable end of one open log, without gaps, numbered as they will be if they are committed.
 #[derive(Clone, Default)]
-pub(crate) struct Preview(watch::Sender<Vec<LogRecord>>);
+pub(crate) struct LogPreview(watch::Sender<Vec<LogRecord>>);
 
-impl Preview {
+impl LogPreview {
     /// Whether somebody reads it.
     pub(crate) fn is_read(&self) -> bool {
         self.0.receiver_count() > 0

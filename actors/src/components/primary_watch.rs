@@ -1,4 +1,4 @@
-//! Keeping a data source's address at its primary.
+//! Detects a failover and points the data source's address at the new primary.
 
 use std::time::Duration;
 

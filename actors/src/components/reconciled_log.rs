@@ -1,16 +1,16 @@
-//! Going on where the source no longer has what follows.
+//! Bridges a gap in the source's log by comparing rows.
 //!
-//! The destination equals the source as of what is applied, and the change log begins later: what lies between is lost. In its place
-//! comes one transaction that holds the difference between the destination as it is and the source as of a later position,
-//! and that ends there. It is applied as any other: with its position, or not at all. The argument is in
-//! `node/docs/design/oceanbase-source.md`.
+//! The destination equals the source as of the applied position, and the change log begins later, so the changes in
+//! between are lost. They are replaced by one transaction that holds the difference between the current destination and
+//! the source as of a later position, and that ends at that position. It is applied like any other: atomically with its
+//! position. The reasoning is in `node/docs/design/oceanbase-source.md`.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use oms_apply::{EventFeed, EventSource};
 use oms_core::{Failure, LogEvent, Position, Row, RowChange, Sink, Source, TablePair, codes};
-use oms_verify::{Charsets, Reconciled, Reconciler, SourceAndSink};
+use oms_verify::{Charsets, Reconciler, ReconcilerOutput, SourceAndSink};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -22,25 +22,25 @@ const WAITING: usize = 4;
 /// Bytes of events that are read at once while a place to go on from is looked for.
 const LOOK_BYTES: usize = 1 << 20;
 
-/// A source whose readers see all rows as they were at a position.
-pub type AsOf = Arc<dyn Fn(&Position) -> Result<Arc<dyn Source>, Failure> + Send + Sync>;
+/// Opens a source whose readers see all rows as of a position.
+pub type AsOfSourceFactory = Arc<dyn Fn(&Position) -> Result<Arc<dyn Source>, Failure> + Send + Sync>;
 
-/// How incremental synchronization goes on when the source has lost what follows.
+/// The settings for reconciling rows when the source has lost the changes that are needed next.
 #[derive(Clone)]
-pub struct Reconciling {
+pub struct ReconcileSettings {
     /// Whether that is wanted. Otherwise it stops.
     pub wanted: Live<bool>,
     /// Shows the source as it was.
-    pub as_of: AsOf,
+    pub as_of: AsOfSourceFactory,
     /// Decodes texts where both sides use different character sets.
     pub charsets: Arc<dyn Charsets>,
 }
 
-/// The change log, with what it lacks made up for by comparing.
+/// The change log, with any gap filled by comparing the rows of the source and the destination.
 pub(crate) struct ReconciledLog {
     pub(crate) log: LogEventSource,
     /// `None`: what is lacking stops the component.
-    pub(crate) how: Option<Reconciling>,
+    pub(crate) how: Option<ReconcileSettings>,
     pub(crate) pairs: Arc<Vec<TablePair>>,
     pub(crate) sink: Arc<dyn Sink>,
     /// Transactions of the lost log that are applied beyond the position to go on from: so many numbers are taken.
@@ -73,7 +73,7 @@ impl ReconciledLog {
     /// Begins to compare as of a position from which the log is there.
     async fn compare(
         &self,
-        how: &Reconciling,
+        how: &ReconcileSettings,
         from: &Position,
     ) -> Result<(Box<dyn EventFeed>, Comparison), Failure> {
         // The log comes to the present within a round. Earlier positions that it has may not be shown any more.
@@ -145,7 +145,7 @@ fn again(failure: Failure) -> Failure {
 
 /// A comparison that takes the place of lost changes.
 struct Comparison {
-    changes: mpsc::Receiver<Reconciled>,
+    changes: mpsc::Receiver<ReconcilerOutput>,
     running: AbortOnDropHandle<Result<(), Failure>>,
     begun: bool,
     /// How many numbers are taken, and by transactions from which position on.
@@ -178,12 +178,12 @@ impl Comparison {
         let mut bytes = 0;
         while bytes < max_bytes {
             match self.changes.recv().await {
-                Some(Reconciled::Change(change)) => {
+                Some(ReconcilerOutput::Change(change)) => {
                     bytes += size(&change);
                     *self.changed.entry(change.table).or_default() += 1;
                     events.push(LogEvent::Row(change));
                 }
-                Some(Reconciled::Anew) => {
+                Some(ReconcilerOutput::Anew) => {
                     self.changed.clear();
                     events.extend([LogEvent::Abort, LogEvent::Begin { id: None }]);
                 }

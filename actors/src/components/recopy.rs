@@ -1,21 +1,23 @@
-//! What precedes a full import that copies tables again: fencing incremental synchronization, emptying, repairing.
+//! Prepares a full import that copies tables again: fences incremental synchronization, then empties or repairs the
+//! tables.
 
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use oms_core::{
-    AppliedSet, ApplyMode, Claim, ClaimToken, ComponentId, ComponentKind, Epoch, Failure, LaneId, LaneState,
-    Mapping, Position, Proof, RowOp, Sink, SinkOptions, Source, TablePair, Watermark, codes,
+    AppliedSet, ApplyMode, Claim, ClaimToken, ComponentId, ComponentKind, ContinuityProof, Epoch, Failure,
+    LaneId, LaneState, Position, RowOp, Sink, SinkOptions, Source, TableNameMapping, TablePair, Watermark,
+    codes,
 };
 use oms_meta::MetaCommand;
 use oms_plan::server_charsets;
 use oms_proto::meta::ReportRecopy;
-use oms_verify::{Reconciled, Reconciler, SourceAndSink};
+use oms_verify::{Reconciler, ReconcilerOutput, SourceAndSink};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{definitions::forget_definitions, pairs::load_pairs, plural::counted};
-use crate::{Behavior, Completion, Context, FullImport, Metadata, destination::DestinationGuard};
+use crate::{Behavior, Context, FullImport, Metadata, RunCompletion, destination::DestinationGuard};
 
 /// Changes on their way from the comparison, and in one transaction of a repair.
 const REPAIR_ROWS: usize = 64;
@@ -27,8 +29,8 @@ pub(crate) struct Recopy {
     pub(crate) metadata: Metadata,
     pub(crate) source: Arc<dyn Source>,
     pub(crate) sink: Arc<dyn Sink>,
-    pub(crate) emptied: Vec<Mapping>,
-    pub(crate) repaired: Vec<Mapping>,
+    pub(crate) emptied: Vec<TableNameMapping>,
+    pub(crate) repaired: Vec<TableNameMapping>,
     /// A repair deletes nothing: the destination has rows of its own.
     pub(crate) keeps_rows: bool,
     /// `None` in a project without incremental synchronization.
@@ -62,7 +64,7 @@ fn lane_state(applied: u64, position: Position) -> LaneState {
     LaneState {
         watermark: Watermark { applied, position },
         above: AppliedSet::default(),
-        newest: Proof::default(),
+        newest: ContinuityProof::default(),
     }
 }
 
@@ -154,7 +156,12 @@ impl Recopy {
     /// Writes the rows of a table with a key that differ, and gives the number of changes.
     ///
     /// The source changes meanwhile, as it does during an import by chunks; the replay in safe mode makes up for both.
-    async fn repair(&self, context: &Context, table: &Mapping, state: &LaneState) -> Result<u64, Failure> {
+    async fn repair(
+        &self,
+        context: &Context,
+        table: &TableNameMapping,
+        state: &LaneState,
+    ) -> Result<u64, Failure> {
         let pairs = load_pairs(&*self.source, &*self.sink, std::slice::from_ref(table)).await?;
         if pairs.iter().any(|pair| pair.key.is_none()) {
             return Err(Failure::new(
@@ -196,9 +203,9 @@ fn show(context: &Context, detail: String) {
 }
 
 /// The change as one that is right whatever the destination holds.
-fn overwriting(found: Reconciled) -> Option<RowOp> {
+fn overwriting(found: ReconcilerOutput) -> Option<RowOp> {
     // What was written before a comparison begins again is right, too.
-    let Reconciled::Change(change) = found else {
+    let ReconcilerOutput::Change(change) = found else {
         return None;
     };
     Some(RowOp {
@@ -213,7 +220,7 @@ fn overwriting(found: Reconciled) -> Option<RowOp> {
 
 #[async_trait]
 impl Behavior for Recopy {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let project = context.id.project().to_string();
         // Not this node's copy: emptying again what is recorded as empty could, if interrupted, leave receipts without rows.
         let state = self.metadata.latest().await?;
@@ -226,7 +233,7 @@ impl Behavior for Recopy {
                         let position = position?;
                         self.prepared.get_or_init(|| position)
                     }
-                    None => return Ok(Completion::Stopped),
+                    None => return Ok(RunCompletion::Stopped),
                 },
             };
             let report = ReportRecopy {

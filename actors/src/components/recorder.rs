@@ -1,4 +1,4 @@
-//! From captured records to commits of the change log.
+//! Appends captured records to the change log and commits them.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::{preview::Preview, store::failure_of};
+use super::{preview::LogPreview, store::failure_of};
 use crate::Context;
 
 /// An idle source's position is noted this often.
@@ -18,15 +18,16 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 const PREVIEW_RECORDS: usize = 1_024;
 const PREVIEW_BYTES: u64 = 128 << 10;
 
-/// A record, and its share of the memory between the network and the disk.
-pub(super) type Captured = (CapturedRecord, OwnedSemaphorePermit);
+/// A captured record, with its permit from the memory budget for records not yet written to disk.
+pub(super) type BufferedRecord = (CapturedRecord, OwnedSemaphorePermit);
 
-/// Writes what was captured. The source and the progress hear of a record only when it is durable.
-pub(super) struct Recorder<'a> {
+/// Writes captured records to the change log. A record is acknowledged to the source, and counted as progress, only
+/// when it is durable.
+pub(super) struct CaptureWriter<'a> {
     context: &'a Context,
     writer: Box<dyn LogWriter>,
     /// `None`: nobody may see what is not durable.
-    preview: Option<&'a Preview>,
+    preview: Option<&'a LogPreview>,
     acknowledge: mpsc::Sender<Position>,
     last_heartbeat: Option<Instant>,
     /// The last record was a heartbeat.
@@ -45,11 +46,11 @@ struct Uncommitted {
     source_time_us: i64,
 }
 
-impl<'a> Recorder<'a> {
+impl<'a> CaptureWriter<'a> {
     pub(super) fn new(
         context: &'a Context,
         writer: Box<dyn LogWriter>,
-        preview: Option<&'a Preview>,
+        preview: Option<&'a LogPreview>,
         acknowledge: mpsc::Sender<Position>,
     ) -> Self {
         Self {
@@ -63,7 +64,7 @@ impl<'a> Recorder<'a> {
         }
     }
 
-    /// Whether records wait for [`Recorder::commit`].
+    /// Whether records wait for [`CaptureWriter::commit`].
     pub(super) fn is_open(&self) -> bool {
         !self.open.permits.is_empty()
     }
@@ -71,7 +72,7 @@ impl<'a> Recorder<'a> {
     /// Appends records and commits them, unless they are few and somebody reads the preview: then they are shown there.
     ///
     /// After an error or a dropped call nothing but a commit may follow.
-    pub(super) async fn take(&mut self, batch: impl Iterator<Item = Captured>) -> Result<(), Failure> {
+    pub(super) async fn take(&mut self, batch: impl Iterator<Item = BufferedRecord>) -> Result<(), Failure> {
         self.context.progress.advance();
         let records = self.admit(batch)?;
         let few = self.open.permits.len() <= PREVIEW_RECORDS && self.open.bytes <= PREVIEW_BYTES;
@@ -119,7 +120,7 @@ impl<'a> Recorder<'a> {
     }
 
     /// Counts the records, and leaves out heartbeats that are not due.
-    fn admit(&mut self, batch: impl Iterator<Item = Captured>) -> Result<Vec<NewRecord>, Failure> {
+    fn admit(&mut self, batch: impl Iterator<Item = BufferedRecord>) -> Result<Vec<NewRecord>, Failure> {
         let mut records = Vec::with_capacity(batch.size_hint().0);
         let now_ms = self.context.clock.now_ms();
         let open = &mut self.open;

@@ -1,4 +1,4 @@
-//! How much log a Store and its source keep.
+//! Reports the size of the change log and the source's log retention as the Store's progress.
 
 use std::{convert::Infallible, time::Duration};
 

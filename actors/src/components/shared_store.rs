@@ -1,4 +1,4 @@
-//! The Store of a project that reads a change log with others.
+//! The Store of a project that shares another project's change log.
 
 use std::sync::Arc;
 
@@ -7,17 +7,17 @@ use oms_core::{Failure, Position, Source, codes};
 use oms_types::ProjectId;
 
 use super::{
-    followed_log::FollowedLog,
+    followed_log::ResumingLogReader,
     log_registry::LogRegistry,
     store::{Store, StoreSettings},
 };
-use crate::{Behavior, Completion, Context, Facts, Live};
+use crate::{Behavior, Context, Live, ReportedFact, RunCompletion};
 
-/// Finds the project's place in a log that another project keeps, and then has nothing more to do: the log is written there.
+/// Finds the project's start position in a change log that another project writes, and has no further work after that.
 ///
-/// The start is one that the log holds when it is reported, and from then on the log's Store keeps what follows it. A log that
-/// does not reach back to the time from which on changes are wanted is not made to, because its other readers would
-/// wait for that: then the project has a log of its own, for good.
+/// The log holds the start position when it is reported, and from then on the log's Store retains what follows it. A
+/// log that does not reach back to the requested start time is not extended backwards, because its other readers would
+/// have to wait; the project then uses a log of its own, permanently.
 pub struct SharedStore {
     own: Store,
     source: Arc<dyn Source>,
@@ -55,7 +55,8 @@ impl SharedStore {
         };
         let who = (self.log_project.clone(), context.id.project());
         let link = Arc::default();
-        match FollowedLog::open(self.log_registry.clone(), who, &start, link, context.log.clone()).await {
+        match ResumingLogReader::open(self.log_registry.clone(), who, &start, link, context.log.clone()).await
+        {
             Ok(_) => Ok(Some(start)),
             Err(failure) if failure.code() == codes::apply::POSITION_BEHIND_STORE => Ok(None),
             Err(failure) => Err(failure),
@@ -65,7 +66,7 @@ impl SharedStore {
 
 #[async_trait]
 impl Behavior for SharedStore {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let decided = self.decided.now();
         if decided == Some(false) {
             return self.own.run(context).await;
@@ -74,7 +75,7 @@ impl Behavior for SharedStore {
         if decided.is_none() {
             let found = tokio::select! {
                 found = self.find(context) => found?,
-                () = context.cancel.cancelled() => return Ok(Completion::Stopped),
+                () = context.cancel.cancelled() => return Ok(RunCompletion::Stopped),
             };
             let Some(start) = found else {
                 context.log.info(format!(
@@ -85,13 +86,13 @@ impl Behavior for SharedStore {
             context
                 .log
                 .info(format!("reading the change log of {keeper} from {start} on"));
-            context.reporter.facts(Facts::SharedStart(start)).await?;
+            context.reporter.facts(ReportedFact::SharedStart(start)).await?;
         }
         context
             .progress
             .update(|p| p.detail = format!("the change log is kept by {keeper}"));
         context.cancel.cancelled().await;
-        Ok(Completion::Stopped)
+        Ok(RunCompletion::Stopped)
     }
 
     async fn remove(&self, context: &Context) -> Result<(), Failure> {

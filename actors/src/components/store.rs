@@ -1,4 +1,4 @@
-//! The Store: from the source's log to the change log on local disk.
+//! The Store component: captures the source's log into the change log on local disk.
 
 use std::{
     cmp::Ordering,
@@ -23,10 +23,10 @@ use super::{
     log_registry::{LogRegistry, OpenLog},
     primary_watch::PrimaryWatch,
     recopy::StoppedSync,
-    recorder::{Captured, Recorder},
+    recorder::{BufferedRecord, CaptureWriter},
     retention, store_log,
 };
-use crate::{Behavior, Completion, Context, Facts, Live};
+use crate::{Behavior, Context, Live, ReportedFact, RunCompletion};
 
 /// Name under which incremental synchronization holds back retention.
 pub(crate) const CONSUMER: &str = "incr-sync";
@@ -41,7 +41,7 @@ const CONFIRM: Duration = Duration::from_millis(100);
 /// How long a record that is previewed waits for others to share its commit.
 const PREVIEW: Duration = Duration::from_millis(20);
 
-/// How a Store works.
+/// The settings of a [`Store`].
 #[derive(Clone, Debug)]
 pub struct StoreSettings {
     /// Directory of the change log.
@@ -63,7 +63,7 @@ pub struct StoreSettings {
     pub readers: Option<Live<LogReaders>>,
 }
 
-/// The projects that read a log, as the metadata has them.
+/// The projects that read a shared change log, according to the metadata.
 #[derive(Clone, Debug, Default)]
 pub struct LogReaders {
     /// By the name that the log knows each by ([`log_consumer`](crate::log_consumer)): behind which position it needs every
@@ -100,17 +100,17 @@ impl LogReaders {
 
 /// Captures a source's log.
 ///
-/// Order: as the source. Durability: a record is acknowledged to the source, and readable on other nodes, only when
-/// it is durable; on this node it may be read a moment sooner if the source can give it again. Restart: continues behind the last whole transaction in the log; the part of a
-/// transaction that was durable already is voided in the log. The start position is durable in the
-/// log before it is reported, and reported before the component counts as running.
+/// Order: that of the source. Durability: a record is acknowledged to the source, and readable on other nodes, only
+/// when it is durable; on this node it may be read slightly earlier if the source can deliver it again. Restart:
+/// resumes after the last complete transaction in the log; the durable part of an incomplete transaction is voided in
+/// the log. The start position is durable in the log before it is reported, and reported before the component counts as
+/// running.
 ///
-/// On a node without the log, or with one that lacks what is needed, a log is begun anew: at what is
-/// applied, or at the start position (`store_log`).
+/// If the node has no log, or one that lacks needed records, a new log is created at the applied position or at the
+/// start position (`store_log`).
 ///
-/// The report precedes each connection to the source. It is refused to a former owner, and one that is
-/// cut off from the metadata cannot make it: such a one does not read the source's log beside its
-/// successor.
+/// The report precedes each connection to the source. A former owner's report is rejected, and an owner that is cut off
+/// from the metadata cannot make one, so neither reads the source's log alongside its successor.
 pub struct Store {
     source: Arc<dyn Source>,
     log_registry: Arc<LogRegistry>,
@@ -257,7 +257,7 @@ impl Store {
         let previewed = capture.is_repeatable() && self.settings.readers.is_none();
         let preview = previewed.then_some(&open_log.preview);
 
-        let (sender, mut receiver) = mpsc::channel::<Captured>(BATCH);
+        let (sender, mut receiver) = mpsc::channel::<BufferedRecord>(BATCH);
         let (acknowledge, mut acknowledged) = mpsc::channel::<Position>(1);
         let budget = Arc::new(Semaphore::new(IN_FLIGHT >> 10));
         let mut confirm = interval(if self.awaits_apply { CONFIRM } else { LOOK });
@@ -288,7 +288,7 @@ impl Store {
                 }
             }
         };
-        let mut recorder = Recorder::new(context, writer, preview, acknowledge);
+        let mut recorder = CaptureWriter::new(context, writer, preview, acknowledge);
         // The writer goes first when both are ready: what was read is made durable before the end.
         let ended = tokio::select! {
             biased;
@@ -314,8 +314,8 @@ impl Store {
         &self,
         context: &Context,
         open_log: &OpenLog,
-        recorder: &mut Recorder<'_>,
-        receiver: &mut mpsc::Receiver<Captured>,
+        recorder: &mut CaptureWriter<'_>,
+        receiver: &mut mpsc::Receiver<BufferedRecord>,
     ) -> Result<(), Failure> {
         // Grows with the load: a node may have a hundred Stores at rest.
         let mut batch = Vec::new();
@@ -458,7 +458,7 @@ impl Store {
         })
     }
 
-    async fn open_and_capture(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn open_and_capture(&self, context: &Context) -> Result<RunCompletion, Failure> {
         if let Some(watch) = &self.primary {
             watch.look().await?;
         }
@@ -514,7 +514,7 @@ impl Store {
             }
         };
         store_log::note_start(settings, &start).await;
-        context.reporter.facts(Facts::StoreStart(start)).await?;
+        context.reporter.facts(ReportedFact::StoreStart(start)).await?;
         let guard = self
             .log_registry
             .put(context.id.project().clone(), open_log.clone());
@@ -529,7 +529,7 @@ impl Store {
             result => result?,
         }
         if context.cancel.is_cancelled() {
-            Ok(Completion::Stopped)
+            Ok(RunCompletion::Stopped)
         } else {
             Err(Failure::new(
                 codes::src::UNREACHABLE,
@@ -541,7 +541,7 @@ impl Store {
 
 #[async_trait]
 impl Behavior for Store {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let ended = self.open_and_capture(context).await;
         match &ended {
             Err(failure) if failure.is_transient() && failure.code().as_str().starts_with("OMS-SRC-") => {

@@ -1,4 +1,4 @@
-//! Where a Store's log begins: with the one that is on this disk, or anew.
+//! Opens a Store's change log: reuses the one on this disk, or creates a new one.
 
 use std::{
     io,
@@ -6,7 +6,7 @@ use std::{
 };
 
 use oms_changelog::{
-    ChangeLog, ChangeLogError, LogConfig, LogId, LogOrigin, LogSeq, ReadFrom, Recovery, SegmentLog,
+    ChangeLog, ChangeLogError, LogConfig, LogId, LogOrigin, LogSeq, ReadFrom, RecoveryReport, SegmentLog,
 };
 use oms_core::{Failure, Position, Source, codes};
 
@@ -182,7 +182,7 @@ async fn open_as(
     settings: &StoreSettings,
     log_id: LogId,
     start_position: Position,
-) -> Result<(SegmentLog, Recovery), Failure> {
+) -> Result<(SegmentLog, RecoveryReport), Failure> {
     let config = LogConfig {
         reserve_bytes: settings.reserve_bytes,
         ..LogConfig::new(&settings.dir)
@@ -194,7 +194,7 @@ async fn open_as(
     SegmentLog::open(config, origin).await.map_err(failure_of)
 }
 
-fn tell(log: &ComponentLog, recovery: &Recovery) {
+fn tell(log: &ComponentLog, recovery: &RecoveryReport) {
     if recovery.torn_bytes > 0 {
         log.warn(format!("cut off a torn end of {} bytes", recovery.torn_bytes));
     }

@@ -3,13 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_core::{Failure, Mapping, MessageSink, codes};
+use oms_core::{Failure, MessageSink, TableNameMapping, codes};
 use oms_plan::{published_tables, topic_plan, topics};
 use oms_proto::v1::KafkaOptions;
 use oms_publish::PublishedTable;
 
 use super::plural::counted;
-use crate::{Behavior, Completion, Context};
+use crate::{Behavior, Context, RunCompletion};
 
 /// How long brokers may take to learn of a topic, and how often they are asked.
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);
@@ -26,7 +26,7 @@ impl TopicCreation {
     pub(crate) fn new(
         queue: Arc<dyn MessageSink>,
         options: KafkaOptions,
-        mappings: Vec<Mapping>,
+        mappings: Vec<TableNameMapping>,
     ) -> Result<Self, Failure> {
         Ok(Self {
             queue,
@@ -51,11 +51,11 @@ impl TopicCreation {
 
 #[async_trait]
 impl Behavior for TopicCreation {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let (mut created, mut there) = (0, 0);
         for (topic, table) in topics(&self.options, &self.tables) {
             if context.cancel.is_cancelled() {
-                return Ok(Completion::Stopped);
+                return Ok(RunCompletion::Stopped);
             }
             context.progress.advance();
             if self.queue.partitions(topic).await?.is_some() {
@@ -73,7 +73,7 @@ impl Behavior for TopicCreation {
             context.log.info(format!("created topic {topic}"));
             created += 1;
         }
-        Ok(Completion::Done(format!(
+        Ok(RunCompletion::Done(format!(
             "{} created, {there} existed",
             counted(created, "topic")
         )))

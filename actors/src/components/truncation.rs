@@ -1,17 +1,18 @@
-//! Applies TRUNCATE of a source that logs it as a change of rows.
+//! Applies TRUNCATE for a source that logs it as a row change.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler};
 use oms_core::{
-    Announcement, Claim, DefinitionKind, Failure, LoggedDdl, Position, TableName, TablePair, Watermark, codes,
+    Claim, DdlAnnouncement, DdlStatementKind, Failure, LoggedDdl, Position, TableName, TablePair, Watermark,
+    codes,
 };
 
 use super::{incr_sync::IncrSyncSettings, manual_ddl::ManualDdl};
 
-/// Empties the destination's tables under the fence, or announces the statement. Both may be repeated, because nothing behind
-/// the statement is applied until the checkpoint has passed it.
+/// Empties the destination's tables under the fence, or publishes the statement. Both are safe to repeat, because
+/// nothing after the statement is applied until the checkpoint has passed it.
 pub(super) struct Truncation {
     /// Tables whose destination holds nothing but their rows.
     sole_writers: Vec<TableName>,
@@ -19,7 +20,7 @@ pub(super) struct Truncation {
     publishes: bool,
 }
 
-/// The same for one run.
+/// A [`Truncation`] bound to the claim of one run.
 pub(super) struct ClaimedTruncation {
     rules: Arc<Truncation>,
     claim: Arc<dyn Claim>,
@@ -99,9 +100,9 @@ impl DdlHandler for ClaimedTruncation {
                 claim.clear_table(number).await?;
                 continue;
             }
-            let announcement = Announcement {
+            let announcement = DdlAnnouncement {
                 number: (at.lsn, u64::from(at.part) << 32 | u64::from(number)),
-                kind: DefinitionKind::TruncateTable,
+                kind: DdlStatementKind::TruncateTable,
                 statement: format!("TRUNCATE TABLE {}", pair.destination.name),
                 tables: vec![(pair.source.name.clone(), pair.destination.name.clone())],
                 position: ddl.position.clone(),

@@ -1,4 +1,4 @@
-//! Compares a destination with what the metadata knows of it.
+//! Detects lost writes by comparing a destination with the progress recorded in the metadata.
 
 use std::collections::BTreeMap;
 

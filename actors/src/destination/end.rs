@@ -1,4 +1,4 @@
-//! The end of a direction, recorded at its destination.
+//! Records at the destination that a replication direction has ended, which fences its writers permanently.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -17,7 +17,7 @@ use super::{
     continuity::{is_lost, noted_position},
     end::{parent, writers},
 };
-use crate::{Behavior, Completion, Context, Facts, Metadata};
+use crate::{Behavior, Context, Metadata, ReportedFact, RunCompletion};
 
 /// Between two checks during a run; longer where a check takes more than this share of the time.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -72,11 +72,14 @@ impl DestinationGuard {
             context
                 .log
                 .warn(format!("{rewind}; later changes are applied again"));
-            context.reporter.facts(Facts::VerificationExpired(rewind)).await?;
+            context
+                .reporter
+                .facts(ReportedFact::VerificationExpired(rewind))
+                .await?;
             if let Some(found) = &found {
                 context
                     .reporter
-                    .facts(Facts::Applied(found.watermark.position.clone()))
+                    .facts(ReportedFact::Applied(found.watermark.position.clone()))
                     .await?;
             }
         }
@@ -132,7 +135,7 @@ impl DestinationGuard {
             Some((last, noted)) if last.watermark.position > noted => {
                 context
                     .reporter
-                    .facts(Facts::Applied(last.watermark.position))
+                    .facts(ReportedFact::Applied(last.watermark.position))
                     .await
             }
             _ => Ok(()),
@@ -300,14 +303,14 @@ impl DestinationGuard {
     }
 }
 
-/// A component under its guard.
-pub(crate) struct Guarded {
+/// Wraps a component in the checks of a [`DestinationGuard`].
+pub(crate) struct GuardedBehavior {
     pub(crate) guard: Arc<DestinationGuard>,
     pub(crate) inner: Arc<dyn Behavior>,
 }
 
-impl Guarded {
-    async fn checked_run(&self, context: &Context) -> Result<Completion, Failure> {
+impl GuardedBehavior {
+    async fn checked_run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let guard = &self.guard;
         context.progress.advance();
         match context
@@ -316,7 +319,7 @@ impl Guarded {
             .await
         {
             Some(checked) => checked?,
-            None => return Ok(Completion::Stopped),
+            None => return Ok(RunCompletion::Stopped),
         }
         context.progress.update(|p| p.work = None);
         if ![ComponentKind::FullImport, ComponentKind::IncrSync].contains(&context.id.kind()) {
@@ -340,8 +343,8 @@ impl Guarded {
 }
 
 #[async_trait]
-impl Behavior for Guarded {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+impl Behavior for GuardedBehavior {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let ended = Box::pin(self.checked_run(context)).await;
         if ended
             .as_ref()
@@ -350,7 +353,7 @@ impl Behavior for Guarded {
             // This cluster's own end may reach the destination before this node hears of it; the component is stopped then.
             self.guard.metadata.latest().await?;
             if timeout(LAST_NOTE, context.cancel.cancelled()).await.is_ok() {
-                return Ok(Completion::Stopped);
+                return Ok(RunCompletion::Stopped);
             }
         }
         // The periodic note may be seconds old. The next owner compares with this one, or goes on from it.

@@ -1,4 +1,5 @@
-//! Records that date a destination against writes which the checkpoint does not cover: imports, and objects that joined.
+//! Marker records, which show whether a destination still has writes that the checkpoint does not cover: imports, and
+//! objects added to a running project.
 
 use bytes::Bytes;
 use oms_core::{Claim, ComponentId, ComponentKind, Failure, Position, Record};
@@ -8,8 +9,9 @@ use super::{ProjectDestination, Target};
 const LIST: &str = "markers";
 const PAGE: u32 = 1_000;
 
-/// Never changed or removed before the release, so that restored metadata finds its own.
-pub(super) struct Marker {
+/// A marker record. It is never changed or removed before the project is released, so that restored metadata still
+/// finds the marker it refers to.
+pub(super) struct DestinationMarker {
     pub(super) number: u64,
     /// The end of the source's log when an import had finished.
     pub(super) imported_at: Option<Position>,
@@ -17,8 +19,12 @@ pub(super) struct Marker {
 
 impl ProjectDestination {
     /// A component's markers from a number on, ascending.
-    pub(super) async fn markers(&self, kind: ComponentKind, from: u64) -> Result<Vec<Marker>, Failure> {
-        let mut markers: Vec<Marker> = Vec::new();
+    pub(super) async fn markers(
+        &self,
+        kind: ComponentKind,
+        from: u64,
+    ) -> Result<Vec<DestinationMarker>, Failure> {
+        let mut markers: Vec<DestinationMarker> = Vec::new();
         let Target::Database(sink) = &self.target else {
             return Ok(markers);
         };
@@ -29,7 +35,7 @@ impl ProjectDestination {
             let from = markers.last().map_or(from, |last| last.number.saturating_add(1));
             let page = records.read(LIST, from, PAGE).await?;
             markers.extend(page.iter().map(|record| {
-                Marker {
+                DestinationMarker {
                     number: record.number,
                     imported_at: std::str::from_utf8(&record.content)
                         .ok()

@@ -14,7 +14,7 @@ use oms_core::{Failure, MessageSink, ProjectId, Sink, codes};
 use oms_plan::spec_of;
 use oms_proto::meta::ProjectRecord;
 
-pub(crate) use guard::{DestinationGuard, Guarded};
+pub(crate) use guard::{DestinationGuard, GuardedBehavior};
 pub use pending_ends::PendingEnds;
 
 /// A project's destination, as any node reads it without a claim.

@@ -1,4 +1,4 @@
-//! Records the ends that an earlier version or a forced release has not recorded.
+//! Writes the end-of-direction records that an earlier version or a forced release did not write to the destination.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -21,7 +21,7 @@ use crate::Metadata;
 const FIRST_PAUSE: Duration = Duration::from_secs(30);
 const LONGEST_PAUSE: Duration = Duration::from_secs(3_600);
 
-/// A task for each ended project whose destination is not known to have the end. Dropping stops them.
+/// One task for each ended project whose destination is not known to have its end record. Dropping this stops them.
 #[derive(Default)]
 pub struct PendingEnds(BTreeMap<String, AbortOnDropHandle<()>>);
 

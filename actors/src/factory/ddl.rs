@@ -1,4 +1,4 @@
-//! The DDL replication of a project.
+//! Builds a project's DDL replication settings.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,9 +12,9 @@ use oms_proto::{
     meta::{ProjectRecord, QualifiedName},
     v1::{ObjectKind, ObjectState, ProjectSpec},
 };
-use oms_transform::TableChoices;
+use oms_transform::TableTransforms;
 
-use crate::{DdlDecision, FollowSettings, FollowedSelection};
+use crate::{DdlDecision, DdlReplicationSettings, FollowedSelection};
 
 /// How the DDL of a project is replicated.
 pub(super) fn follow_settings(
@@ -23,7 +23,7 @@ pub(super) fn follow_settings(
     source: &DataSource,
     destination: &DataSource,
     log: Arc<dyn Source>,
-) -> Result<FollowSettings, Failure> {
+) -> Result<DdlReplicationSettings, Failure> {
     let named: BTreeMap<TableName, TableName> = project
         .selection
         .iter()
@@ -78,7 +78,7 @@ pub(super) fn follow_settings(
             );
             Failure::new(codes::api::INVALID_ARGUMENT, detail)
         })?;
-    Ok(FollowSettings {
+    Ok(DdlReplicationSettings {
         ports,
         selection: FollowedSelection {
             named,
@@ -86,7 +86,7 @@ pub(super) fn follow_settings(
             joined,
             new_tables: Arc::new(move |table| new.destination(table).filter(|_| !is_sub_project)),
             databases,
-            choices: TableChoices::new(transforms(spec, &project.selection), server_charsets()),
+            choices: TableTransforms::new(transforms(spec, &project.selection), server_charsets()),
         },
         decisions: decisions.collect(),
     })

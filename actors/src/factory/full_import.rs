@@ -1,4 +1,4 @@
-//! The full import of a project.
+//! Builds a project's full import component.
 
 use std::{
     collections::BTreeSet,
@@ -7,7 +7,7 @@ use std::{
 
 use oms_apply::{ExistingPolicy, ImportConfig};
 use oms_connector::SourceOptions;
-use oms_core::{ComponentKind, Epoch, Failure, Mapping, TableName};
+use oms_core::{ComponentKind, Epoch, Failure, TableName, TableNameMapping};
 use oms_plan::{
     captured_tables, facts, mappings, options::full, position, steps_include, table_name, transformed,
 };
@@ -98,7 +98,7 @@ pub(super) fn sync_epoch(project: &ProjectRecord) -> Option<Epoch> {
 }
 
 /// The project's tables of these names at the source.
-fn named(project: &ProjectRecord, names: &[QualifiedName]) -> Vec<Mapping> {
+fn named(project: &ProjectRecord, names: &[QualifiedName]) -> Vec<TableNameMapping> {
     let names: BTreeSet<TableName> = names.iter().map(table_name).collect();
     let mut tables = mappings(project);
     tables.retain(|mapping| names.contains(&mapping.source));

@@ -1,4 +1,4 @@
-//! The schema history of a project.
+//! Builds a project's schema history settings.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! The incremental synchronization of a project.
+//! Builds a project's incremental synchronization component.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,8 +16,8 @@ use oms_proto::{
 
 use super::{Assignment, ddl, reconciling, shared_log};
 use crate::{
-    Behavior, DdlPosition, IncrSync, IncrSyncSettings, Interventions, Settle, components::cascade_scope,
-    destination::DestinationGuard,
+    Behavior, DdlPosition, IncrSync, IncrSyncSettings, SettleTarget, UserInterventions,
+    components::cascade_scope, destination::DestinationGuard,
 };
 
 impl Assignment<'_> {
@@ -107,7 +107,7 @@ impl Assignment<'_> {
             conflicts: spec.conflicts.as_ref().map(conflict_rule),
             caught_up: Duration::from_secs(incremental::resolved(spec, source).caught_up_seconds.into()),
             settle: match project.settle {
-                true => Some(Settle {
+                true => Some(SettleTarget {
                     behind: position(Some(&project.settle_behind))?,
                 }),
                 false => None,
@@ -145,12 +145,12 @@ fn snapshots(
     Ok(snapshots)
 }
 
-fn interventions(project: &ProjectRecord) -> Result<Interventions, Failure> {
+fn interventions(project: &ProjectRecord) -> Result<UserInterventions, Failure> {
     let stops = project.stops.clone().unwrap_or_default();
-    let mut interventions = Interventions {
+    let mut interventions = UserInterventions {
         skipped: stops.skipped,
         follows_late: stops.follows_late,
-        ..Interventions::default()
+        ..UserInterventions::default()
     };
     for ddl in &stops.applied_ddl {
         let in_transaction = ddl.in_transaction;

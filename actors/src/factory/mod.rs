@@ -1,4 +1,4 @@
-//! From a project's record to the work of its components.
+//! Builds a project's components from its record.
 
 mod ddl;
 mod full_import;
@@ -27,11 +27,11 @@ use oms_proto::{
 
 use crate::{
     Behavior, LogRegistry, Metadata,
-    components::{MissedTables, Phase, Precheck, SchemaMigration, Switchover, TopicCreation},
-    destination::{DestinationGuard, Guarded, ProjectDestination},
+    components::{MissedTables, Precheck, SchemaMigration, SchemaPhase, Switchover, TopicCreation},
+    destination::{DestinationGuard, GuardedBehavior, ProjectDestination},
 };
 
-/// Builds the work of components.
+/// Builds the behavior of each component from its project's record.
 pub struct ComponentFactory {
     /// The metadata.
     pub metadata: Metadata,
@@ -102,7 +102,7 @@ impl Assignment<'_> {
             destination: ProjectDestination::new(&self.destination, self.project)?,
         });
         let inner = build(self, guard.clone())?;
-        Ok(Arc::new(Guarded { guard, inner }))
+        Ok(Arc::new(GuardedBehavior { guard, inner }))
     }
 
     fn metadata(&self) -> Metadata {
@@ -170,10 +170,12 @@ impl Assignment<'_> {
                 .map(|r| r.emptied.iter().map(table_name).collect()),
             recorded: self.project.objects.clone(),
             phase: match self.component.step() {
-                StepKind::IndexTransfer => Phase::AfterRows,
-                StepKind::TransferAppSwitch if prepares_constraints(self.project) => Phase::BeforeWriteStop,
-                StepKind::TransferAppSwitch => Phase::Switchover,
-                _ => Phase::First,
+                StepKind::IndexTransfer => SchemaPhase::AfterRows,
+                StepKind::TransferAppSwitch if prepares_constraints(self.project) => {
+                    SchemaPhase::BeforeWriteStop
+                }
+                StepKind::TransferAppSwitch => SchemaPhase::Switchover,
+                _ => SchemaPhase::First,
             },
         }))
     }

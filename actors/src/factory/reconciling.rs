@@ -1,4 +1,4 @@
-//! What is done where a source has lost the changes that follow.
+//! Builds the settings for reconciling rows after the source has lost part of its log.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use oms_plan::{captured_tables, facts, server_charsets, transformed};
 use oms_proto::{meta::ProjectRecord, v1::LostChanges};
 use oms_types::ProjectId;
 
-use crate::{Live, Metadata, Reconciling};
+use crate::{Live, Metadata, ReconcileSettings};
 
 /// Whether the project compares all rows then, as it is now. Not before incremental synchronization has begun: until then the
 /// destination holds no state of the source.
@@ -33,7 +33,7 @@ pub(super) fn how(
     project: &ProjectId,
     source: &DataSource,
     record: &ProjectRecord,
-) -> Option<Reconciling> {
+) -> Option<ReconcileSettings> {
     if !source.capabilities().as_of_reads {
         return None;
     }
@@ -46,7 +46,7 @@ pub(super) fn how(
         })?;
         Ok(transformed(rows, &record).0)
     };
-    Some(Reconciling {
+    Some(ReconcileSettings {
         wanted: is_wanted(metadata, project),
         as_of: Arc::new(as_of),
         charsets: server_charsets(),

@@ -1,4 +1,4 @@
-//! Change logs that several projects read, as the metadata has them.
+//! Looks up shared change logs and their readers in the metadata.
 
 use oms_core::{ComponentKind, Position};
 use oms_plan::{

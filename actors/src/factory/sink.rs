@@ -1,4 +1,4 @@
-//! What full import and incremental synchronization write to.
+//! Builds the sink that full import and incremental synchronization write to.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The Store of a project.
+//! Builds a project's Store component.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The verification of a project.
+//! Builds a project's verification component.
 
 use std::sync::Arc;
 
@@ -10,12 +10,12 @@ use oms_proto::{
     meta::ProjectRecord,
     v1::{StepKind, VerifyScope},
 };
-use oms_verify::Scope;
+use oms_verify::RunScope;
 
 use super::Assignment;
 use crate::{
     Behavior, FullVerification, FullVerificationSettings,
-    components::{ContinuousVerification, VerificationOf},
+    components::{ContinuousVerification, VerificationFactory},
 };
 
 /// What of a verification stays the same while its component runs.
@@ -40,7 +40,7 @@ impl Assignment<'_> {
             switches,
         };
         if switches && verification_order(self.project).is_some() {
-            let verification_of: VerificationOf =
+            let verification_of: VerificationFactory =
                 Box::new(move |state, project| sides.verification(state, project));
             return Ok(Arc::new(ContinuousVerification {
                 metadata: self.metadata(),
@@ -66,10 +66,10 @@ impl Sides {
         let run = project.verify_run.max(1);
         let of = run.saturating_sub(1);
         let scope = match project.verify_scope() {
-            VerifyScope::Unspecified | VerifyScope::All => Scope::All,
-            _ if of == 0 => Scope::All,
-            VerifyScope::TablesWithDifferences => Scope::TablesWithDifferences { of },
-            VerifyScope::Differences => Scope::Differences { of },
+            VerifyScope::Unspecified | VerifyScope::All => RunScope::All,
+            _ if of == 0 => RunScope::All,
+            VerifyScope::TablesWithDifferences => RunScope::TablesWithDifferences { of },
+            VerifyScope::Differences => RunScope::Differences { of },
         };
         let settings = FullVerificationSettings {
             tables: mappings(project),

@@ -1,11 +1,11 @@
-//! The errors after which a component was restarted, for observers.
+//! Tracks the errors that caused a component's restarts, for monitoring.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use oms_core::{ErrorCode, Failure, codes};
 use tokio::time::Instant;
 
-use crate::{Progress, Retrying, Trouble};
+use crate::{ErrorStreakSummary, Progress, RetriedError};
 
 /// The errors after which a component was restarted.
 #[derive(Debug)]
@@ -16,7 +16,7 @@ pub(super) struct ErrorStreak {
     pub(super) by_code: BTreeMap<&'static str, u64>,
     /// The last of them, in full.
     pub(super) last: Option<String>,
-    retrying: Option<Retrying>,
+    retrying: Option<RetriedError>,
     /// Of the errors without progress between them: when they began, when the newest came, and which it was.
     lasting: Option<(Instant, Instant, ErrorCode)>,
     /// When the present run began, and from where; none between two runs.
@@ -67,15 +67,15 @@ impl ErrorStreak {
     }
 
     /// The last error, unless the component works again.
-    pub(super) fn retrying(&self, progress: &Progress) -> Option<Retrying> {
+    pub(super) fn retrying(&self, progress: &Progress) -> Option<RetriedError> {
         self.retrying.clone().filter(|_| !self.has_recovered(progress))
     }
 
     /// How long errors have lasted, unless the component works again. A single error has not lasted unless it says so: only its
     /// repetition shows that.
-    pub(super) fn trouble(&self, progress: &Progress) -> Option<Trouble> {
+    pub(super) fn trouble(&self, progress: &Progress) -> Option<ErrorStreakSummary> {
         let (since, newest, code) = self.lasting.filter(|_| !self.has_recovered(progress))?;
-        Some(Trouble {
+        Some(ErrorStreakSummary {
             lasting: newest.duration_since(since),
             code,
         })

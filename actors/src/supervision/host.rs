@@ -13,13 +13,15 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
-use super::supervisor::{Control, Flags, Supervisor};
-use crate::{Behavior, Clock, ComponentLog, Context, Observation, ProgressCell, Reporter, RestartPolicy};
+use super::supervisor::{Supervisor, SupervisorFlags, SupervisorMessage};
+use crate::{
+    Behavior, Clock, ComponentLog, ComponentObservation, Context, ProgressCell, Reporter, RestartPolicy,
+};
 
 /// How long a component that is forgotten may take to stop.
 const FORGET_GRACE: Duration = Duration::from_secs(10);
 
-/// Why the host could not do something.
+/// An error of the [`ComponentHost`].
 #[derive(Debug, Error)]
 pub enum HostError {
     /// The actor system did not start or answer.
@@ -58,8 +60,8 @@ impl Actor for Root {
 
 struct Entry {
     epoch: Epoch,
-    flags: Arc<Flags>,
-    actor: ActorRef<Control>,
+    flags: Arc<SupervisorFlags>,
+    actor: ActorRef<SupervisorMessage>,
     context: Context,
 }
 
@@ -133,7 +135,7 @@ impl ComponentHost {
             clock: self.clock.clone(),
         };
         context.log.info(format!("starting under epoch {epoch}"));
-        let flags = Arc::new(Flags::default());
+        let flags = Arc::new(SupervisorFlags::default());
         let supervisor = Supervisor {
             behavior,
             context: context.clone(),
@@ -162,7 +164,9 @@ impl ComponentHost {
     pub async fn stop(&self, id: &ComponentId) -> Result<(), HostError> {
         let actor = self.entries.lock().get(id).map(|e| e.actor.clone());
         match actor {
-            Some(actor) => ractor::call!(actor, Control::Stop).map_err(|e| HostError::Actor(e.to_string())),
+            Some(actor) => {
+                ractor::call!(actor, SupervisorMessage::Stop).map_err(|e| HostError::Actor(e.to_string()))
+            }
             None => Ok(()),
         }
     }
@@ -172,12 +176,14 @@ impl ComponentHost {
     pub async fn stop_within(&self, id: &ComponentId, grace: Duration) -> Result<(), HostError> {
         let actor = self.entries.lock().get(id).map(|e| e.actor.clone());
         let Some(actor) = actor else { return Ok(()) };
-        let stop = async { ractor::call!(actor, Control::Stop).map_err(|e| HostError::Actor(e.to_string())) };
+        let stop = async {
+            ractor::call!(actor, SupervisorMessage::Stop).map_err(|e| HostError::Actor(e.to_string()))
+        };
         let mut stop = std::pin::pin!(stop);
         if let Ok(stopped) = tokio::time::timeout(grace, &mut stop).await {
             return stopped;
         }
-        let _ = actor.send_message(Control::Abort);
+        let _ = actor.send_message(SupervisorMessage::Abort);
         stop.await
     }
 
@@ -231,9 +237,9 @@ impl ComponentHost {
     }
 
     /// A reading of a component that is here.
-    pub async fn observe(&self, id: &ComponentId) -> Option<Observation> {
+    pub async fn observe(&self, id: &ComponentId) -> Option<ComponentObservation> {
         let actor = self.entries.lock().get(id).map(|e| e.actor.clone())?;
-        ractor::call!(actor, Control::Observe).ok()
+        ractor::call!(actor, SupervisorMessage::Observe).ok()
     }
 
     /// The log of a component that is or was here, also before a restart.

@@ -1,4 +1,4 @@
-//! When a component is restarted, and when it is given up.
+//! The restart policy: when to restart a failed component, and when to give up.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 /// A crashed component never stands still for a second.
 const LONGEST_AFTER_CRASH: Duration = Duration::from_millis(800);
 
-/// When a component is restarted, and when it is given up.
+/// The back-off and the limits for restarting a component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestartPolicy {
     /// The pauses after errors in a row.
@@ -36,26 +36,31 @@ impl Default for RestartPolicy {
     }
 }
 
-/// What is done after a failed run.
+/// The action to take after a failed run.
 #[derive(Debug)]
-pub(super) enum Decision {
+pub(super) enum RestartDecision {
     /// Another run after this pause.
     Restart(Duration),
     /// The component fails with this error.
     GiveUp(ErrorCode, String),
 }
 
-/// The failed runs in a row of one component.
+/// Counts the consecutive failed runs of one component.
 #[derive(Debug, Default)]
-pub(super) struct Restarts {
+pub(super) struct RestartCounter {
     errors: u32,
     crashes: u32,
     since: Option<Instant>,
 }
 
-impl Restarts {
+impl RestartCounter {
     /// Decides about a run that began at `began`. A fenced one comes here only if this node is still the owner.
-    pub(super) fn decide(&mut self, policy: &RestartPolicy, began: Instant, failure: &Failure) -> Decision {
+    pub(super) fn decide(
+        &mut self,
+        policy: &RestartPolicy,
+        began: Instant,
+        failure: &Failure,
+    ) -> RestartDecision {
         if began.elapsed() >= policy.healthy_after {
             *self = Self::default();
         }
@@ -63,7 +68,7 @@ impl Restarts {
         let pause = if code == codes::apply::CRASHED {
             self.crashes += 1;
             if self.crashes >= policy.crashes {
-                return Decision::GiveUp(
+                return RestartDecision::GiveUp(
                     code,
                     format!("{} times in a row: {}", self.crashes, failure.text()),
                 );
@@ -73,12 +78,12 @@ impl Restarts {
             self.errors = self.errors.saturating_add(1);
             policy.backoff.pause(self.errors - 1)
         } else {
-            return Decision::GiveUp(code, failure.text());
+            return RestartDecision::GiveUp(code, failure.text());
         };
         // From the first error, not from the start of its run, which may have worked for days.
         if self.since.get_or_insert_with(Instant::now).elapsed() >= policy.window {
-            return Decision::GiveUp(code, format!("gave up after {:?}: {failure}", policy.window));
+            return RestartDecision::GiveUp(code, format!("gave up after {:?}: {failure}", policy.window));
         }
-        Decision::Restart(pause)
+        RestartDecision::Restart(pause)
     }
 }

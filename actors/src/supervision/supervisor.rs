@@ -1,4 +1,4 @@
-//! The supervisor of one component: starts its workers, restarts them or gives up, and answers for it.
+//! The supervisor actor of one component: starts its workers, restarts them or gives up, and answers status requests.
 
 use std::{
     sync::{
@@ -14,31 +14,31 @@ use tokio::time::Instant;
 
 use super::{
     error_streak::ErrorStreak,
-    policy::{Decision, Restarts},
+    policy::{RestartCounter, RestartDecision},
     watchdog::Watchdog,
-    worker::{Outcome, Task, Worker},
+    worker::{TaskOutcome, Worker, WorkerTask},
 };
-use crate::{Behavior, Completion, Context, Observation, RestartPolicy, RunState};
+use crate::{Behavior, ComponentObservation, Context, RestartPolicy, RunCompletion, RunState};
 
 /// How often the watchdog looks.
 const WATCH_EVERY: Duration = Duration::from_secs(10);
 
-/// What a supervisor is told.
-pub(super) enum Control {
+/// A message to a [`Supervisor`].
+pub(super) enum SupervisorMessage {
     /// Stop; answered when the last worker has ended.
     Stop(RpcReplyPort<()>),
     /// Kill the worker, if there still is one.
     Abort,
-    Observe(RpcReplyPort<Observation>),
+    Observe(RpcReplyPort<ComponentObservation>),
     /// From its own timer: the pause before a restart is over.
     Restart,
     /// From its own timer: the watchdog looks.
     Watch,
 }
 
-/// What the host reads without asking the supervisor.
+/// State that the host shares with a supervisor and reads without sending it a message.
 #[derive(Debug, Default)]
-pub(super) struct Flags {
+pub(super) struct SupervisorFlags {
     /// No worker runs, and none will.
     pub(super) ended: AtomicBool,
     /// A stop is nobody's decision about the component, so is not reported: it may run again under the same epoch.
@@ -50,7 +50,7 @@ pub(super) struct Supervisor {
     pub(super) behavior: Arc<dyn Behavior>,
     pub(super) context: Context,
     pub(super) policy: RestartPolicy,
-    pub(super) flags: Arc<Flags>,
+    pub(super) flags: Arc<SupervisorFlags>,
 }
 
 /// What the supervisor waits for.
@@ -70,10 +70,10 @@ enum Phase {
     Ended(RunState),
 }
 
-pub(super) struct State {
+pub(super) struct SupervisorState {
     phase: Phase,
-    worker: Option<ActorRef<Task>>,
-    restarts: Restarts,
+    worker: Option<ActorRef<WorkerTask>>,
+    restarts: RestartCounter,
     errors: ErrorStreak,
     watchdog: Watchdog,
     waiting: Vec<RpcReplyPort<()>>,
@@ -82,36 +82,45 @@ pub(super) struct State {
 type Handled = Result<(), ActorProcessingErr>;
 
 impl Actor for Supervisor {
-    type Msg = Control;
-    type State = State;
+    type Msg = SupervisorMessage;
+    type State = SupervisorState;
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Control>, (): ()) -> Result<State, ActorProcessingErr> {
-        Ok(State {
+    async fn pre_start(
+        &self,
+        _: ActorRef<SupervisorMessage>,
+        (): (),
+    ) -> Result<SupervisorState, ActorProcessingErr> {
+        Ok(SupervisorState {
             phase: Phase::Confirming(None),
             worker: None,
-            restarts: Restarts::default(),
+            restarts: RestartCounter::default(),
             errors: ErrorStreak::new(self.policy.healthy_after),
             watchdog: Watchdog::new(self.policy.stall_limit),
             waiting: Vec::new(),
         })
     }
 
-    async fn post_start(&self, myself: ActorRef<Control>, state: &mut State) -> Handled {
-        myself.send_after(WATCH_EVERY, || Control::Watch);
-        self.spawn(&myself, state, Phase::Confirming(None), Task::Confirm)
+    async fn post_start(&self, myself: ActorRef<SupervisorMessage>, state: &mut SupervisorState) -> Handled {
+        myself.send_after(WATCH_EVERY, || SupervisorMessage::Watch);
+        self.spawn(&myself, state, Phase::Confirming(None), WorkerTask::Confirm)
             .await
     }
 
-    async fn post_stop(&self, _: ActorRef<Control>, _: &mut State) -> Handled {
+    async fn post_stop(&self, _: ActorRef<SupervisorMessage>, _: &mut SupervisorState) -> Handled {
         // Its worker is killed with it; this ends the tasks that the run has spawned.
         self.context.cancel.cancel();
         Ok(())
     }
 
-    async fn handle(&self, myself: ActorRef<Control>, message: Control, state: &mut State) -> Handled {
+    async fn handle(
+        &self,
+        myself: ActorRef<SupervisorMessage>,
+        message: SupervisorMessage,
+        state: &mut SupervisorState,
+    ) -> Handled {
         match (message, &state.phase) {
-            (Control::Stop(port), phase) => {
+            (SupervisorMessage::Stop(port), phase) => {
                 self.context.cancel.cancel();
                 match phase {
                     Phase::Ended(_) => drop(port.send(())),
@@ -123,7 +132,7 @@ impl Actor for Supervisor {
                     _ => state.waiting.push(port),
                 }
             }
-            (Control::Abort, _) => {
+            (SupervisorMessage::Abort, _) => {
                 if let Some(worker) = &state.worker {
                     self.context
                         .log
@@ -132,12 +141,12 @@ impl Actor for Supervisor {
                     state.phase = Phase::Aborting;
                 }
             }
-            (Control::Observe(port), _) => drop(port.send(self.observe(state))),
-            (Control::Restart, Phase::BackingOff) => self.run(&myself, state).await?,
-            (Control::Restart, _) | (Control::Watch, Phase::Ended(_)) => {}
-            (Control::Watch, _) => {
+            (SupervisorMessage::Observe(port), _) => drop(port.send(self.observe(state))),
+            (SupervisorMessage::Restart, Phase::BackingOff) => self.run(&myself, state).await?,
+            (SupervisorMessage::Restart, _) | (SupervisorMessage::Watch, Phase::Ended(_)) => {}
+            (SupervisorMessage::Watch, _) => {
                 self.watch(state);
-                myself.send_after(WATCH_EVERY, || Control::Watch);
+                myself.send_after(WATCH_EVERY, || SupervisorMessage::Watch);
             }
         }
         Ok(())
@@ -145,13 +154,13 @@ impl Actor for Supervisor {
 
     async fn handle_supervisor_evt(
         &self,
-        myself: ActorRef<Control>,
+        myself: ActorRef<SupervisorMessage>,
         event: SupervisionEvent,
-        state: &mut State,
+        state: &mut SupervisorState,
     ) -> Handled {
         let ended = match event {
             SupervisionEvent::ActorTerminated(_, last, _) => Ok(last
-                .and_then(|mut last| last.take::<Option<Outcome>>().ok())
+                .and_then(|mut last| last.take::<Option<TaskOutcome>>().ok())
                 .flatten()),
             // An error that is not the run's own is the text of a panic.
             SupervisionEvent::ActorFailed(_, error) => Err(error.downcast::<Failure>().map_or_else(
@@ -168,10 +177,10 @@ impl Actor for Supervisor {
 impl Supervisor {
     async fn spawn(
         &self,
-        myself: &ActorRef<Control>,
-        state: &mut State,
+        myself: &ActorRef<SupervisorMessage>,
+        state: &mut SupervisorState,
         phase: Phase,
-        task: Task,
+        task: WorkerTask,
     ) -> Handled {
         let (worker, _) =
             Actor::spawn_linked(None, Worker(self.context.clone()), (), myself.get_cell()).await?;
@@ -180,7 +189,7 @@ impl Supervisor {
         Ok(())
     }
 
-    async fn run(&self, myself: &ActorRef<Control>, state: &mut State) -> Handled {
+    async fn run(&self, myself: &ActorRef<SupervisorMessage>, state: &mut SupervisorState) -> Handled {
         if self.context.cancel.is_cancelled() {
             return self.finish(myself, state, RunState::Stopped, String::new()).await;
         }
@@ -189,7 +198,7 @@ impl Supervisor {
             .update(|p| (p.work, p.retrying) = (None, None));
         state.watchdog.check(None);
         state.errors.begin_run(self.context.progress.read().0);
-        let task = Task::Run(self.behavior.clone());
+        let task = WorkerTask::Run(self.behavior.clone());
         self.spawn(myself, state, Phase::Running(Instant::now()), task)
             .await
     }
@@ -197,9 +206,9 @@ impl Supervisor {
     /// `Ok(None)`: the worker was killed.
     async fn worker_ended(
         &self,
-        myself: &ActorRef<Control>,
-        state: &mut State,
-        ended: Result<Option<Outcome>, Failure>,
+        myself: &ActorRef<SupervisorMessage>,
+        state: &mut SupervisorState,
+        ended: Result<Option<TaskOutcome>, Failure>,
     ) -> Handled {
         let (last, summary) = match (std::mem::replace(&mut state.phase, Phase::BackingOff), ended) {
             (Phase::Reporting(last) | Phase::Ended(last), _) => {
@@ -210,18 +219,18 @@ impl Supervisor {
                 self.end(state, RunState::Stopped);
                 return Ok(());
             }
-            (_, Ok(Some(Outcome::Ran(Completion::Done(summary))))) => (RunState::Completed, summary),
-            (Phase::Confirming(None), Ok(Some(Outcome::Confirmed(true)))) => {
+            (_, Ok(Some(TaskOutcome::Ran(RunCompletion::Done(summary))))) => (RunState::Completed, summary),
+            (Phase::Confirming(None), Ok(Some(TaskOutcome::Confirmed(true)))) => {
                 return self.run(myself, state).await;
             }
-            (Phase::Confirming(Some((began, failure))), Ok(Some(Outcome::Confirmed(true))))
+            (Phase::Confirming(Some((began, failure))), Ok(Some(TaskOutcome::Confirmed(true))))
             | (Phase::Stalled(began, failure), _) => {
                 return self.restart(myself, state, began, &failure).await;
             }
             (Phase::Confirming(Some((_, fenced))), _) => {
                 (RunState::Failed(fenced.code(), fenced.text()), String::new())
             }
-            (Phase::Confirming(None), Ok(Some(Outcome::Confirmed(false)))) => (
+            (Phase::Confirming(None), Ok(Some(TaskOutcome::Confirmed(false)))) => (
                 RunState::Failed(codes::apply::FENCED, "assigned elsewhere".to_owned()),
                 String::new(),
             ),
@@ -232,7 +241,7 @@ impl Supervisor {
                         myself,
                         state,
                         Phase::Confirming(Some((began, failure))),
-                        Task::Confirm,
+                        WorkerTask::Confirm,
                     )
                     .await;
             }
@@ -248,8 +257,8 @@ impl Supervisor {
     /// After a failed run: starts another after a pause, or gives up.
     async fn restart(
         &self,
-        myself: &ActorRef<Control>,
-        state: &mut State,
+        myself: &ActorRef<SupervisorMessage>,
+        state: &mut SupervisorState,
         began: Instant,
         failure: &Failure,
     ) -> Handled {
@@ -257,17 +266,17 @@ impl Supervisor {
             return self.finish(myself, state, RunState::Stopped, String::new()).await;
         }
         match state.restarts.decide(&self.policy, began, failure) {
-            Decision::GiveUp(code, text) => {
+            RestartDecision::GiveUp(code, text) => {
                 self.finish(myself, state, RunState::Failed(code, text), String::new())
                     .await
             }
-            Decision::Restart(pause) => {
+            RestartDecision::Restart(pause) => {
                 state.errors.note(failure, &self.context.progress.read().0);
                 self.context
                     .log
                     .warn(format!("{failure}; trying again in {} ms", pause.as_millis()));
                 state.phase = Phase::BackingOff;
-                myself.send_after(pause, || Control::Restart);
+                myself.send_after(pause, || SupervisorMessage::Restart);
                 Ok(())
             }
         }
@@ -276,8 +285,8 @@ impl Supervisor {
     /// Logs how the component has ended, and reports it if it may.
     async fn finish(
         &self,
-        myself: &ActorRef<Control>,
-        state: &mut State,
+        myself: &ActorRef<SupervisorMessage>,
+        state: &mut SupervisorState,
         last: RunState,
         summary: String,
     ) -> Handled {
@@ -306,12 +315,12 @@ impl Supervisor {
             myself,
             state,
             Phase::Reporting(last.clone()),
-            Task::Report(last, summary),
+            WorkerTask::Report(last, summary),
         )
         .await
     }
 
-    fn end(&self, state: &mut State, last: RunState) {
+    fn end(&self, state: &mut SupervisorState, last: RunState) {
         state.phase = Phase::Ended(last);
         self.flags.ended.store(true, Ordering::Release);
         for port in state.waiting.drain(..) {
@@ -320,7 +329,7 @@ impl Supervisor {
         }
     }
 
-    fn watch(&self, state: &mut State) {
+    fn watch(&self, state: &mut SupervisorState) {
         if let (Phase::Running(began), Some(worker)) = (&state.phase, &state.worker)
             && let Some(stalled) = state.watchdog.check(self.context.progress.read().0.work)
         {
@@ -329,7 +338,7 @@ impl Supervisor {
         }
     }
 
-    fn observe(&self, state: &State) -> Observation {
+    fn observe(&self, state: &SupervisorState) -> ComponentObservation {
         let (mut progress, rows_per_second, bytes_per_second) = self.context.progress.read();
         let (run, trouble) = match &state.phase {
             Phase::Ended(last) => {
@@ -344,7 +353,7 @@ impl Supervisor {
                 (RunState::Running, state.errors.trouble(&progress))
             }
         };
-        Observation {
+        ComponentObservation {
             state: run,
             progress,
             rows_per_second,

@@ -1,4 +1,4 @@
-//! Finds a run that has work and makes no progress.
+//! Detects a stalled run: one that has work but makes no progress.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The actor under a supervisor: does one task and ends, or fails.
+//! The worker actor under a supervisor: executes one task, then stops or fails.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ use oms_core::{Failure, TRACES};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tracing::{Instrument as _, field::Empty};
 
-use crate::{Behavior, Completion, Context, RestartPolicy, RunState};
+use crate::{Behavior, Context, RestartPolicy, RunCompletion, RunState};
 
-/// What a worker does. Whatever waits is done here, so that the supervisor always answers.
-pub(super) enum Task {
+/// A task for a worker. Everything that may wait runs in a worker, so that the supervisor stays responsive.
+pub(super) enum WorkerTask {
     /// One run of the component.
     Run(Arc<dyn Behavior>),
     /// Asks the metadata whether this node still owns the component, by reporting that it runs.
@@ -18,32 +18,33 @@ pub(super) enum Task {
     Report(RunState, String),
 }
 
-/// How a task has ended without an error: the last state of its worker.
+/// The result of a task that ended without an error, which is its worker's final state.
 #[derive(Debug)]
-pub(super) enum Outcome {
+pub(super) enum TaskOutcome {
     /// The run has ended; a confirmation that was cancelled has `Stopped`.
-    Ran(Completion),
+    Ran(RunCompletion),
     /// Whether this node is the owner.
     Confirmed(bool),
     Reported,
 }
 
-/// Does the one task that it is sent. A run's error fails the actor, as does a panic; killing it drops the run where it stands.
+/// Executes the one task that it is sent. An error or a panic in a run fails the actor; killing the actor drops the run
+/// immediately.
 pub(super) struct Worker(pub(super) Context);
 
 impl Actor for Worker {
-    type Msg = Task;
-    type State = Option<Outcome>;
+    type Msg = WorkerTask;
+    type State = Option<TaskOutcome>;
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Task>, (): ()) -> Result<Self::State, ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<WorkerTask>, (): ()) -> Result<Self::State, ActorProcessingErr> {
         Ok(None)
     }
 
     async fn handle(
         &self,
-        myself: ActorRef<Task>,
-        task: Task,
+        myself: ActorRef<WorkerTask>,
+        task: WorkerTask,
         outcome: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
         *outcome = Some(self.carry_out(task).await?);
@@ -53,26 +54,26 @@ impl Actor for Worker {
 }
 
 impl Worker {
-    async fn carry_out(&self, task: Task) -> Result<Outcome, Failure> {
+    async fn carry_out(&self, task: WorkerTask) -> Result<TaskOutcome, Failure> {
         let context = &self.0;
         Ok(match task {
-            Task::Run(behavior) => {
+            WorkerTask::Run(behavior) => {
                 let span = tracing::trace_span!(target: TRACES, parent: None, "step", component = %context.id, epoch = context.epoch.0, error = Empty);
                 let ended = behavior.run(context).instrument(span.clone()).await;
-                Outcome::Ran(ended.inspect_err(|failure| {
+                TaskOutcome::Ran(ended.inspect_err(|failure| {
                     span.record("error", failure.code().as_str());
                 })?)
             }
-            Task::Confirm => {
+            WorkerTask::Confirm => {
                 let accepted = context
                     .cancel
                     .run_until_cancelled(self.report(&RunState::Running, ""))
                     .await;
-                accepted.map_or(Outcome::Ran(Completion::Stopped), Outcome::Confirmed)
+                accepted.map_or(TaskOutcome::Ran(RunCompletion::Stopped), TaskOutcome::Confirmed)
             }
-            Task::Report(state, summary) => {
+            WorkerTask::Report(state, summary) => {
                 self.report(&state, &summary).await;
-                Outcome::Reported
+                TaskOutcome::Reported
             }
         })
     }

@@ -13,8 +13,9 @@ use std::{
 
 use async_trait::async_trait;
 use oms_actors::{
-    Behavior, ComponentHost, Facts, IncrSync, IncrSyncSettings, LogConsumer, LogRegistry, LogStart,
-    LogStream, OtherNodes, Reporter, RestartPolicy, RunState, Store, StoreSettings, StoreSite, SystemClock,
+    Behavior, ComponentHost, IncrSync, IncrSyncSettings, LogConsumer, LogRegistry, LogStart, LogStream,
+    OtherNodes, ReportedFact, Reporter, RestartPolicy, RunState, Store, StoreSettings, StoreSite,
+    SystemClock,
 };
 use oms_apply::{
     SyncConfig,
@@ -22,8 +23,8 @@ use oms_apply::{
 };
 use oms_changelog::{ChangeLogError, LogId, LogReader, LogRecord, LogSeq};
 use oms_core::{
-    Column, ColumnType, ComponentId, Epoch, Failure, Key, KeyPart, Mapping, Position, Row, RowBuilder,
-    RowChange, Source, TableName, TableSchema, Value, codes,
+    Column, ColumnType, ComponentId, Epoch, Failure, Key, KeyPart, Position, Row, RowBuilder, RowChange,
+    Source, TableName, TableNameMapping, TableSchema, Value, codes,
 };
 use oms_types::ProjectId;
 use parking_lot::Mutex;
@@ -102,7 +103,7 @@ pub fn insert(table: u32, a: i64, b: i64) -> RowChange {
 pub struct Meta {
     /// The Store's node and epoch; `None`: no node is known.
     pub store: watch::Sender<Option<(u64, u64)>>,
-    pub facts: Mutex<Vec<Facts>>,
+    pub facts: Mutex<Vec<ReportedFact>>,
     pub states: Mutex<Vec<(ComponentId, RunState)>>,
     shelves: Mutex<BTreeMap<u64, Arc<LogRegistry>>>,
     /// Records that remote streams may still hand out before they break.
@@ -127,14 +128,14 @@ impl Meta {
 
     pub fn start_position(&self) -> Option<Position> {
         self.facts.lock().iter().find_map(|f| match f {
-            Facts::StoreStart(p) => Some(p.clone()),
+            ReportedFact::StoreStart(p) => Some(p.clone()),
             _ => None,
         })
     }
 
     pub fn applied(&self) -> Option<Position> {
         self.facts.lock().iter().rev().find_map(|f| match f {
-            Facts::Applied(p) => Some(p.clone()),
+            ReportedFact::Applied(p) => Some(p.clone()),
             _ => None,
         })
     }
@@ -165,7 +166,7 @@ impl Reporter for Record {
         self.meta.states.lock().push((self.id.clone(), state.clone()));
         Ok(())
     }
-    async fn facts(&self, facts: Facts) -> Result<(), Failure> {
+    async fn facts(&self, facts: ReportedFact) -> Result<(), Failure> {
         self.check()?;
         self.meta.facts.lock().push(facts);
         Ok(())
@@ -362,7 +363,7 @@ impl Node {
         let settings = IncrSyncSettings {
             tables: tables()
                 .iter()
-                .map(|t| Mapping {
+                .map(|t| TableNameMapping {
                     source: t.name.clone(),
                     destination: t.name.clone(),
                 })

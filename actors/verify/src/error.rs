@@ -3,7 +3,7 @@
 use oms_core::{Failure, RowError, TableName, codes};
 use thiserror::Error;
 
-/// Why a verification, or a table of it, ended.
+/// An error that ends a verification run or the verification of one table.
 #[derive(Debug, Error)]
 pub enum VerifyError {
     /// The results cannot be written or read at the destination.

@@ -5,7 +5,7 @@
 //! by key on both sides until they agree or are proven.
 //!
 //! * [`Verifier`] runs a verification: workers, chunks, re-checks, progress, resumption;
-//! * [`Results`] reads back what was found: keys without row values, in records at the destination that every
+//! * [`VerifyResults`] reads back what was found: keys without row values, in records at the destination that every
 //!   node can read;
 //! * [`Inspector`] reads recorded differences again, with values and correction statements.
 //! * [`ChangeTracker`] verifies the rows that change after a verification, so that few are left when writes stop;
@@ -32,13 +32,13 @@ pub use compare::{Charsets, Utf8Charsets};
 pub use error::VerifyError;
 pub use inspect::{ColumnValues, InspectedDifference, Inspector, KeyValue};
 
-pub use options::{Pacing, Preset, Scope, VerifyOptions};
+pub use options::{ReadRateLimit, RunScope, VerifyOptions, VerifyPreset};
 pub use progress::{TableProgress, TableStage, VerifyProgress};
-pub use reconciler::{Reconciled, Reconciler};
+pub use reconciler::{Reconciler, ReconcilerOutput};
 pub use results::{
-    Difference, DifferenceKey, DifferenceKind, DifferenceReader, Results, RunResults, RunSummary,
-    TableResult, TableVerdict,
+    Difference, DifferenceKey, DifferenceKind, DifferenceReader, RunResults, RunSummary, TableResult,
+    TableVerdict, VerifyResults,
 };
-pub use sides::{Barrier, Pause, Side, Sides, SourceAndSink, TokioPause};
-pub use track::{ChangeLogs, ChangeTracker, TableTraits, Untracked, untracked_beforehand};
-pub use verifier::{Ended, Narrowed, Verification, Verifier};
+pub use sides::{ReaderFactory, ReplicationBarrier, RoundPause, Side, SourceAndSink, TokioPause};
+pub use track::{ChangeLogs, ChangeTracker, TrackedTableTraits, UntrackedReason, untracked_beforehand};
+pub use verifier::{RemainingRows, Verifier, VerifyOutcome, VerifyPlan};

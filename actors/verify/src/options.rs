@@ -1,4 +1,4 @@
-//! How a verification is run.
+//! Options of a verification run: scope, concurrency, memory and rate limits.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// How much load a verification puts on both sides.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Preset {
+pub enum VerifyPreset {
     /// 2 workers.
     Stable,
     /// 4 workers.
@@ -17,7 +17,7 @@ pub enum Preset {
     Fast,
 }
 
-impl Preset {
+impl VerifyPreset {
     /// Chunks that are compared at the same time, over all tables.
     pub fn workers(self) -> usize {
         match self {
@@ -28,10 +28,10 @@ impl Preset {
     }
 }
 
-/// What a run looks at.
+/// The tables and rows that a run compares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Scope {
+pub enum RunScope {
     /// All rows of all tables.
     All,
     /// All rows of the tables that were not consistent in an earlier run.
@@ -46,9 +46,9 @@ pub enum Scope {
     },
 }
 
-/// An upper bound on reading, over all workers. `None` is no bound.
+/// Read rate limits, shared by all workers. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pacing {
+pub struct ReadRateLimit {
     /// Rows per second, both sides counted.
     pub rows_per_second: Option<u64>,
     /// Bytes per second, both sides counted.
@@ -83,13 +83,13 @@ pub struct VerifyOptions {
     /// Rows that are only at the destination are no differences: the destination had rows before.
     pub ignore_destination_only: bool,
     /// Upper bound on reading.
-    pub pacing: Pacing,
+    pub pacing: ReadRateLimit,
 }
 
 impl Default for VerifyOptions {
     fn default() -> Self {
         Self {
-            workers: Preset::default().workers(),
+            workers: VerifyPreset::default().workers(),
             chunk_rows: 10_000,
             undivided_rows: 1_500,
             lookup_keys: 400,
@@ -101,7 +101,7 @@ impl Default for VerifyOptions {
             confirmations: 2,
             barrier_wait: Duration::from_secs(60),
             ignore_destination_only: false,
-            pacing: Pacing::default(),
+            pacing: ReadRateLimit::default(),
         }
     }
 }

@@ -1,15 +1,15 @@
-//! What can be seen while a verification runs.
+//! Progress reporting for a running verification.
 
 use std::sync::{
     Arc, Mutex, PoisonError,
     atomic::{AtomicU8, AtomicU64, Ordering},
 };
 
-use oms_core::{Counters, TableName};
+use oms_core::{ProgressCounters, TableName};
 
 use crate::TableResult;
 
-/// Where a table is.
+/// The stage that a table's verification has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum TableStage {
@@ -23,7 +23,7 @@ pub enum TableStage {
     Ended = 3,
 }
 
-/// A reading of a table's progress.
+/// A snapshot of a table's progress.
 #[derive(Clone, Debug)]
 pub struct TableProgress {
     /// The source table.
@@ -42,9 +42,9 @@ pub struct TableProgress {
     pub result: Option<TableResult>,
 }
 
-/// One table's cell of the progress.
+/// The live progress counters of one table.
 #[derive(Debug)]
-pub(crate) struct TableCell {
+pub(crate) struct TableProgressCell {
     source: TableName,
     destination: TableName,
     estimated_rows: u64,
@@ -54,7 +54,7 @@ pub(crate) struct TableCell {
     result: Mutex<Option<TableResult>>,
 }
 
-impl TableCell {
+impl TableProgressCell {
     pub(crate) fn set_stage(&self, stage: TableStage) {
         self.stage.store(stage as u8, Ordering::Relaxed);
     }
@@ -82,8 +82,8 @@ impl TableCell {
 #[derive(Debug, Default)]
 pub struct VerifyProgress {
     /// Rows and bytes read from both sides by this process.
-    pub counters: Counters,
-    tables: Mutex<Vec<Arc<TableCell>>>,
+    pub counters: ProgressCounters,
+    tables: Mutex<Vec<Arc<TableProgressCell>>>,
 }
 
 impl VerifyProgress {
@@ -92,8 +92,8 @@ impl VerifyProgress {
         source: TableName,
         destination: TableName,
         estimated_rows: u64,
-    ) -> Arc<TableCell> {
-        let cell = Arc::new(TableCell {
+    ) -> Arc<TableProgressCell> {
+        let cell = Arc::new(TableProgressCell {
             source,
             destination,
             estimated_rows,
@@ -112,7 +112,7 @@ impl VerifyProgress {
     /// All tables of the run.
     pub fn tables(&self) -> Vec<TableProgress> {
         let cells = self.tables.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let read = |cell: &Arc<TableCell>| TableProgress {
+        let read = |cell: &Arc<TableProgressCell>| TableProgress {
             source: cell.source.clone(),
             destination: cell.destination.clone(),
             stage: match cell.stage.load(Ordering::Relaxed) {

@@ -1,8 +1,9 @@
-//! What makes the destination's rows those of the source, while neither side changes.
+//! Computes the row changes that make the destination equal to the source, while neither side changes.
 //!
-//! The source is read as it was at one moment and nobody else writes to the destination, so a row that differs once
-//! differs: nothing is read in rounds as a verification does. Changes are given in an order in which they can be applied one
-//! after the other, and all of them refer to the destination as it was at the beginning: apply them in one transaction.
+//! The source is read from one consistent snapshot and nobody else writes to the destination, so every observed
+//! difference is real and, unlike in a verification, nothing is re-checked. Changes are emitted in an order in which
+//! they can be applied sequentially. All of them refer to the destination's initial state: apply them in one
+//! transaction.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -13,30 +14,30 @@ use oms_core::{ChunkEnds, ChunkRange, Failure, Row, RowBuilder, RowChange, Table
 use tokio::sync::mpsc;
 
 use crate::{
-    Charsets, DifferenceKey, DifferenceKind, Side, Sides, TokioPause, VerifyError, VerifyOptions,
-    compare::{Form, KeyRule, RowDigest, TableRule, is_utf8_family},
+    Charsets, DifferenceKey, DifferenceKind, ReaderFactory, Side, TokioPause, VerifyError, VerifyOptions,
+    compare::{ComparisonForm, KeyRule, RowDigest, TableRule, is_utf8_family},
     scan::{
-        ChunkScan, Digesting, Fetch, Found, NextChunk, Pace, Readers, Rounds, RowStream, Scanned, Wanted,
-        Way, compare_multisets,
+        ChecksumHeuristic, ChunkScan, ChunkScanMethod, ChunkScanResult, FetchedRow, LookupKey, NextChunk,
+        ReadThrottle, ReaderPair, RecheckRounds, RowFetcher, RowStream, compare_multisets,
     },
 };
 
 /// Bytes of rows that are looked up together, by their mean size.
 const TOGETHER: u64 = 8 << 20;
 
-/// What a comparison gives.
+/// An item of the [`Reconciler`]'s output.
 #[derive(Clone, Debug)]
-pub enum Reconciled {
+pub enum ReconcilerOutput {
     /// A change for the destination, in the columns of the source. The table's number is its place among the pairs.
     Change(RowChange),
     /// Everything that was given is void: the comparison begins anew.
     Anew,
 }
 
-/// Compares all rows of tables of which neither side changes.
+/// Compares all rows of tables that change on neither side, and emits the changes that correct the destination.
 pub struct Reconciler {
     tables: Arc<Vec<TablePair>>,
-    sides: Arc<dyn Sides>,
+    sides: Arc<dyn ReaderFactory>,
     charsets: Arc<dyn Charsets>,
     options: VerifyOptions,
     /// Tables whose keys come in an order that we do not know.
@@ -64,7 +65,11 @@ enum Ended {
 
 impl Reconciler {
     /// Of these tables. The source's readers must see one moment, and the destination must be at rest.
-    pub fn new(tables: Arc<Vec<TablePair>>, sides: Arc<dyn Sides>, charsets: Arc<dyn Charsets>) -> Self {
+    pub fn new(
+        tables: Arc<Vec<TablePair>>,
+        sides: Arc<dyn ReaderFactory>,
+        charsets: Arc<dyn Charsets>,
+    ) -> Self {
         Self {
             tables,
             sides,
@@ -94,14 +99,14 @@ impl Reconciler {
     ///
     /// # Errors
     /// Those of the databases; `OMS-VERIFY-0003` for a table that cannot be compared.
-    pub async fn run(mut self, changes: mpsc::Sender<Reconciled>) -> Result<(), Failure> {
+    pub async fn run(mut self, changes: mpsc::Sender<ReconcilerOutput>) -> Result<(), Failure> {
         loop {
             match self.compare(&changes).await {
                 Ok(None) | Err(VerifyError::Cancelled) => return Ok(()),
                 Ok(Some(disordered)) => {
                     tracing::info!(table = %disordered, "keys are ordered differently: looking keys up");
                     self.unordered.insert(disordered);
-                    if changes.send(Reconciled::Anew).await.is_err() {
+                    if changes.send(ReconcilerOutput::Anew).await.is_err() {
                         return Ok(());
                     }
                 }
@@ -111,15 +116,18 @@ impl Reconciler {
     }
 
     /// Gives the changes of all tables, or the table whose keys are disordered.
-    async fn compare(&self, changes: &mpsc::Sender<Reconciled>) -> Result<Option<TableName>, VerifyError> {
-        let mut readers = Readers::open(self.sides.as_ref()).await?;
+    async fn compare(
+        &self,
+        changes: &mpsc::Sender<ReconcilerOutput>,
+    ) -> Result<Option<TableName>, VerifyError> {
+        let mut readers = ReaderPair::open(self.sides.as_ref()).await?;
         for (number, pair) in self.tables.iter().enumerate() {
             let rule = TableRule::new(pair.clone(), self.charsets.clone(), true)?;
             let table = Table {
                 number: u32::try_from(number).map_err(|_| VerifyError::Internal("too many tables"))?,
                 rule: &rule,
                 options: &self.options,
-                pace: Pace::new(self.options.pacing, Arc::default()),
+                pace: ReadThrottle::new(self.options.pacing, Arc::default()),
                 changes,
             };
             let ordered = !self.unordered.contains(&pair.source.name);
@@ -140,8 +148,8 @@ struct Table<'t> {
     number: u32,
     rule: &'t TableRule,
     options: &'t VerifyOptions,
-    pace: Pace,
-    changes: &'t mpsc::Sender<Reconciled>,
+    pace: ReadThrottle,
+    changes: &'t mpsc::Sender<ReconcilerOutput>,
 }
 
 impl Table<'_> {
@@ -152,20 +160,25 @@ impl Table<'_> {
             after,
             cascades: false,
         };
-        let given = self.changes.send(Reconciled::Change(change)).await;
+        let given = self.changes.send(ReconcilerOutput::Change(change)).await;
         given.map_err(|_| VerifyError::Cancelled)
     }
 
-    async fn keyed(&self, key: &KeyRule, ordered: bool, readers: &mut Readers) -> Result<Ended, VerifyError> {
+    async fn keyed(
+        &self,
+        key: &KeyRule,
+        ordered: bool,
+        readers: &mut ReaderPair,
+    ) -> Result<Ended, VerifyError> {
         let passes: &[Pass] = if self.rule.pair.destination.keys.len() > 1 {
             &[Pass::Free, Pass::Fill]
         } else {
             &[Pass::Whole]
         };
-        let (way, sides): (Way, &[Side]) = if ordered && key.is_ordered() {
-            (Way::Merge, &[Side::Source])
+        let (way, sides): (ChunkScanMethod, &[Side]) = if ordered && key.is_ordered() {
+            (ChunkScanMethod::Merge, &[Side::Source])
         } else {
-            (Way::LookUp, &[Side::Source, Side::Destination])
+            (ChunkScanMethod::LookUp, &[Side::Source, Side::Destination])
         };
         for pass in passes {
             for side in sides {
@@ -181,14 +194,14 @@ impl Table<'_> {
     async fn scan(
         &self,
         key: &KeyRule,
-        way: Way,
+        way: ChunkScanMethod,
         side: Side,
         pass: Pass,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
     ) -> Result<Ended, VerifyError> {
         let view = key.scan_view(side);
         let mut ends = ChunkEnds::new(view);
-        let digesting = Digesting::default();
+        let digesting = ChecksumHeuristic::default();
         let scan = ChunkScan {
             rule: self.rule,
             key,
@@ -208,7 +221,7 @@ impl Table<'_> {
                     through: through.clone(),
                 },
             };
-            let Scanned::Done(outcome) = scan.run(readers, &chunk, way).await? else {
+            let ChunkScanResult::Done(outcome) = scan.run(readers, &chunk, way).await? else {
                 return Ok(Ended::Disordered);
             };
             ends.saw(&chunk.range, outcome.held);
@@ -237,11 +250,11 @@ impl Table<'_> {
         key: &KeyRule,
         differing: &[DifferenceKey],
         pass: Pass,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
     ) -> Result<(), VerifyError> {
-        let wanted = |at: Side| -> Result<Vec<Wanted>, VerifyError> {
+        let wanted = |at: Side| -> Result<Vec<LookupKey>, VerifyError> {
             let each = differing.iter().map(|key_of_side| match key_of_side {
-                DifferenceKey::Key { side, key: row } => Wanted::new(self.rule, key, *side, row, at),
+                DifferenceKey::Key { side, key: row } => LookupKey::new(self.rule, key, *side, row, at),
                 DifferenceKey::Digest(_) => Err(VerifyError::Internal("a checksum in a table with a key")),
             });
             each.collect()
@@ -286,8 +299,8 @@ impl Table<'_> {
         Ok(())
     }
 
-    fn fetch<'f>(&'f self, key: &'f KeyRule) -> Fetch<'f> {
-        Fetch {
+    fn fetch<'f>(&'f self, key: &'f KeyRule) -> RowFetcher<'f> {
+        RowFetcher {
             rule: self.rule,
             key,
             pace: &self.pace,
@@ -300,14 +313,14 @@ impl Table<'_> {
     async fn is_pair(
         &self,
         key: &KeyRule,
-        source: &Found,
-        destination: &Found,
-        readers: &mut Readers,
+        source: &FetchedRow,
+        destination: &FetchedRow,
+        readers: &mut ReaderPair,
     ) -> Result<bool, VerifyError> {
         if source.identity == destination.identity {
             return Ok(true);
         }
-        let wanted = Wanted::new(self.rule, key, Side::Source, &source.key, Side::Destination)?;
+        let wanted = LookupKey::new(self.rule, key, Side::Source, &source.key, Side::Destination)?;
         let reader = readers.get(Side::Destination);
         let found = self.fetch(key).rows(reader, Side::Destination, &[wanted]).await?;
         Ok(found
@@ -328,7 +341,8 @@ impl Table<'_> {
             let column = rule.columns.iter().find(|c| c.source == index && !c.computed);
             let converted = column.is_some_and(|c| {
                 // Texts are converted to UTF-8, which is not what such a column holds.
-                let foreign = c.form == Form::Text && !c.source_type.charset().is_none_or(is_utf8_family);
+                let foreign =
+                    c.form == ComparisonForm::Text && !c.source_type.charset().is_none_or(is_utf8_family);
                 let value = row.get(c.destination);
                 !foreign && c.convert(Side::Destination, value, rule.charsets.as_ref(), &mut builder)
             });
@@ -351,8 +365,8 @@ impl Table<'_> {
         Ok(builder.finish()?)
     }
 
-    async fn keyless(&self, readers: &mut Readers) -> Result<Ended, VerifyError> {
-        let rounds = Rounds {
+    async fn keyless(&self, readers: &mut ReaderPair) -> Result<Ended, VerifyError> {
+        let rounds = RecheckRounds {
             options: self.options,
             barrier: None,
             pause: &TokioPause,
@@ -394,7 +408,7 @@ impl Table<'_> {
         &self,
         side: Side,
         mut counts: Option<HashMap<RowDigest, u64>>,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
     ) -> Result<(), VerifyError> {
         let table = match side {
             Side::Source => self.rule.pair.source.clone(),
@@ -421,7 +435,7 @@ impl Table<'_> {
     }
 }
 
-fn row_of(found: &Found) -> Result<&Row, VerifyError> {
+fn row_of(found: &FetchedRow) -> Result<&Row, VerifyError> {
     let missing = VerifyError::Internal("a row was read without its values");
     found.row.as_ref().ok_or(missing)
 }

@@ -1,4 +1,4 @@
-//! The two databases, and what the caller knows about time between them.
+//! The verifier's interfaces to its caller: readers of both databases, the replication barrier and a timer.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,14 +26,14 @@ impl Side {
     }
 }
 
-/// Opens readers of both sides. Called from many places at once.
+/// Opens readers of the source and the destination. May be called concurrently.
 #[async_trait]
-pub trait Sides: Send + Sync {
-    /// A reader of the side's rows, on a connection of its own.
+pub trait ReaderFactory: Send + Sync {
+    /// Opens a reader of the side's rows on a dedicated connection.
     async fn open(&self, side: Side) -> Result<Box<dyn SnapshotReader>, Failure>;
 }
 
-/// The sides of a project.
+/// Opens readers through a project's source and sink connectors.
 #[derive(Clone, Debug)]
 pub struct SourceAndSink {
     /// The source.
@@ -43,7 +43,7 @@ pub struct SourceAndSink {
 }
 
 #[async_trait]
-impl Sides for SourceAndSink {
+impl ReaderFactory for SourceAndSink {
     async fn open(&self, side: Side) -> Result<Box<dyn SnapshotReader>, Failure> {
         match side {
             Side::Source => self.source.open_snapshot().await,
@@ -52,31 +52,31 @@ impl Sides for SourceAndSink {
     }
 }
 
-/// What incremental synchronization can promise.
+/// Waits for incremental synchronization to catch up with the source.
 #[async_trait]
-pub trait Barrier: Send + Sync {
+pub trait ReplicationBarrier: Send + Sync {
     /// Returns when everything that was committed at the source before the call is at the
-    /// destination. May be dropped at any time; may be called by several at once.
+    /// destination. The future may be dropped at any time, and calls may be concurrent.
     ///
     /// # Errors
-    /// When that cannot be found out. A transient error makes the round prove nothing; another one
-    /// ends the table.
+    /// Fails when this cannot be determined. After a transient error the re-check round proves nothing; any other error
+    /// ends the table's verification.
     async fn settled(&self) -> Result<(), Failure>;
 }
 
-/// Waits between rounds.
+/// Waits between re-check rounds.
 #[async_trait]
-pub trait Pause: Send + Sync {
-    /// Returns after the time.
+pub trait RoundPause: Send + Sync {
+    /// Returns after `time` has elapsed.
     async fn pause(&self, time: Duration);
 }
 
-/// Waits by tokio's clock.
+/// Waits on tokio's timer.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TokioPause;
 
 #[async_trait]
-impl Pause for TokioPause {
+impl RoundPause for TokioPause {
     async fn pause(&self, time: Duration) {
         tokio::time::sleep(time).await;
     }

@@ -22,7 +22,8 @@ use oms_mysql::{
 };
 use oms_testbed::{Client, Corpus, Server, ServerKind, ServerOptions};
 use oms_verify::{
-    Difference, DifferenceKey, Ended, Results, Side, Sides, TableResult, Utf8Charsets, Verification, Verifier,
+    Difference, DifferenceKey, ReaderFactory, Side, TableResult, Utf8Charsets, Verifier, VerifyOutcome,
+    VerifyPlan, VerifyResults,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -55,7 +56,7 @@ struct WatchedReader {
 }
 
 #[async_trait]
-impl Sides for Watched {
+impl ReaderFactory for Watched {
     async fn open(&self, side: Side) -> Result<Box<dyn SnapshotReader>, Failure> {
         let (endpoint, side) = match side {
             Side::Source => (self.source.clone(), connection::Side::Source),
@@ -239,8 +240,8 @@ async fn verify(
     });
     let records = MemoryRecords::default();
     let component = "p_test.full-verification".parse().unwrap();
-    let results = Results::new(records.reader(&component));
-    let mut plan = Verification::new(
+    let results = VerifyResults::new(records.reader(&component));
+    let mut plan = VerifyPlan::new(
         results.clone(),
         records.claim(&component),
         1,
@@ -252,7 +253,7 @@ async fn verify(
     plan.options.undivided_rows = 2;
     plan.charsets = Arc::new(Utf8Charsets);
     let ended = Verifier::new(plan).run(&CancellationToken::new()).await.unwrap();
-    assert!(matches!(ended, Ended::Completed(_)));
+    assert!(matches!(ended, VerifyOutcome::Completed(_)));
     let run = results.run(1).await.unwrap();
     let mut tables = Vec::new();
     for table in run.tables().await.unwrap() {

@@ -7,19 +7,21 @@ mod reconciled;
 use std::collections::BTreeSet;
 
 use oms_core::{TablePair, codes, testing::MemoryRecords};
-use oms_verify::{DifferenceKind, Ended, Scope, Side, TableVerdict, Verifier, testing::World};
+use oms_verify::{
+    DifferenceKind, RunScope, Side, TableVerdict, Verifier, VerifyOutcome, testing::MemoryDatabases,
+};
 use planted::*;
 use proptest::prelude::*;
 use rand::Rng as _;
 use tokio_util::sync::CancellationToken;
 
-fn world_of(planted: &[Planted]) -> (World, Vec<TablePair>) {
+fn world_of(planted: &[Planted]) -> (MemoryDatabases, Vec<TablePair>) {
     let tables = planted
         .iter()
         .map(|p| (p.source.clone(), p.destination.clone()))
         .collect();
     (
-        World::new(tables),
+        MemoryDatabases::new(tables),
         planted.iter().map(|p| p.pair.clone()).collect(),
     )
 }
@@ -96,7 +98,7 @@ proptest! {
 }
 
 /// Writes that hit only rows where nothing was planted.
-fn writer(planted: &Planted, seed: u64) -> oms_verify::testing::Writer {
+fn writer(planted: &Planted, seed: u64) -> oms_verify::testing::WriteGenerator {
     let mut rng = rng(seed);
     let (kind, table) = (planted.kind, planted.pair.source.name.clone());
     let mut keys: Vec<i64> = planted.keys.clone();
@@ -176,8 +178,8 @@ proptest! {
             records.fail_after(Some(writes * (attempt + 2) / 2));
             let verifier = Verifier::new(verification(&records, &world, pairs.clone(), &setup));
             match runtime().block_on(verifier.run(&CancellationToken::new())) {
-                Ok(Ended::Completed(_)) => break,
-                Ok(Ended::Cancelled) => prop_assert!(false),
+                Ok(VerifyOutcome::Completed(_)) => break,
+                Ok(VerifyOutcome::Cancelled) => prop_assert!(false),
                 Err(failure) => prop_assert!(failure.is_transient()),
             }
             crashes += 1;
@@ -216,7 +218,7 @@ fn a_run_that_goes_on_elsewhere_repeats_nothing_that_was_finished() {
         let second = Verifier::new(verification(&records, &world, pairs.clone(), &setup));
         let progress = second.progress();
         let ended = runtime().block_on(second.run(&CancellationToken::new()));
-        assert_eq!(ended.unwrap(), Ended::Completed(expected.0.clone()));
+        assert_eq!(ended.unwrap(), VerifyOutcome::Completed(expected.0.clone()));
         let outcome = runtime().block_on(outcome(&records, 1));
         assert_eq!(outcome, expected.1, "as without an interruption");
         assert_found(&planted, &outcome[0]);
@@ -271,7 +273,7 @@ fn a_run_that_vanishes_loses_nothing() {
             let second = Verifier::new(verification(&records, &world, pairs.clone(), &setup));
             second.run(&CancellationToken::new()).await
         });
-        assert_eq!(ended.unwrap(), Ended::Completed(expected.0.clone()));
+        assert_eq!(ended.unwrap(), VerifyOutcome::Completed(expected.0.clone()));
         assert_eq!(
             runtime().block_on(outcome(&records, 1)),
             expected.1,
@@ -295,13 +297,13 @@ fn a_complete_run_over_all_rows_replaces_those_before_it() {
         runtime().block_on(verify(&records, &world, pairs.clone(), &setup))
     };
     let kept = || runtime().block_on(results(&records).runs()).unwrap();
-    run(1, Scope::All);
+    run(1, RunScope::All);
     let size = records.len();
-    run(2, Scope::Differences { of: 1 });
-    run(3, Scope::TablesWithDifferences { of: 2 });
+    run(2, RunScope::Differences { of: 1 });
+    run(3, RunScope::TablesWithDifferences { of: 2 });
     assert_eq!(kept(), [1, 2, 3]);
     assert_eq!(records.len(), 3 * size);
-    let (_, outcome) = run(4, Scope::All);
+    let (_, outcome) = run(4, RunScope::All);
     assert_found(&planted, &outcome[0]);
     assert_eq!(kept(), [4]);
     assert_eq!(records.len(), size);
@@ -392,7 +394,7 @@ fn later_runs_look_only_where_they_are_told() {
     });
 
     let before = world.accesses();
-    let scope = Scope::Differences { of: 1 };
+    let scope = RunScope::Differences { of: 1 };
     let (summary, outcome) = runtime().block_on(verify(
         &records,
         &world,
@@ -419,7 +421,7 @@ fn later_runs_look_only_where_they_are_told() {
         );
     }
     let narrow = world.accesses() - before;
-    let scope = Scope::TablesWithDifferences { of: 2 };
+    let scope = RunScope::TablesWithDifferences { of: 2 };
     let (summary, outcome) = runtime().block_on(verify(
         &records,
         &world,
@@ -511,7 +513,7 @@ fn a_table_without_a_meaning_fails_alone_and_cancelling_can_be_continued() {
     let verifier = Verifier::new(verification(&records, &world, pairs.clone(), &setup));
     assert_eq!(
         runtime().block_on(verifier.run(&cancelled)).unwrap(),
-        Ended::Cancelled
+        VerifyOutcome::Cancelled
     );
     let (summary, outcome) = runtime().block_on(verify(&records, &world, pairs.clone(), &setup));
     let result = &outcome[0].0;
@@ -562,12 +564,12 @@ fn a_run_goes_on_whichever_of_its_tables_can_be_paired() {
         let begun = Verifier::new(without(&records, before));
         assert_eq!(
             runtime().block_on(begun.run(&cancelled)).unwrap(),
-            Ended::Cancelled
+            VerifyOutcome::Cancelled
         );
         let plan = without(&records, after);
         let (results, run) = (plan.results.clone(), plan.run);
         let ended = runtime().block_on(Verifier::new(plan).run(&CancellationToken::new()));
-        let Ended::Completed(summary) = ended.unwrap() else {
+        let VerifyOutcome::Completed(summary) = ended.unwrap() else {
             panic!("{before:?}, {after:?}: not completed")
         };
         assert_eq!(summary.tables, 3);
@@ -765,7 +767,7 @@ fn rows_that_never_rest_are_never_called_proven() {
     world.write_with(Box::new(|_| None), 40);
     let again = Setup {
         barrier: true,
-        scope: Scope::Differences { of: 1 },
+        scope: RunScope::Differences { of: 1 },
         run: 2,
         ..Setup::new()
     };

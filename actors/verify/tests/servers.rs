@@ -17,8 +17,8 @@ use oms_mysql::{
 use oms_oceanbase::OceanBaseSink;
 use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 use oms_verify::{
-    Difference, Ended, Inspector, Results, RunSummary, Scope, Side, Sides, TableResult, Utf8Charsets,
-    Verification, Verifier,
+    Difference, Inspector, ReaderFactory, RunScope, RunSummary, Side, TableResult, Utf8Charsets, Verifier,
+    VerifyOutcome, VerifyPlan, VerifyResults,
 };
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -40,7 +40,7 @@ struct Servers {
 }
 
 #[async_trait]
-impl Sides for Servers {
+impl ReaderFactory for Servers {
     async fn open(&self, side: Side) -> Result<Box<dyn SnapshotReader>, Failure> {
         let (endpoint, side) = match side {
             Side::Source => (self.source.clone(), connection::Side::Source),
@@ -194,8 +194,8 @@ impl Bed {
         }
     }
 
-    fn results(&self) -> Results {
-        Results::at(&*self.sink(), &component()).unwrap()
+    fn results(&self) -> VerifyResults {
+        VerifyResults::at(&*self.sink(), &component()).unwrap()
     }
 
     /// The writer of a new owner.
@@ -213,20 +213,20 @@ impl Bed {
         claim.record_writer().unwrap()
     }
 
-    fn verifier(&self, recorder: Arc<dyn RecordWriter>, run: u32, scope: Scope) -> Verifier {
+    fn verifier(&self, recorder: Arc<dyn RecordWriter>, run: u32, scope: RunScope) -> Verifier {
         let (tables, sides) = (self.pairs.clone(), self.sides.clone());
-        let mut plan = Verification::new(self.results(), recorder, run, tables, sides);
+        let mut plan = VerifyPlan::new(self.results(), recorder, run, tables, sides);
         plan.scope = scope;
         plan.options.recheck_rounds = 1;
         plan.options.chunk_rows = 2_000;
         Verifier::new(plan)
     }
 
-    async fn verify(&self, run: u32, scope: Scope) -> RunSummary {
+    async fn verify(&self, run: u32, scope: RunScope) -> RunSummary {
         let verifier = self.verifier(self.claim().await, run, scope);
         match verifier.run(&CancellationToken::new()).await.unwrap() {
-            Ended::Completed(summary) => summary,
-            Ended::Cancelled => panic!("nobody cancelled"),
+            VerifyOutcome::Completed(summary) => summary,
+            VerifyOutcome::Cancelled => panic!("nobody cancelled"),
         }
     }
 
@@ -255,10 +255,10 @@ impl Bed {
                 dead: dead.clone(),
                 noted: noted.clone(),
             };
-            let verifier = self.verifier(Arc::new(writer), run, Scope::All);
+            let verifier = self.verifier(Arc::new(writer), run, RunScope::All);
             let never = CancellationToken::new();
             if let Some(ended) = dead.run_until_cancelled(verifier.run(&never)).await {
-                assert!(matches!(ended.unwrap(), Ended::Completed(_)));
+                assert!(matches!(ended.unwrap(), VerifyOutcome::Completed(_)));
                 // Nothing that was noted as finished is compared again.
                 let noted = noted.lock().await;
                 assert!(
@@ -297,7 +297,7 @@ async fn planted_differences_are_found_and_corrected(kind: ServerKind) {
         .collect();
     let bed = Bed { kind, sides, pairs };
 
-    let clean = bed.verify(1, Scope::All).await;
+    let clean = bed.verify(1, RunScope::All).await;
     assert!(clean.consistent, "{clean:?} {:?}", bed.recorded(1).await);
     assert_eq!(clean.rows, 102_000);
 
@@ -371,7 +371,7 @@ async fn planted_differences_are_found_and_corrected(kind: ServerKind) {
     .await;
     assert_eq!(planted, 100);
 
-    let found = bed.verify(2, Scope::All).await;
+    let found = bed.verify(2, RunScope::All).await;
     let recorded = bed.recorded(2).await;
     let tables: BTreeMap<String, _> = recorded
         .iter()
@@ -405,9 +405,9 @@ async fn planted_differences_are_found_and_corrected(kind: ServerKind) {
             }
         }
     }
-    let again = bed.verify(4, Scope::Differences { of: 3 }).await;
+    let again = bed.verify(4, RunScope::Differences { of: 3 }).await;
     assert!(again.consistent && again.rows < 200, "{again:?}");
-    let all = bed.verify(5, Scope::All).await;
+    let all = bed.verify(5, RunScope::All).await;
     assert!(all.consistent && all.rows == 102_000, "{all:?}");
     bed.sink().forget(&component()).await.unwrap();
     assert!(bed.results().runs().await.unwrap().is_empty());

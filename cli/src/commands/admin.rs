@@ -157,7 +157,7 @@ fn failed(failure: &oms_node::DaemonError) -> CliError {
 }
 
 #[cfg(feature = "daemon")]
-fn report(context: &Context, recovered: &oms_node::Recovered, verb: &str) -> Result<Exit, CliError> {
+fn report(context: &Context, recovered: &oms_node::RecoverySummary, verb: &str) -> Result<Exit, CliError> {
     let kept = recovered.kept.as_ref().map(|path| path.display().to_string());
     let mut text = format!(
         "{verb} {} projects and {} data sources as node {} of the new cluster {}",

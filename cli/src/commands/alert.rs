@@ -6,7 +6,7 @@ use oms_proto::v1::{
     PutAlertChannelRequest,
 };
 
-use crate::{client::Context, error::CliError, exit::Exit, named::one_of, output::Human};
+use crate::{client::Context, error::CliError, exit::Exit, named::one_of, output::TimeFormatter};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum AlertCommand {
@@ -93,7 +93,7 @@ pub(crate) async fn run(command: AlertCommand, context: &Context) -> Result<Exit
                     .await
                     .map_err(context.failed())?
                     .into_inner(),
-                Human::now(),
+                TimeFormatter::now(),
             );
             let rows = list.alerts.iter().map(|a| {
                 [

@@ -12,7 +12,7 @@ use crate::{
     error::CliError,
     exit::Exit,
     login::{self, ApiToken},
-    output::Human,
+    output::TimeFormatter,
     password::PasswordArgs,
 };
 
@@ -75,7 +75,7 @@ pub(crate) async fn login(arguments: LoginArgs, context: &Context) -> Result<Exi
             "logged in to {} as {}; that ends {}",
             context.server,
             key.user,
-            Human::now().ahead(key.expires_at_ms)
+            TimeFormatter::now().ahead(key.expires_at_ms)
         ),
     )?;
     Ok(Exit::Ok)
@@ -145,7 +145,7 @@ pub(crate) async fn run(command: ApiKeyCommand, context: &Context) -> Result<Exi
                     .await
                     .map_err(context.failed())?
                     .into_inner(),
-                Human::now(),
+                TimeFormatter::now(),
             );
             let rows = list.keys.iter().map(|key| {
                 [

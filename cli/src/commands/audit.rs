@@ -9,7 +9,7 @@ use crate::{
     client::Context,
     error::CliError,
     exit::Exit,
-    output::{Human, timestamp},
+    output::{TimeFormatter, timestamp},
     watch::duration,
 };
 
@@ -27,7 +27,9 @@ pub(crate) struct AuditArgs {
 }
 
 pub(crate) async fn run(arguments: AuditArgs, context: &Context) -> Result<Exit, CliError> {
-    let from_ms = arguments.since.map_or(0, |since| Human::now().earlier(since));
+    let from_ms = arguments
+        .since
+        .map_or(0, |since| TimeFormatter::now().earlier(since));
     let request = ListAuditEntriesRequest {
         user: arguments.user.unwrap_or_default(),
         from_ms,

@@ -11,7 +11,7 @@ use crate::{
     client::Context,
     error::CliError,
     exit::Exit,
-    output::{Human, Table, count, timestamp},
+    output::{Table, TimeFormatter, count, timestamp},
     watch::component_text,
 };
 
@@ -164,7 +164,7 @@ pub(crate) async fn run(command: ComponentCommand, context: &Context) -> Result<
 }
 
 fn properties(c: &Component) -> Table {
-    let human = Human::now();
+    let human = TimeFormatter::now();
     let mut table = Table::properties();
     table.property("Id", &c.id);
     table.property("Project", format!("{} ({})", c.project_name, c.project));

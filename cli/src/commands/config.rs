@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use oms_config::{ConfigError, NodeConfig, Source};
+use oms_config::{ConfigError, ConfigSources, NodeConfig};
 
 use crate::{error::CliError, exit::Exit, output::Output};
 
@@ -90,7 +90,7 @@ impl ConfigArgs {
             })?;
             environment.push((name, value));
         }
-        let source = Source {
+        let source = ConfigSources {
             file: self.config.clone(),
             environment,
             flags: flags

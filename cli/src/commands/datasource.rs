@@ -17,7 +17,7 @@ use crate::{
     error::CliError,
     exit::Exit,
     kafka_login::KafkaLoginArgs,
-    output::{Human, Table, duration_ms},
+    output::{Table, TimeFormatter, duration_ms},
     password::PasswordArgs,
     source_settings::SourceSettingArgs,
 };
@@ -338,7 +338,7 @@ fn facts_text(facts: Option<&ServerFacts>) -> String {
 }
 
 fn properties(d: &DataSource) -> Table {
-    let human = Human::now();
+    let human = TimeFormatter::now();
     let c = d.connection.clone().unwrap_or_default();
     let mut table = Table::properties();
     table.property("Name", &d.name);

@@ -9,7 +9,7 @@ use crate::{
     client::Context,
     error::CliError,
     exit::Exit,
-    output::{Human, Table, bytes, count},
+    output::{Table, TimeFormatter, bytes, count},
     watch::{duration, step_name},
 };
 
@@ -17,7 +17,7 @@ use crate::{
 const WIDTH: usize = 30;
 
 #[derive(Args, Debug)]
-pub(crate) struct Since {
+pub(crate) struct SinceArgs {
     /// How far back, up to 7d; `--output json` has all points
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "1h")]
     since: Duration,
@@ -43,11 +43,11 @@ fn chart(series: &Series, (from_ms, to_ms): (i64, i64), highest: f64) -> String 
 pub(crate) async fn history(
     context: &Context,
     (project, node): (String, u64),
-    since: Since,
+    since: SinceArgs,
 ) -> Result<Exit, CliError> {
     let range = (
-        Human::now().earlier(since.since),
-        Human::now().earlier(Duration::ZERO),
+        TimeFormatter::now().earlier(since.since),
+        TimeFormatter::now().earlier(Duration::ZERO),
     );
     let request = GetHistoryRequest {
         project,

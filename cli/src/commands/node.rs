@@ -14,7 +14,7 @@ use crate::{
     confirm::confirm,
     error::CliError,
     exit::Exit,
-    output::{Human, Table, amount, bytes, duration_ms},
+    output::{Table, TimeFormatter, amount, bytes, duration_ms},
     watch::duration,
 };
 
@@ -35,7 +35,7 @@ pub(crate) enum NodeCommand {
         /// The node's number, as `list` shows it
         id: u64,
         #[command(flatten)]
-        since: super::history::Since,
+        since: super::history::SinceArgs,
     },
     /// Show one node
     Show {
@@ -63,7 +63,7 @@ pub(crate) enum NodeCommand {
         #[arg(long, default_value = "")]
         reason: String,
         #[command(flatten)]
-        waiting: Waiting,
+        waiting: WaitArgs,
     },
     /// Take a node out of the cluster for good
     #[command(visible_alias = "rm")]
@@ -85,7 +85,7 @@ pub(crate) enum NodeCommand {
 
 /// Whether and how long to wait.
 #[derive(Args, Debug)]
-pub(crate) struct Waiting {
+pub(crate) struct WaitArgs {
     /// Return when the node has no components any more
     #[arg(long)]
     wait: bool,
@@ -425,7 +425,7 @@ async fn show(context: &Context, id: u64) -> Result<Exit, CliError> {
 }
 
 fn properties(node: &Node) -> Table {
-    let human = Human::now();
+    let human = TimeFormatter::now();
     let mut table = Table::properties();
     table.property("Id", node.id.to_string());
     table.property("Address", &node.address);

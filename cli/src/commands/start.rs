@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use oms_config::NodeConfig;
 use oms_node::{Daemon, JoinOptions, StopReason};
-use oms_telemetry::{Guard, Options};
+use oms_telemetry::{TelemetryGuard, TelemetryOptions};
 use oms_types::codes;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -51,8 +51,8 @@ pub(super) fn on_runtime(work: impl Future<Output = Result<Exit, CliError>>) -> 
 }
 
 /// Logs to a file, or to standard error.
-pub(super) fn start_logging(config: &NodeConfig, file: Option<PathBuf>) -> Result<Guard, CliError> {
-    oms_telemetry::start(&Options {
+pub(super) fn start_logging(config: &NodeConfig, file: Option<PathBuf>) -> Result<TelemetryGuard, CliError> {
+    oms_telemetry::start(&TelemetryOptions {
         filter: config.telemetry.log.clone(),
         json: config.telemetry.format == "json",
         file,
@@ -81,7 +81,7 @@ fn console_url(config: &NodeConfig, bound: std::net::SocketAddr) -> String {
 
 async fn serve(config: &NodeConfig, join: Option<JoinOptions>, out: &Output) -> Result<Exit, CliError> {
     let _telemetry = start_logging(config, None)?;
-    let mut signals = Signals::listen()?;
+    let mut signals = ShutdownSignals::listen()?;
     let start = async {
         match join {
             Some(options) => Box::pin(Daemon::join(config, options)).await,
@@ -134,12 +134,12 @@ pub(super) fn message_of(error: &oms_node::DaemonError) -> String {
 }
 
 /// SIGINT and SIGTERM.
-pub(super) struct Signals {
+pub(super) struct ShutdownSignals {
     interrupt: Signal,
     terminate: Signal,
 }
 
-impl Signals {
+impl ShutdownSignals {
     pub(super) fn listen() -> Result<Self, CliError> {
         let listen = |kind| signal(kind).map_err(CliError::io("signals"));
         Ok(Self {

@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use oms_proto::v1::{ListTicketsRequest, Ticket, TicketKind, TicketRequest};
 
-use crate::{client::Context, confirm::confirm, error::CliError, exit::Exit, output::Human};
+use crate::{client::Context, confirm::confirm, error::CliError, exit::Exit, output::TimeFormatter};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum TicketCommand {
@@ -63,7 +63,7 @@ pub(crate) async fn run(command: TicketCommand, context: &Context) -> Result<Exi
                     .await
                     .map_err(context.failed())?
                     .into_inner(),
-                Human::now(),
+                TimeFormatter::now(),
             );
             let rows = list.tickets.iter().map(|t| {
                 [

@@ -9,7 +9,7 @@ use crate::{
     client::Context,
     error::CliError,
     exit::Exit,
-    output::{Human, Table, duration_ms},
+    output::{Table, TimeFormatter, duration_ms},
     watch::duration,
 };
 
@@ -80,7 +80,7 @@ pub(crate) async fn run(command: TokenCommand, context: &Context) -> Result<Exit
             } else if list.tokens.is_empty() {
                 out.note("there are no tokens; `omsnode token create` makes one")?;
             } else {
-                let human = Human::now();
+                let human = TimeFormatter::now();
                 let mut table = Table::new(&["ID", "USES LEFT>", "CREATED", "EXPIRES", "REMARKS"]);
                 for token in &list.tokens {
                     table.row([

@@ -14,7 +14,7 @@ use crate::{
     error::CliError,
     exit::Exit,
     named::one_of,
-    output::Human,
+    output::TimeFormatter,
     password::{PasswordArgs, ask},
 };
 
@@ -148,7 +148,7 @@ pub(crate) async fn run(command: UserCommand, context: &Context) -> Result<Exit,
                     .await
                     .map_err(context.failed())?
                     .into_inner(),
-                Human::now(),
+                TimeFormatter::now(),
             );
             let rows = list.users.iter().map(|user| {
                 let locked = if user.locked_until_ms > human.earlier(Default::default()) {

@@ -1,13 +1,13 @@
-//! Numbers, sizes and times as people read them.
+//! Human-readable formatting of numbers, sizes and times.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The present time, for "ago".
-pub(crate) struct Human {
+/// Formats times relative to the present, such as "5m 12s ago".
+pub(crate) struct TimeFormatter {
     now_ms: i64,
 }
 
-impl Human {
+impl TimeFormatter {
     /// Reads the clock.
     pub(crate) fn now() -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -15,7 +15,7 @@ use serde::Serialize;
 use crate::error::CliError;
 
 pub(crate) use bars::{Bar, Bars};
-pub(crate) use human::{Human, amount, bytes, count, duration_ms, timestamp};
+pub(crate) use human::{TimeFormatter, amount, bytes, count, duration_ms, timestamp};
 pub(crate) use table::Table;
 
 /// How data is written.

@@ -1,12 +1,12 @@
-//! Tables for people.
+//! Renders text tables.
 
 use comfy_table::{Cell, CellAlignment, Color, ContentArrangement, presets};
 
 use super::printable;
 
-/// What a cell's colour says.
+/// The severity that a cell's colour indicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Tint {
+pub(crate) enum CellTint {
     /// As it should be.
     Good,
     /// Look at it.
@@ -15,7 +15,7 @@ pub(crate) enum Tint {
     Bad,
 }
 
-impl Tint {
+impl CellTint {
     /// The tint of a state's, status' or log level's name.
     pub(crate) fn of(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
@@ -74,10 +74,10 @@ impl Table {
             if self.right.contains(&i) {
                 cell = cell.set_alignment(CellAlignment::Right);
             }
-            match Tint::of(&text) {
-                Some(Tint::Good) => cell.fg(Color::Green),
-                Some(Tint::Warn) => cell.fg(Color::Yellow),
-                Some(Tint::Bad) => cell.fg(Color::Red),
+            match CellTint::of(&text) {
+                Some(CellTint::Good) => cell.fg(Color::Green),
+                Some(CellTint::Warn) => cell.fg(Color::Yellow),
+                Some(CellTint::Bad) => cell.fg(Color::Red),
                 None => cell,
             }
         });

@@ -1,4 +1,4 @@
-//! What a YAML file may not have, whatever its fields are: tags, deep nesting, and aliases that multiply it.
+//! Rejects YAML tags, deep nesting and excessive alias expansion, regardless of the file's fields.
 
 use std::{
     cell::{Cell, RefCell},
@@ -35,7 +35,7 @@ pub(super) fn open_brackets(text: &str) -> Option<((usize, usize), String)> {
 /// Lists the local tags of a document that is within the other limits.
 pub(super) fn tags(text: &str) -> Result<Vec<String>, yaml_serde::Error> {
     let (expanded, tags) = (Cell::default(), RefCell::default());
-    let limits = Limits {
+    let limits = LimitChecker {
         expanded: &expanded,
         tags: Some(&tags),
     };
@@ -43,15 +43,15 @@ pub(super) fn tags(text: &str) -> Result<Vec<String>, yaml_serde::Error> {
     Ok(tags.into_inner())
 }
 
-/// Walks a document without keeping it.
+/// Walks a document to check its limits, without storing it.
 #[derive(Clone, Copy)]
-pub(super) struct Limits<'a> {
+pub(super) struct LimitChecker<'a> {
     expanded: &'a Cell<usize>,
     /// Collects tags; without it they are refused.
     tags: Option<&'a RefCell<Vec<String>>>,
 }
 
-impl<'a> Limits<'a> {
+impl<'a> LimitChecker<'a> {
     pub(super) fn new(expanded: &'a Cell<usize>) -> Self {
         Self { expanded, tags: None }
     }
@@ -69,7 +69,7 @@ impl<'a> Limits<'a> {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Limits<'_> {
+impl<'de> DeserializeSeed<'de> for LimitChecker<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<(), D::Error> {
@@ -85,7 +85,7 @@ macro_rules! scalars {
     };
 }
 
-impl<'de> Visitor<'de> for Limits<'_> {
+impl<'de> Visitor<'de> for LimitChecker<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

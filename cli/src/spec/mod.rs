@@ -1,4 +1,4 @@
-//! A project's spec file.
+//! Parses a project's spec file (YAML or JSON).
 
 mod anchors;
 mod limits;
@@ -14,7 +14,7 @@ use oms_proto::{nearest, v1::ProjectSpec};
 use serde::{Deserializer, de::DeserializeSeed};
 use serde_json::Value;
 
-use self::{limits::Limits, shape::Shape};
+use self::{limits::LimitChecker, shape::ExpectedValue};
 use crate::text_file;
 
 pub(crate) use print::{print_spec, with_explicit_selections};
@@ -87,7 +87,8 @@ pub fn parse_spec(bytes: &[u8], name: &str) -> Result<ProjectSpec, SpecError> {
     {
         return Err(whole("the file is empty"));
     }
-    let shape = Shape::of_spec().ok_or_else(|| whole("this program does not know the fields of a spec"))?;
+    let shape =
+        ExpectedValue::of_spec().ok_or_else(|| whole("this program does not know the fields of a spec"))?;
     let fields = if is_json(text, name) {
         parse_json(text, name, shape)
     } else {
@@ -109,7 +110,7 @@ fn is_json(text: &str, name: &str) -> bool {
     }
 }
 
-fn parse_json(text_of_file: &str, name: &str, shape: Shape) -> Result<Value, SpecError> {
+fn parse_json(text_of_file: &str, name: &str, shape: ExpectedValue) -> Result<Value, SpecError> {
     let mut reader = serde_json::Deserializer::from_str(text_of_file);
     read(shape, &mut reader)
         .and_then(|spec| match reader.end() {
@@ -139,7 +140,7 @@ fn place_in(text: &str, line: usize, column: usize) -> Option<(usize, usize)> {
     }
 }
 
-fn parse_yaml(text: &str, name: &str, shape: Shape) -> Result<Value, SpecError> {
+fn parse_yaml(text: &str, name: &str, shape: ExpectedValue) -> Result<Value, SpecError> {
     if let Some((place, message)) = limits::open_brackets(text) {
         return Err(mistake(name, Some(place), String::new(), &message));
     }
@@ -147,7 +148,7 @@ fn parse_yaml(text: &str, name: &str, shape: Shape) -> Result<Value, SpecError> 
     // If that fails, reading the original text usually finds the cause and its position.
     let text = renamed.as_deref().unwrap_or(text);
     let reader = || yaml_serde::Deserializer::from_str(text);
-    let fields = read(Limits::new(&Cell::default()), reader())
+    let fields = read(LimitChecker::new(&Cell::default()), reader())
         .and_then(|()| read(shape, reader()))
         .map_err(|(field, error)| yaml_mistake(text, name, field, &error))?;
     match &renamed {

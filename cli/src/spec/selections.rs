@@ -1,7 +1,7 @@
-//! Groups that choose among steps or kinds of changes.
+//! Completes the groups of boolean flags that select steps or kinds of changes in a spec file.
 //!
-//! The API cannot tell `false` from absent, and takes a group in which all is false for all of it. A file can, so what it says
-//! is spelled out here.
+//! The API cannot tell `false` from absent, and treats a group in which every flag is false as selecting everything. A
+//! file can tell them apart, so its meaning is made explicit here.
 
 use prost_reflect::MessageDescriptor;
 use serde_json::{Map, Value};

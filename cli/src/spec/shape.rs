@@ -1,4 +1,4 @@
-//! Reads YAML or JSON along the protobuf descriptors of a spec, and gives every field and value its one spelling.
+//! Deserializes YAML or JSON guided by the spec's protobuf descriptors, and normalizes field names and values.
 
 use std::fmt;
 
@@ -18,9 +18,10 @@ const ALL_IF_ABSENT: [&str; 2] = ["tables", "columns"];
 /// The refusal of such a list.
 pub(super) const EMPTY_LIST: &str = "the list has no entries; name some, or leave the line out to have all";
 
-/// What is expected at a place of the file. Reading gives `Value::Null` for what says the same as its absence.
+/// The kind of value expected at a position in the file. A value that is equivalent to its absence is read as
+/// `Value::Null`.
 #[derive(Clone)]
-pub(super) enum Shape {
+pub(super) enum ExpectedValue {
     Group(MessageDescriptor),
     /// An entry of a list of groups: its fields, or only its name.
     Entry(MessageDescriptor),
@@ -37,7 +38,7 @@ pub(super) enum Shape {
     },
 }
 
-impl Shape {
+impl ExpectedValue {
     pub(super) fn of_spec() -> Option<Self> {
         static POOL: std::sync::OnceLock<Option<DescriptorPool>> = std::sync::OnceLock::new();
         let pool = POOL.get_or_init(|| DescriptorPool::decode(DESCRIPTORS).ok());
@@ -63,7 +64,7 @@ impl Shape {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Shape {
+impl<'de> DeserializeSeed<'de> for ExpectedValue {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<Value, D::Error> {
@@ -75,7 +76,7 @@ impl<'de> DeserializeSeed<'de> for Shape {
     }
 }
 
-impl<'de> Visitor<'de> for Shape {
+impl<'de> Visitor<'de> for ExpectedValue {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -247,7 +248,7 @@ fn unknown<E: de::Error>(what: &str, text: &str, names: &[String]) -> E {
 struct Key<'a>(&'a MessageDescriptor, &'a Map<String, Value>);
 
 impl<'de> DeserializeSeed<'de> for Key<'_> {
-    type Value = Option<(String, Shape)>;
+    type Value = Option<(String, ExpectedValue)>;
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<Self::Value, D::Error> {
         reader.deserialize_str(self)
@@ -255,7 +256,7 @@ impl<'de> DeserializeSeed<'de> for Key<'_> {
 }
 
 impl Visitor<'_> for Key<'_> {
-    type Value = Option<(String, Shape)>;
+    type Value = Option<(String, ExpectedValue)>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the name of a field")
@@ -279,9 +280,9 @@ impl Visitor<'_> for Key<'_> {
             return Err(E::custom(format!("duplicate field `{name}`")));
         }
         let shape = if field.is_list() {
-            Shape::List(field)
+            ExpectedValue::List(field)
         } else {
-            Shape::of_value(&field, key)
+            ExpectedValue::of_value(&field, key)
         };
         Ok(Some((name, shape)))
     }

@@ -1,4 +1,4 @@
-//! Watching a project that ran before, so that nothing it reached then passes for a result of now.
+//! Watches a resumed project without mistaking the results of its earlier run for current ones.
 
 use oms_proto::v1::{
     GetProjectRequest, Project, ProjectRequest, ProjectState, StepKind, StepState, VerifyProjectRequest,
@@ -8,8 +8,8 @@ use tokio_stream::StreamExt as _;
 
 use super::{
     FollowArgs, Until, follow, follow_into, report,
-    until::{Verdict, verdict},
-    view::View,
+    until::{WatchOutcome, verdict},
+    view::WatchView,
 };
 use crate::{client::Context, error::CliError, exit::Exit};
 
@@ -27,12 +27,12 @@ pub(crate) async fn follow_resumed(
     if !matches!(arguments.until, Until::Monitoring | Until::Verified) {
         return follow(context, &resumed.id, resumed.version, arguments).await;
     }
-    let mut view = View::new(&context.out, arguments.interval);
+    let mut view = WatchView::new(&context.out, arguments.interval);
     let reached = follow_into(context, &resumed.id, resumed.version, arguments, &mut view).await;
     view.finish();
     let (mut end, mut project) = reached?;
     let syncs = state(StepKind::IncrTransfer).is_some() && project.state() != ProjectState::Finished;
-    if matches!(end, Verdict::Failed(_)) || project.state() == ProjectState::Released {
+    if matches!(end, WatchOutcome::Failed(_)) || project.state() == ProjectState::Released {
         return report(context, end, &project);
     }
     let mut client = context.projects().await?;
@@ -44,7 +44,7 @@ pub(crate) async fn follow_resumed(
             .map_err(context.failed())?
             .into_inner();
         end = verdict(arguments.until, &project)
-            .filter(|v| matches!(v, Verdict::Failed(_)))
+            .filter(|v| matches!(v, WatchOutcome::Failed(_)))
             .ok_or(error)?;
     } else if is_stale {
         let request = VerifyProjectRequest {

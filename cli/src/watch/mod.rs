@@ -1,4 +1,4 @@
-//! Following a project until it gets somewhere.
+//! Watches a project and shows its progress until it reaches a target state or fails.
 
 mod fresh;
 mod progress;
@@ -18,8 +18,8 @@ pub(crate) use fresh::follow_resumed;
 pub(crate) use progress::{component_text, retrying_text, step_name};
 pub(crate) use until::Until;
 
-use until::{Verdict, verdict};
-use view::View;
+use until::{WatchOutcome, verdict};
+use view::WatchView;
 
 /// Pause between two attempts to reach the daemon again.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -77,7 +77,7 @@ pub(crate) async fn follow(
     from_version: u64,
     arguments: &FollowArgs,
 ) -> Result<Exit, CliError> {
-    let mut view = View::new(&context.out, arguments.interval);
+    let mut view = WatchView::new(&context.out, arguments.interval);
     let result = follow_into(context, name, from_version, arguments, &mut view).await;
     view.finish();
     let (verdict, project) = result?;
@@ -85,23 +85,23 @@ pub(crate) async fn follow(
 }
 
 /// Says how a watch ended.
-fn report(context: &Context, verdict: Verdict, project: &Project) -> Result<Exit, CliError> {
+fn report(context: &Context, verdict: WatchOutcome, project: &Project) -> Result<Exit, CliError> {
     let shown = project.spec.as_ref().map_or(&project.id, |spec| &spec.name);
     match verdict {
-        Verdict::Reached(words) => {
+        WatchOutcome::Reached(words) => {
             if !context.out.is_json() {
                 context.out.line(&format!("project {shown}: {words}"))?;
             }
             Ok(Exit::Ok)
         }
-        Verdict::Differs => {
+        WatchOutcome::Differs => {
             context.out.note(&format!(
                 "{} both sides differ; `omsnode project diff {shown}` lists the rows, and `omsnode project repair {shown}` writes them",
                 codes::verify::DIFFERENCES
             ))?;
             Ok(Exit::Differences)
         }
-        Verdict::Failed(error) => Err(CliError::ProjectFailed {
+        WatchOutcome::Failed(error) => Err(CliError::ProjectFailed {
             name: shown.to_owned(),
             error,
         }),
@@ -113,8 +113,8 @@ async fn follow_into(
     name: &str,
     from_version: u64,
     arguments: &FollowArgs,
-    view: &mut View<'_>,
-) -> Result<(Verdict, Project), CliError> {
+    view: &mut WatchView<'_>,
+) -> Result<(WatchOutcome, Project), CliError> {
     let mut seen = false;
     let mut lost_since: Option<Instant> = None;
     loop {
@@ -160,10 +160,10 @@ async fn attempt(
     name: &str,
     from_version: u64,
     until: Until,
-    view: &mut View<'_>,
+    view: &mut WatchView<'_>,
     seen: &mut bool,
     lost_since: &mut Option<Instant>,
-) -> Result<Option<(Verdict, Project)>, CliError> {
+) -> Result<Option<(WatchOutcome, Project)>, CliError> {
     let mut client = context.projects().await?;
     let request = ProjectRequest {
         project: name.to_owned(),

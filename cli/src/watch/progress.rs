@@ -1,4 +1,4 @@
-//! Progress in words.
+//! Formats the progress of steps and components as text.
 
 use oms_proto::v1::{Component, ComponentState, ProjectSnapshot, Step, StepKind, StepProgress, StepState};
 

@@ -1,4 +1,4 @@
-//! When a watch is over.
+//! The stop conditions of a watch (`--until`) and its outcome.
 
 use oms_proto::v1::{ErrorInfo, Project, ProjectState, Step, StepKind, StepState};
 
@@ -17,7 +17,7 @@ pub(crate) enum Until {
 
 /// How a watch ended.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Verdict {
+pub(crate) enum WatchOutcome {
     /// It got where it should, said in a few words.
     Reached(String),
     /// It got there, and both sides differ.
@@ -27,14 +27,14 @@ pub(crate) enum Verdict {
 }
 
 /// Whether a watch for `until` is over with the project in this state.
-pub(crate) fn verdict(until: Until, project: &Project) -> Option<Verdict> {
+pub(crate) fn verdict(until: Until, project: &Project) -> Option<WatchOutcome> {
     let state = project.state();
     if state == ProjectState::Failed {
         let error = project
             .error
             .clone()
             .or_else(|| project.steps.iter().find_map(|s| s.error.clone()));
-        return Some(Verdict::Failed(error.unwrap_or_default()));
+        return Some(WatchOutcome::Failed(error.unwrap_or_default()));
     }
     if state == ProjectState::Released {
         return Some(ended(until, project));
@@ -48,13 +48,15 @@ pub(crate) fn verdict(until: Until, project: &Project) -> Option<Verdict> {
                 Some(StepState::Monitoring | StepState::Finished)
             ) =>
         {
-            Some(Verdict::Reached(
+            Some(WatchOutcome::Reached(
                 "incremental synchronization has caught up".to_owned(),
             ))
         }
         Until::Verified => match step(StepKind::FullVerifier) {
             Some(StepState::Finished) => Some(verified(project)),
-            Some(StepState::Skipped) => Some(Verdict::Reached("the verification was skipped".to_owned())),
+            Some(StepState::Skipped) => {
+                Some(WatchOutcome::Reached("the verification was skipped".to_owned()))
+            }
             _ if state == ProjectState::Finished => Some(ended(until, project)),
             _ => None,
         },
@@ -63,24 +65,24 @@ pub(crate) fn verdict(until: Until, project: &Project) -> Option<Verdict> {
     }
 }
 
-fn ended(until: Until, project: &Project) -> Verdict {
+fn ended(until: Until, project: &Project) -> WatchOutcome {
     let differs = project.verification.as_ref().is_some_and(|v| !v.consistent);
     if differs && matches!(until, Until::Verified | Until::Finished) {
-        Verdict::Differs
+        WatchOutcome::Differs
     } else {
-        Verdict::Reached(project.state().name().to_owned())
+        WatchOutcome::Reached(project.state().name().to_owned())
     }
 }
 
-fn verified(project: &Project) -> Verdict {
+fn verified(project: &Project) -> WatchOutcome {
     match &project.verification {
-        Some(result) if !result.consistent => Verdict::Differs,
-        Some(result) => Verdict::Reached(format!(
+        Some(result) if !result.consistent => WatchOutcome::Differs,
+        Some(result) => WatchOutcome::Reached(format!(
             "{} in {} are equal on both sides",
             crate::output::amount(result.rows, "row"),
             crate::output::amount(result.tables, "table")
         )),
-        None => Verdict::Reached("the verification has ended".to_owned()),
+        None => WatchOutcome::Reached("the verification has ended".to_owned()),
     }
 }
 
@@ -145,9 +147,9 @@ mod tests {
         let suspended = project(P::Suspend, &[(K::IncrTransfer, S::Running)], None);
         let is = |until, p: &Project| match verdict(until, p) {
             None => "goes on",
-            Some(Verdict::Reached(_)) => "reached",
-            Some(Verdict::Differs) => "differs",
-            Some(Verdict::Failed(_)) => "failed",
+            Some(WatchOutcome::Reached(_)) => "reached",
+            Some(WatchOutcome::Differs) => "differs",
+            Some(WatchOutcome::Failed(_)) => "failed",
         };
         for (until, p, expected) in [
             (Until::Monitoring, &running, "goes on"),
@@ -185,10 +187,13 @@ mod tests {
         failed.steps[0].error = Some(error.clone());
         assert_eq!(
             verdict(Until::Released, &failed),
-            Some(Verdict::Failed(error.clone()))
+            Some(WatchOutcome::Failed(error.clone()))
         );
         failed.steps[0].error = None;
         failed.error = Some(error.clone());
-        assert_eq!(verdict(Until::Monitoring, &failed), Some(Verdict::Failed(error)));
+        assert_eq!(
+            verdict(Until::Monitoring, &failed),
+            Some(WatchOutcome::Failed(error))
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! How a watch shows what it sees: bars on a terminal, lines in a pipe, objects for programs.
+//! Renders a watch: progress bars on a terminal, plain lines in a pipe, or JSON objects.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use crate::{
     output::{Bars, Output, timestamp},
 };
 
-pub(crate) struct View<'a> {
+/// Renders the snapshots of a watched project.
+pub(crate) struct WatchView<'a> {
     out: &'a Output,
     interval: Duration,
     bars: Option<Bars>,
@@ -19,7 +20,7 @@ pub(crate) struct View<'a> {
     lost: bool,
 }
 
-impl<'a> View<'a> {
+impl<'a> WatchView<'a> {
     pub(crate) fn new(out: &'a Output, interval: Duration) -> Self {
         let bars = out.is_live().then(Bars::new);
         Self {

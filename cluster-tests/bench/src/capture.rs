@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 use async_trait::async_trait;
 use oms_actors::{
-    Behavior, ComponentLog, Context, Facts, LogRegistry, Reporter, RunState, Store, StoreSettings,
+    Behavior, ComponentLog, Context, LogRegistry, ReportedFact, Reporter, RunState, Store, StoreSettings,
     SystemClock,
 };
 use oms_core::{
-    BinlogPosition, ComponentId, Epoch, Failure, GtidState, MariaDbGtidPosition, Position, Proof, Source,
+    BinlogPosition, ComponentId, ContinuityProof, Epoch, Failure, GtidState, MariaDbGtidPosition, Position,
+    Source,
 };
 use oms_mysql::{MysqlSource, binlog::CaptureOptions};
 use tokio::time::{sleep, timeout};
@@ -102,7 +103,7 @@ async fn ends(source: &MysqlSource, log: &LoggedFile) -> anyhow::Result<(Positio
             file: log.name.clone(),
             offset,
             gtid: GtidState::MariaDb(MariaDbGtidPosition::default()),
-            proof: Proof::default(),
+            proof: ContinuityProof::default(),
         })
     };
     Ok((at(4), at(log.end)))
@@ -202,7 +203,7 @@ impl Reporter for Nobody {
         Ok(())
     }
 
-    async fn facts(&self, _: Facts) -> Result<(), Failure> {
+    async fn facts(&self, _: ReportedFact) -> Result<(), Failure> {
         Ok(())
     }
 

@@ -6,7 +6,8 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use mysql_common::binlog::{EventStreamReader, consts::BinlogVersion, consts::EventType, events::EventData};
 use oms_core::{
-    BinlogPosition, GtidState, LogEvent, MariaDbGtidPosition, Proof, RowChange, Source, TableMap, TableName,
+    BinlogPosition, ContinuityProof, GtidState, LogEvent, MariaDbGtidPosition, RowChange, Source, TableMap,
+    TableName,
 };
 use oms_mysql::{
     MysqlSource,
@@ -186,7 +187,7 @@ pub(super) fn read(file: &Bytes) -> anyhow::Result<u64> {
         file: "file".to_owned(),
         offset: 4,
         gtid: GtidState::MariaDb(MariaDbGtidPosition::default()),
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     });
     let (mut records, mut count) = (VecDeque::new(), 0);
     for event in events_of_file(file.clone()) {

@@ -6,5 +6,5 @@
 mod load;
 mod settings;
 
-pub use load::{ConfigError, Source, load};
+pub use load::{ConfigError, ConfigSources, load};
 pub use settings::{ConsoleConfig, NodeConfig, TelemetryConfig};

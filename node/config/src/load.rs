@@ -1,4 +1,4 @@
-//! Layers: file, environment, flags.
+//! Loads the node's configuration from its layers: the file, then the environment, then flags.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use toml::{Table, Value};
 
 use crate::NodeConfig;
 
-/// Why there is no configuration.
+/// An error in loading the configuration.
 #[derive(Debug, Error)]
 pub enum ConfigError {
     /// The file cannot be read.
@@ -39,9 +39,9 @@ impl ConfigError {
     }
 }
 
-/// What the configuration is made of; later ones win.
+/// The inputs of the configuration; later ones override earlier ones.
 #[derive(Clone, Debug, Default)]
-pub struct Source {
+pub struct ConfigSources {
     /// A TOML file.
     pub file: Option<PathBuf>,
     /// Environment variables: `OMSNODE_LISTEN`, `OMSNODE_TELEMETRY__LOG`, … Others are ignored.
@@ -66,7 +66,7 @@ const NOT_SETTINGS: &[&str] = &[
     "OMSNODE_BIN",
 ];
 
-impl Source {
+impl ConfigSources {
     /// The variables with our prefix that name no setting. They are ignored, because Kubernetes and Docker make such
     /// variables of a service's name, but one may be a typing mistake.
     pub fn unknown_variables(&self) -> impl Iterator<Item = &str> {
@@ -92,7 +92,7 @@ fn is_setting(key: &str) -> bool {
 }
 
 /// Puts the layers together and checks the result.
-pub fn load(source: &Source) -> Result<NodeConfig, ConfigError> {
+pub fn load(source: &ConfigSources) -> Result<NodeConfig, ConfigError> {
     let mut table = match &source.file {
         Some(path) => read(path)?,
         None => Table::new(),
@@ -200,7 +200,7 @@ mod tests {
         let path = dir.path().join("omsnode.toml");
         std::fs::write(&path, text).unwrap();
         let own = |list: &[(&str, &str)]| list.iter().map(|(a, b)| ((*a).into(), (*b).into())).collect();
-        load(&Source {
+        load(&ConfigSources {
             file: Some(path),
             environment: own(environment),
             flags: own(flags),
@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn works_without_anything() {
-        assert_eq!(load(&Source::default()).unwrap(), NodeConfig::default());
+        assert_eq!(load(&ConfigSources::default()).unwrap(), NodeConfig::default());
     }
 
     #[test]
@@ -252,9 +252,9 @@ mod tests {
         assert!(text(with_file("", &[("OMSNODE_LEASE_MS", "x")], &[])).contains("OMSNODE_LEASE_MS"));
         assert!(text(with_file("", &[], &[("disk_reserve_mb", "many")])).contains("--disk-reserve-mb"));
         assert!(text(with_file("listen = \"nowhere\"", &[], &[])).contains("HOST:PORT"));
-        let missing = load(&Source {
+        let missing = load(&ConfigSources {
             file: Some("/nonexistent/omsnode.toml".into()),
-            ..Source::default()
+            ..ConfigSources::default()
         });
         assert_eq!(missing.unwrap_err().code(), codes::config::UNREADABLE);
     }
@@ -268,9 +268,9 @@ mod tests {
             "OMSNODE_SERVER",
             "PATH",
         ];
-        let source = Source {
+        let source = ConfigSources {
             environment: names.map(|name| (name.to_owned(), "x".to_owned())).into(),
-            ..Source::default()
+            ..ConfigSources::default()
         };
         assert_eq!(load(&source).unwrap().region, "x");
         let unknown: Vec<&str> = source.unknown_variables().collect();

@@ -1,4 +1,4 @@
-//! Entries of the audit log.
+//! Builds and stores the audit log entry of an API call.
 
 use std::{fmt::Write as _, sync::OnceLock, time::Duration};
 
@@ -28,13 +28,13 @@ const HIDDEN: [&str; 11] = [
 /// Bytes of a request's description after which no further field is added.
 const ENOUGH: usize = 1_000;
 
-/// The entry of one call.
-pub(crate) struct Audit<'m> {
+/// The audit log entry of one API call.
+pub(crate) struct CallAudit<'m> {
     metadata: &'m Metadata,
     entry: AuditEntry,
 }
 
-impl<'m> Audit<'m> {
+impl<'m> CallAudit<'m> {
     pub(crate) fn of(metadata: &'m Metadata, principal: &Principal, call: &str, request: String) -> Self {
         let entry = AuditEntry {
             id: uuid::Uuid::now_v7().simple().to_string(),

@@ -1,4 +1,4 @@
-//! From what a call shows to who makes it.
+//! Authenticates a request by its token, certificate or password.
 
 use std::{
     net::SocketAddr,
@@ -21,15 +21,16 @@ use oms_proto::{
 use tokio::sync::{Mutex, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-use super::{Audit, Principal, digest, passwords, tokens};
-use crate::{metadata::Metadata, trust::Opened};
+use super::{CallAudit, Principal, digest, passwords, tokens};
+use crate::{metadata::Metadata, trust::ConnectionOrigin};
 
 /// How long the latest users and keys are waited for, before this node's copy counts.
 const BARRIER: Duration = Duration::from_secs(2);
 /// Passwords that may wait to be checked.
 const WAITING: usize = 64;
 
-pub(crate) struct Authentication {
+/// Identifies the callers of the public API and checks passwords.
+pub(crate) struct Authenticator {
     metadata: Metadata,
     local_token: Vec<u8>,
     is_required: bool,
@@ -44,7 +45,7 @@ fn refused(why: &str) -> Failure {
     Failure::new(codes::api::UNAUTHENTICATED, why)
 }
 
-impl Authentication {
+impl Authenticator {
     /// `is_required`: also while there is no user.
     pub(crate) fn new(metadata: Metadata, data_dir: &Path, is_required: bool) -> Result<Self, Failure> {
         Ok(Self {
@@ -103,7 +104,7 @@ impl Authentication {
     pub(crate) async fn identify(
         &self,
         headers: &HeaderMap,
-        opened: Option<&Opened>,
+        opened: Option<&ConnectionOrigin>,
         needs_leader: bool,
     ) -> Result<Principal, Failure> {
         let address = opened.and_then(|opened| opened.from);
@@ -115,14 +116,14 @@ impl Authentication {
             .map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest.trim()));
         let shown = shown.as_ref().map(|(scheme, rest)| (scheme.as_str(), *rest));
         if let Some(("bearer", token)) = shown
-            && opened.is_some_and(Opened::is_local)
+            && opened.is_some_and(ConnectionOrigin::is_local)
             && digest(token.as_bytes()) == self.local_token
         {
             return Ok(Principal::named(Principal::LOCAL, Role::Root, address));
         }
         let state = self.state(needs_leader).await?;
         if !self.is_on(&state) {
-            if opened.is_some_and(Opened::needs_login) {
+            if opened.is_some_and(ConnectionOrigin::needs_login) {
                 return Err(refused(
                     "the cluster has no users; create one on a node's machine: `omsnode user create NAME --role root`",
                 ));
@@ -206,7 +207,7 @@ impl Authentication {
                 .map_err(|e| Failure::new(codes::api::INTERNAL, e.to_string()))??;
         }
         if !succeeded {
-            Audit::of(
+            CallAudit::of(
                 &self.metadata,
                 &Principal { user, address },
                 "Login",

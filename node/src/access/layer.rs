@@ -1,4 +1,4 @@
-//! What every call of the public API passes: trace, identity, permission, audit.
+//! Middleware for every public API call: tracing, authentication, authorization and auditing.
 
 use axum::{
     body::{Body, to_bytes},
@@ -13,12 +13,12 @@ use tonic::Status;
 use tracing::{Instrument as _, field::Empty};
 
 use super::{
-    Audit, Principal, audit,
-    permissions::{Effect, Who, permission},
+    CallAudit, Principal, audit,
+    permissions::{AllowedRoles, CallEffect, permission},
 };
 use crate::{
     api::{Backend, MAX_MESSAGE, status},
-    trust::Opened,
+    trust::ConnectionOrigin,
 };
 
 /// Metadata key with the user whose call another node passes on.
@@ -64,12 +64,12 @@ fn result(response: &Response) -> &str {
 async fn admit(
     backend: &Backend,
     service: &str,
-    (method, who, effect): (&str, Who, Effect),
+    (method, who, effect): (&str, AllowedRoles, CallEffect),
     request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
     let (head, body) = request.into_parts();
-    let opened = head.extensions.get::<Opened>().copied();
+    let opened = head.extensions.get::<ConnectionOrigin>().copied();
     let address = opened.and_then(|opened| opened.from);
     // The node that was called first has judged and audited it.
     if opened.is_some_and(|opened| opened.is_node()) {
@@ -82,7 +82,7 @@ async fn admit(
             .calls(next.run(Request::from_parts(head, body)))
             .await);
     }
-    if who == Who::Anybody {
+    if who == AllowedRoles::Anybody {
         return Ok(Principal::named(Principal::ANONYMOUS, Role::Unspecified, address)
             .calls(next.run(Request::from_parts(head, body)))
             .await);
@@ -93,12 +93,12 @@ async fn admit(
         None => {
             backend
                 .authentication
-                .identify(&head.headers, opened.as_ref(), effect != Effect::ReadsLocally)
+                .identify(&head.headers, opened.as_ref(), effect != CallEffect::ReadsLocally)
                 .await?
         }
     };
     let (body, described) = match effect {
-        Effect::Changes => {
+        CallEffect::Changes => {
             let bytes = to_bytes(body, MAX_MESSAGE + 5).await;
             let bytes = bytes.map_err(|e| {
                 Failure::new(
@@ -111,9 +111,9 @@ async fn admit(
                 audit::describe(service, method, &bytes),
             )
         }
-        Effect::Reads | Effect::ReadsLocally => (body, None),
+        CallEffect::Reads | CallEffect::ReadsLocally => (body, None),
     };
-    let entry = described.map(|request| Audit::of(&backend.metadata, &principal, method, request));
+    let entry = described.map(|request| CallAudit::of(&backend.metadata, &principal, method, request));
     let role = principal.user.role();
     let response = if who.roles().contains(&role) {
         if let Some(entry) = &entry {

@@ -1,4 +1,4 @@
-//! Who calls the public API, whether they may, and the audit of what they change (`node/docs/design/access.md`).
+//! Authentication, authorization and auditing of the public API (`node/docs/design/access.md`).
 
 mod audit;
 mod authentication;
@@ -8,8 +8,8 @@ mod permissions;
 mod principal;
 mod tokens;
 
-pub(crate) use audit::Audit;
-pub(crate) use authentication::Authentication;
+pub(crate) use audit::CallAudit;
+pub(crate) use authentication::Authenticator;
 pub(crate) use layer::{USER_KEY, guard};
 pub(crate) use passwords::hash_password;
 pub(crate) use principal::Principal;

@@ -1,4 +1,4 @@
-//! Users' passwords under Argon2id, with the library's parameters: 19 MiB, two passes.
+//! Hashes and verifies users' passwords with Argon2id, using the library's default parameters: 19 MiB, two passes.
 
 use argon2::{
     Argon2,

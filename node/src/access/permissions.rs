@@ -1,10 +1,11 @@
-//! Which role may make which call. What a role sees of projects and data sources is its [`oms_meta::Scope`].
+//! The permission table: the roles allowed to call each API method. The projects and data sources visible to a role are
+//! given by its [`oms_meta::VisibilityScope`].
 
 use oms_proto::v1::Role;
 
-/// Who may make a call.
+/// The roles that may call an API method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Who {
+pub(super) enum AllowedRoles {
     /// It checks a password itself.
     Anybody,
     AllRoles,
@@ -14,7 +15,7 @@ pub(super) enum Who {
     Root,
 }
 
-impl Who {
+impl AllowedRoles {
     pub(super) fn roles(self) -> &'static [Role] {
         use Role::{Admin, AdminViewer, Root, RootViewer, User};
         match self {
@@ -27,9 +28,9 @@ impl Who {
     }
 }
 
-/// What a call does.
+/// Whether an API method reads or changes state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Effect {
+pub(super) enum CallEffect {
     Reads,
     /// The same, and it is answered while there is no leader.
     ReadsLocally,
@@ -38,11 +39,11 @@ pub(super) enum Effect {
 }
 
 /// Every call of the package `oms.v1`. One that is not here is refused.
-const TABLE: &[(Who, Effect, &[&str])] = &[
-    (Who::Anybody, Effect::Reads, &["Login"]),
+const TABLE: &[(AllowedRoles, CallEffect, &[&str])] = &[
+    (AllowedRoles::Anybody, CallEffect::Reads, &["Login"]),
     (
-        Who::AllRoles,
-        Effect::ReadsLocally,
+        AllowedRoles::AllRoles,
+        CallEffect::ReadsLocally,
         &[
             "ListNodes",
             "GetNode",
@@ -53,8 +54,8 @@ const TABLE: &[(Who, Effect, &[&str])] = &[
         ],
     ),
     (
-        Who::AllRoles,
-        Effect::Reads,
+        AllowedRoles::AllRoles,
+        CallEffect::Reads,
         &[
             "GetIdentity",
             "ListDepartments",
@@ -90,14 +91,18 @@ const TABLE: &[(Who, Effect, &[&str])] = &[
     ),
     // Of others only for who administers them.
     (
-        Who::AllRoles,
-        Effect::Changes,
+        AllowedRoles::AllRoles,
+        CallEffect::Changes,
         &["Logout", "SetPassword", "CreateApiKey", "RevokeApiKey"],
     ),
-    (Who::Writers, Effect::ReadsLocally, &["TestDataSource"]),
     (
-        Who::Writers,
-        Effect::Reads,
+        AllowedRoles::Writers,
+        CallEffect::ReadsLocally,
+        &["TestDataSource"],
+    ),
+    (
+        AllowedRoles::Writers,
+        CallEffect::Reads,
         &[
             "ValidateProject",
             "PreviewProject",
@@ -107,8 +112,8 @@ const TABLE: &[(Who, Effect, &[&str])] = &[
         ],
     ),
     (
-        Who::Writers,
-        Effect::Changes,
+        AllowedRoles::Writers,
+        CallEffect::Changes,
         &[
             "CreateDataSource",
             "UpdateDataSource",
@@ -142,13 +147,13 @@ const TABLE: &[(Who, Effect, &[&str])] = &[
         ],
     ),
     (
-        Who::AdministratorsAndViewers,
-        Effect::Reads,
+        AllowedRoles::AdministratorsAndViewers,
+        CallEffect::Reads,
         &["ListUsers", "ListAuditEntries", "ListAlertChannels"],
     ),
     (
-        Who::Administrators,
-        Effect::Changes,
+        AllowedRoles::Administrators,
+        CallEffect::Changes,
         &[
             "CreateUser",
             "UpdateUser",
@@ -167,11 +172,11 @@ const TABLE: &[(Who, Effect, &[&str])] = &[
             "DissociateOcp",
         ],
     ),
-    (Who::Root, Effect::Reads, &["ListTokens"]),
+    (AllowedRoles::Root, CallEffect::Reads, &["ListTokens"]),
     // A node that joins gets the cluster's key, and a channel hears of every department.
     (
-        Who::Root,
-        Effect::Changes,
+        AllowedRoles::Root,
+        CallEffect::Changes,
         &[
             "CreateDepartment",
             "DeleteDepartment",
@@ -188,7 +193,7 @@ const TABLE: &[(Who, Effect, &[&str])] = &[
 ];
 
 /// The line of a method.
-pub(super) fn permission(method: &str) -> Option<(&'static str, Who, Effect)> {
+pub(super) fn permission(method: &str) -> Option<(&'static str, AllowedRoles, CallEffect)> {
     TABLE.iter().find_map(|(who, effect, methods)| {
         Some((*methods.iter().find(|known| **known == method)?, *who, *effect))
     })
@@ -221,7 +226,7 @@ mod tests {
 
     #[test]
     fn only_reads_go_without_audit() {
-        for (_, _, methods) in TABLE.iter().filter(|line| line.1 != Effect::Changes) {
+        for (_, _, methods) in TABLE.iter().filter(|line| line.1 != CallEffect::Changes) {
             for method in *methods {
                 let verbs = [
                     "Get", "List", "Watch", "Wait", "Read", "Diagnose", "Validate", "Preview", "Test",

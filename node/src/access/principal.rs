@@ -1,16 +1,16 @@
-//! Who makes a call.
+//! The authenticated caller of the current request, with its role and scope.
 
 use std::net::SocketAddr;
 
 use oms_core::{Failure, codes};
-use oms_meta::{DEFAULT_DEPARTMENT, Scope};
+use oms_meta::{DEFAULT_DEPARTMENT, VisibilityScope};
 use oms_proto::v1::{Role, User};
 
 tokio::task_local! {
     static CURRENT: Principal;
 }
 
-/// Who makes a call. Names in parentheses are no users.
+/// The caller of a request. Names in parentheses are built-in principals, not users.
 #[derive(Clone, Debug)]
 pub(crate) struct Principal {
     pub(crate) user: User,
@@ -65,11 +65,11 @@ impl Principal {
         }
     }
 
-    pub(crate) fn scope(&self) -> Scope {
+    pub(crate) fn scope(&self) -> VisibilityScope {
         match self.user.role() {
-            Role::Root | Role::RootViewer => Scope::All,
-            Role::Admin | Role::AdminViewer => Scope::Department(self.user.department.clone()),
-            Role::User | Role::Unspecified => Scope::Owner(self.user.name.clone()),
+            Role::Root | Role::RootViewer => VisibilityScope::All,
+            Role::Admin | Role::AdminViewer => VisibilityScope::Department(self.user.department.clone()),
+            Role::User | Role::Unspecified => VisibilityScope::Owner(self.user.name.clone()),
         }
     }
 

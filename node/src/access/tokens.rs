@@ -1,4 +1,4 @@
-//! Random secrets, and the token of the node's own account.
+//! Generates and hashes API tokens, including the node's local root token.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! One message to a webhook, Alertmanager, a mail server or DingTalk.
+//! Sends an alert notification to a webhook, Alertmanager, a mail server or DingTalk.
 
 use std::time::Duration;
 
@@ -22,8 +22,8 @@ use crate::{http::post, secrets::Vault};
 /// How long a mail may take.
 const MAILING: Duration = Duration::from_secs(20);
 
-/// A channel with its secrets. No error shows them, nor the URL beyond its port.
-pub(crate) struct Channel {
+/// An alert channel with its secrets. Errors never show the secrets, nor the URL beyond its port.
+pub(crate) struct NotificationChannel {
     public: AlertChannel,
     url: Url,
     secret: Secret,
@@ -46,7 +46,7 @@ fn line(alert: &Alert) -> String {
     .replace(char::is_control, " ")
 }
 
-impl Channel {
+impl NotificationChannel {
     /// # Errors
     /// `OMS-API-0001` for what this kind cannot be sent with.
     pub(crate) fn new(mut public: AlertChannel, url: &str, secret: &str) -> Result<Self, Failure> {

@@ -1,4 +1,4 @@
-//! What is wrong with the cluster now.
+//! Computes the alert conditions that currently hold for nodes, projects and components.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ use oms_proto::{
     },
 };
 
-/// Something that is wrong, and raises an alert if it lasts.
-pub(super) struct Condition {
+/// A problem that raises an alert if it persists.
+pub(super) struct AlertCondition {
     /// The event, `/`, and the id of what it is about.
     pub(super) key: String,
     pub(super) alert: Alert,
@@ -23,9 +23,10 @@ pub(super) struct Condition {
     pub(super) since_ms: Option<i64>,
 }
 
+/// The conditions found in one evaluation, and the subjects that could not be observed.
 #[derive(Default)]
-pub(super) struct Conditions {
-    pub(super) found: Vec<Condition>,
+pub(super) struct AlertConditions {
+    pub(super) found: Vec<AlertCondition>,
     /// Ids of what could not be seen: its alerts neither fire nor resolve.
     pub(super) unseen: BTreeSet<String>,
 }
@@ -38,7 +39,7 @@ struct Subject<'a> {
     level: AlertLevel,
 }
 
-impl Conditions {
+impl AlertConditions {
     /// `components`: those that run, as their nodes show them.
     pub(super) fn of(state: &MetaState, view: &ClusterView, components: &[Component], now_ms: i64) -> Self {
         let mut all = Self::default();
@@ -107,7 +108,7 @@ impl Conditions {
             message,
             ..Alert::default()
         };
-        self.found.push(Condition {
+        self.found.push(AlertCondition {
             key: format!("{event}/{}", subject.id),
             alert,
             after_ms,
@@ -413,7 +414,7 @@ mod tests {
         .unwrap();
         assert!(
             level == AlertLevel::Ignore
-                || Conditions::of(&state, &ClusterView::default(), &[], 0)
+                || AlertConditions::of(&state, &ClusterView::default(), &[], 0)
                     .is_unseen("oms_migration_delay/p_1.incr-sync")
         );
         let shown = [Component {
@@ -421,7 +422,7 @@ mod tests {
             progress: Some(progress),
             ..Default::default()
         }];
-        Conditions::of(&state, &ClusterView::default(), &shown, 0)
+        AlertConditions::of(&state, &ClusterView::default(), &shown, 0)
             .found
             .into_iter()
             .map(|c| c.alert.event)
@@ -503,7 +504,7 @@ mod tests {
             (3, seen(Liveness::Lost { for_ms: 1 }, 99)),
         ]
         .into();
-        let all = Conditions::of(&state, &ClusterView { me: 1, nodes }, &[], 0);
+        let all = AlertConditions::of(&state, &ClusterView { me: 1, nodes }, &[], 0);
         assert_eq!(
             all.found.iter().map(|c| c.key.as_str()).collect::<Vec<_>>(),
             ["oms_host_threshold/node 2", "oms_host_down/node 3"]

@@ -1,4 +1,4 @@
-//! The leader's loop that sends alerts. What was sent is in the metadata, so a new leader goes on from there.
+//! The leader's loop that sends alerts. Deliveries are recorded in the metadata, so a new leader resumes from there.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,7 +10,7 @@ use oms_proto::{
 use tokio::time::{Instant, sleep};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use super::Channel;
+use super::NotificationChannel;
 use crate::api::Backend;
 
 const LOOK: Duration = Duration::from_secs(1);
@@ -95,7 +95,7 @@ async fn send(backend: Backend, record: AlertChannelRecord, alerts: Vec<(Alert, 
         .map(|channel| channel.name.clone())
         .unwrap_or_default();
     let sent = async {
-        Channel::open(&record, &backend.vault)?
+        NotificationChannel::open(&record, &backend.vault)?
             .send(&backend.cluster_id, &alerts, backend.metadata.now_ms())
             .await
     }

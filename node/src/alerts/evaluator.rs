@@ -12,7 +12,7 @@ use oms_proto::{
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::conditions::Conditions;
+use super::conditions::AlertConditions;
 use crate::api::Backend;
 
 const EVERY: Duration = Duration::from_secs(2);
@@ -44,7 +44,7 @@ pub(crate) async fn evaluate(backend: Backend, cancel: CancellationToken) {
     cancel.run_until_cancelled(Box::pin(evaluating)).await;
 }
 
-async fn conditions(backend: &Backend, state: &MetaState) -> Conditions {
+async fn conditions(backend: &Backend, state: &MetaState) -> AlertConditions {
     let all = state
         .projects()
         .flat_map(|record| record.components.iter().map(move |component| (record, component)));
@@ -61,13 +61,13 @@ async fn conditions(backend: &Backend, state: &MetaState) -> Conditions {
     if let Some(own) = view.nodes.get_mut(&view.me) {
         own.load = Some(backend.monitor.load());
     }
-    Conditions::of(state, &view, &components, backend.metadata.now_ms())
+    AlertConditions::of(state, &view, &components, backend.metadata.now_ms())
 }
 
 /// `since` has the time at which each condition was first seen.
 fn changes(
     state: &MetaState,
-    conditions: Conditions,
+    conditions: AlertConditions,
     since: &mut BTreeMap<String, i64>,
     now_ms: i64,
 ) -> Vec<Change> {

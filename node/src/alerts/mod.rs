@@ -1,10 +1,10 @@
-//! Alerts: the leader finds what is wrong, keeps it in the metadata, and sends it to the channels.
+//! Alerting: the leader evaluates conditions, stores alerts in the metadata and sends them to notification channels.
 
 mod channel;
 mod conditions;
 mod dispatcher;
 mod evaluator;
 
-pub(crate) use channel::Channel;
+pub(crate) use channel::NotificationChannel;
 pub(crate) use dispatcher::dispatch;
 pub(crate) use evaluator::evaluate;

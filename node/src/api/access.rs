@@ -1,4 +1,4 @@
-//! Users, departments and API keys.
+//! The gRPC access service: logins, users, departments and API keys.
 
 use std::time::Duration;
 
@@ -18,15 +18,15 @@ use tonic::{Request, Response, Status};
 
 use super::{Backend, answer};
 use crate::{
-    access::{Audit, Principal, digest, hash_password, new_token, random},
+    access::{CallAudit, Principal, digest, hash_password, new_token, random},
     http::LoginCookie,
-    trust::{Authority, client_credentials},
+    trust::{ClusterAuthority, client_credentials},
 };
 
 const YEAR_SECONDS: u64 = 365 * 86_400;
 
 /// The access service.
-pub(crate) struct Access(pub(crate) Backend);
+pub(crate) struct AccessApi(pub(crate) Backend);
 
 /// A user that the caller sees.
 fn find(state: &MetaState, caller: &Principal, name: &str) -> Result<User, Failure> {
@@ -50,7 +50,7 @@ fn check_administers(caller: &Principal, user: &User) -> Result<(), Failure> {
     }
 }
 
-impl Access {
+impl AccessApi {
     async fn change(&self, change: Change) -> Result<(), Failure> {
         self.0.metadata.propose(operation(change)).await.map(drop)
     }
@@ -90,7 +90,7 @@ impl Access {
         );
         let (secret, shown) = match kind {
             ApiKeyKind::Certificate => client_credentials(
-                &Authority::new(&self.0.cluster_id, self.0.vault.expose())?,
+                &ClusterAuthority::new(&self.0.cluster_id, self.0.vault.expose())?,
                 user,
                 Duration::from_secs(seconds),
             )?,
@@ -126,7 +126,7 @@ impl Access {
         let issued = self
             .issue(&user.name, ApiKeyKind::Login, seconds, String::new())
             .await?;
-        Audit::of(
+        CallAudit::of(
             &self.0.metadata,
             &Principal { user, address },
             "Login",
@@ -269,7 +269,7 @@ impl Access {
 }
 
 #[tonic::async_trait]
-impl AccessService for Access {
+impl AccessService for AccessApi {
     async fn login(&self, request: Request<LoginRequest>) -> Result<Response<CreateApiKeyResponse>, Status> {
         let cookie = request.extensions().get::<LoginCookie>().cloned();
         let mut response = answer(self.log_in(request.into_inner()).await)?;

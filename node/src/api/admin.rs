@@ -1,4 +1,4 @@
-//! Keeping the cluster's own data safe.
+//! The gRPC administration service: streams a backup of the cluster's metadata.
 
 use std::pin::Pin;
 
@@ -13,10 +13,10 @@ use crate::backup;
 const PIECE: usize = 256 << 10;
 
 /// The administration service.
-pub(crate) struct Admin(pub(crate) Backend);
+pub(crate) struct AdminApi(pub(crate) Backend);
 
 #[tonic::async_trait]
-impl AdminService for Admin {
+impl AdminService for AdminApi {
     type BackupStream = Pin<Box<dyn Stream<Item = Result<BackupChunk, Status>> + Send>>;
 
     async fn backup(&self, _: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {

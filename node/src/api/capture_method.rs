@@ -1,4 +1,4 @@
-//! Choosing how a data source captures.
+//! Selects a data source's capture method if none is given, and rejects one that the server does not support.
 
 use oms_connector::Credentials;
 use oms_core::Failure;

@@ -1,4 +1,4 @@
-//! What a source holds, for choosing objects.
+//! Lists the databases, tables and views of a source, for object selection.
 
 use oms_connector::DataSource;
 use oms_core::{Failure, ObjectType, codes};

@@ -1,4 +1,4 @@
-//! Components.
+//! The gRPC component service: lists, moves and freezes components, and reads their logs.
 
 use std::pin::Pin;
 
@@ -22,7 +22,7 @@ type Lines = Pin<Box<dyn Stream<Item = Result<LogLine, Status>> + Send>>;
 
 /// The component service.
 #[derive(Clone)]
-pub(crate) struct Components(pub(crate) Backend);
+pub(crate) struct ComponentApi(pub(crate) Backend);
 
 fn unknown(id: &str) -> Failure {
     Failure::new(
@@ -49,7 +49,7 @@ fn find<'s>(
     Ok((key, project, component))
 }
 
-impl Components {
+impl ComponentApi {
     async fn get(&self, id: &str) -> Result<Component, Failure> {
         let state = self.0.visible().await?;
         let (_, project, component) = find(&state, id)?;
@@ -154,7 +154,7 @@ impl Components {
 }
 
 #[tonic::async_trait]
-impl ComponentService for Components {
+impl ComponentService for ComponentApi {
     async fn list_components(
         &self,
         request: Request<ListComponentsRequest>,

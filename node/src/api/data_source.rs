@@ -1,4 +1,4 @@
-//! Data sources.
+//! The gRPC data source service: creates, tests, updates and deletes data sources.
 
 use std::time::Instant;
 
@@ -27,9 +27,9 @@ use crate::{
 };
 
 /// The data-source service.
-pub(crate) struct DataSources(pub(crate) Backend);
+pub(crate) struct DataSourceApi(pub(crate) Backend);
 
-impl DataSources {
+impl DataSourceApi {
     async fn stored(&self, name: &str) -> Result<DataSource, Failure> {
         let state = self.0.visible().await?;
         find(&state, name)
@@ -260,7 +260,7 @@ fn new_id() -> Result<DataSourceId, Failure> {
 }
 
 #[tonic::async_trait]
-impl DataSourceService for DataSources {
+impl DataSourceService for DataSourceApi {
     async fn create_data_source(
         &self,
         request: Request<CreateDataSourceRequest>,

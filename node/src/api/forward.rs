@@ -1,8 +1,8 @@
-//! Calls that only another node can answer.
+//! Forwards API calls that only another node can answer.
 //!
-//! What is replicated every node answers itself, and progress it asks for with everything else that runs
-//! on a node. What is left (a component's log lines, the leader's view of the others) is fetched from the
-//! node that has it by the same public call, marked so that it is never passed on a second time.
+//! Every node serves replicated state itself, and fetches progress together with everything else that runs on a node.
+//! The rest (a component's log lines, the leader's view of the other nodes) is fetched from the node that has it
+//! through the same public call, marked so that it is never forwarded twice.
 
 use std::{sync::Arc, time::Duration};
 
@@ -35,8 +35,8 @@ pub(crate) fn is_forwarded<T>(request: &Request<T>) -> bool {
     request.metadata().contains_key(KEY)
 }
 
-/// Another node, to pass a call on to.
-pub(crate) struct Peer {
+/// Another node to which a call is forwarded.
+pub(crate) struct ForwardTarget {
     me: u64,
     id: u64,
     address: String,
@@ -44,7 +44,7 @@ pub(crate) struct Peer {
     peers: Arc<PeerChannels>,
 }
 
-impl Peer {
+impl ForwardTarget {
     /// The node after an id. Nothing is sent: whether it answers, the call tells.
     ///
     /// # Errors
@@ -136,7 +136,7 @@ impl Peer {
         }
     }
 
-    /// Whether this error of [`Peer::failed`] means that the peer did not answer.
+    /// Whether this error of [`ForwardTarget::failed`] means that the peer did not answer.
     pub(crate) fn is_silent(status: &Status) -> bool {
         error_of(status).code == codes::api::UNAVAILABLE.as_str()
     }
@@ -176,9 +176,9 @@ mod tests {
         state
     }
 
-    fn peer(state: &MetaState, id: u64) -> Result<Peer, Failure> {
+    fn peer(state: &MetaState, id: u64) -> Result<ForwardTarget, Failure> {
         let peers = Arc::new(PeerChannels::new(Arc::new(TcpConnect)));
-        Peer::find(&peers, 1, state, id)
+        ForwardTarget::find(&peers, 1, state, id)
     }
 
     #[tokio::test]
@@ -195,7 +195,7 @@ mod tests {
                 .starts_with("node 1 (127.0.0.1:1) does not answer: "),
             "{shown}"
         );
-        assert!(Peer::is_silent(&shown));
+        assert!(ForwardTarget::is_silent(&shown));
     }
 
     #[tokio::test]

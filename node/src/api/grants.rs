@@ -1,4 +1,4 @@
-//! The privileges that an account needs.
+//! Generates the GRANT statements that a database account needs.
 
 use oms_connector::{AccountRole, GrantRequest};
 use oms_core::{Failure, codes};

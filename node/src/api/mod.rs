@@ -1,6 +1,6 @@
-//! The gRPC services.
+//! The public gRPC services and their shared state.
 //!
-//! Any node answers any call; [`forward`] fetches what only another one knows.
+//! Any node answers any call; [`forward`] fetches data that only another node has.
 
 mod access;
 mod admin;
@@ -19,18 +19,18 @@ mod token;
 
 use std::{sync::Arc, time::Duration};
 
-use access::Access;
-use admin::Admin;
-use component::Components;
-use data_source::DataSources;
-use forward::Peer;
-use monitoring::Monitoring;
-use node::Nodes;
-use ocp::Ocps;
+use access::AccessApi;
+use admin::AdminApi;
+use component::ComponentApi;
+use data_source::DataSourceApi;
+use forward::ForwardTarget;
+use monitoring::MonitoringApi;
+use node::NodeApi;
+use ocp::OcpApi;
 use oms_actors::{ComponentHost, LogRegistry, MetadataStore as _};
 use oms_connector::DataSource;
 use oms_core::Failure;
-use oms_meta::{MetaState, Scope};
+use oms_meta::{MetaState, VisibilityScope};
 use oms_proto::{
     status_of,
     v1::{
@@ -42,20 +42,20 @@ use oms_proto::{
         project_service_server::ProjectServiceServer, token_service_server::TokenServiceServer,
     },
 };
-use operations::Operations;
-use project::Projects;
-use token::Tokens;
+use operations::OperationsApi;
+use project::ProjectApi;
+use token::TokenApi;
 use tonic::{Request, Status, service::Routes};
 
 use crate::{
-    access::{Authentication, Principal, guard},
+    access::{Authenticator, Principal, guard},
     liveness::LivenessTable,
     metadata::Metadata,
-    monitoring::Monitor,
-    observer::Observer,
+    monitoring::NodeMonitor,
+    observer::ComponentObserver,
     peer::PeerChannels,
     secrets::Vault,
-    wiring::Wiring,
+    wiring::NodeMetadataStore,
 };
 
 /// Largest message of the public API: spec files and statements of many objects.
@@ -63,14 +63,14 @@ pub(crate) const MAX_MESSAGE: usize = 64 << 20;
 /// How long a change that only the leader can carry out waits for one.
 const ELECTION: Duration = Duration::from_secs(5);
 
-/// What all services work with. Cheap to clone.
+/// The state that all services share. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Backend {
     pub(crate) metadata: Metadata,
     pub(crate) vault: Arc<Vault>,
-    pub(crate) wiring: Arc<Wiring>,
+    pub(crate) wiring: Arc<NodeMetadataStore>,
     pub(crate) host: Arc<ComponentHost>,
-    pub(crate) observer: Arc<Observer>,
+    pub(crate) observer: Arc<ComponentObserver>,
     pub(crate) cluster_id: String,
     /// What the leader heard from the nodes; empty elsewhere.
     pub(crate) liveness: Arc<LivenessTable>,
@@ -78,8 +78,8 @@ pub(crate) struct Backend {
     pub(crate) peers: Arc<PeerChannels>,
     /// The change logs of Stores that run here.
     pub(crate) log_registry: Arc<LogRegistry>,
-    pub(crate) authentication: Arc<Authentication>,
-    pub(crate) monitor: Arc<Monitor>,
+    pub(crate) authentication: Arc<Authenticator>,
+    pub(crate) monitor: Arc<NodeMonitor>,
 }
 
 impl Backend {
@@ -94,7 +94,11 @@ impl Backend {
     }
 
     /// The leader, when it is another node and the call was not passed on already. Waits this long for one.
-    async fn leader<T>(&self, request: &Request<T>, wait: Duration) -> Result<Option<Peer>, Failure> {
+    async fn leader<T>(
+        &self,
+        request: &Request<T>,
+        wait: Duration,
+    ) -> Result<Option<ForwardTarget>, Failure> {
         if forward::is_forwarded(request) {
             return Ok(None);
         }
@@ -114,7 +118,7 @@ impl Backend {
     ///
     /// # Errors
     /// `OMS-CLUSTER-0001` when there is no leader, or when the call was passed on to a node that is none.
-    async fn leader_needed<T>(&self, request: &Request<T>) -> Result<Option<Peer>, Failure> {
+    async fn leader_needed<T>(&self, request: &Request<T>) -> Result<Option<ForwardTarget>, Failure> {
         if let Some(peer) = self.leader(request, ELECTION).await? {
             return Ok(Some(peer));
         }
@@ -128,42 +132,47 @@ impl Backend {
     }
 
     /// The node that a component is assigned to, when it is another one and the call was not passed on.
-    fn owner<T>(&self, request: &Request<T>, state: &MetaState, node: u64) -> Result<Option<Peer>, Failure> {
+    fn owner<T>(
+        &self,
+        request: &Request<T>,
+        state: &MetaState,
+        node: u64,
+    ) -> Result<Option<ForwardTarget>, Failure> {
         if forward::is_forwarded(request) || node == 0 || node == self.metadata.node_id() {
             return Ok(None);
         }
         self.peer(state, node).map(Some)
     }
 
-    fn peer(&self, state: &MetaState, id: u64) -> Result<Peer, Failure> {
-        Peer::find(&self.peers, self.metadata.node_id(), state, id)
+    fn peer(&self, state: &MetaState, id: u64) -> Result<ForwardTarget, Failure> {
+        ForwardTarget::find(&self.peers, self.metadata.node_id(), state, id)
     }
 }
 
 /// The state without what is outside a caller's scope.
 pub(crate) fn seen_by(principal: &Principal, state: Arc<MetaState>) -> Arc<MetaState> {
     match principal.scope() {
-        Scope::All => state,
+        VisibilityScope::All => state,
         scope => Arc::new(state.within(&scope)),
     }
 }
 
 /// The public services, behind the checks of identity and role.
 pub(crate) fn services(backend: &Backend) -> axum::Router {
-    Routes::new(DataSourceServiceServer::new(DataSources(backend.clone())))
+    Routes::new(DataSourceServiceServer::new(DataSourceApi(backend.clone())))
         .add_service(
-            ProjectServiceServer::new(Projects(backend.clone()))
+            ProjectServiceServer::new(ProjectApi(backend.clone()))
                 .max_decoding_message_size(MAX_MESSAGE)
                 .max_encoding_message_size(MAX_MESSAGE),
         )
-        .add_service(ComponentServiceServer::new(Components(backend.clone())))
-        .add_service(NodeServiceServer::new(Nodes(backend.clone())))
-        .add_service(AdminServiceServer::new(Admin(backend.clone())))
-        .add_service(TokenServiceServer::new(Tokens(backend.clone())))
-        .add_service(AccessServiceServer::new(Access(backend.clone())))
-        .add_service(MonitoringServiceServer::new(Monitoring(backend.clone())))
-        .add_service(OperationsServiceServer::new(Operations(backend.clone())))
-        .add_service(OcpServiceServer::new(Ocps(backend.clone())))
+        .add_service(ComponentServiceServer::new(ComponentApi(backend.clone())))
+        .add_service(NodeServiceServer::new(NodeApi(backend.clone())))
+        .add_service(AdminServiceServer::new(AdminApi(backend.clone())))
+        .add_service(TokenServiceServer::new(TokenApi(backend.clone())))
+        .add_service(AccessServiceServer::new(AccessApi(backend.clone())))
+        .add_service(MonitoringServiceServer::new(MonitoringApi(backend.clone())))
+        .add_service(OperationsServiceServer::new(OperationsApi(backend.clone())))
+        .add_service(OcpServiceServer::new(OcpApi(backend.clone())))
         .into_axum_router()
         .route_layer(axum::middleware::from_fn_with_state(backend.clone(), guard))
 }

@@ -1,4 +1,4 @@
-//! History, diagnosis and alerts.
+//! The gRPC monitoring service: metrics history, diagnosis and alerts.
 
 mod diagnose;
 mod history;
@@ -17,12 +17,12 @@ use oms_proto::{
 use tonic::{Request, Response, Status};
 
 use super::{Backend, answer, forward::is_forwarded, operations::sees, project};
-use crate::{access::Principal, alerts::Channel};
+use crate::{access::Principal, alerts::NotificationChannel};
 
 /// The monitoring service.
-pub(crate) struct Monitoring(pub(crate) Backend);
+pub(crate) struct MonitoringApi(pub(crate) Backend);
 
-impl Monitoring {
+impl MonitoringApi {
     async fn alerts(&self, r: ListAlertsRequest) -> Result<ListAlertsResponse, Failure> {
         let (caller, state) = (Principal::current()?, self.0.visible().await?);
         let project = match r.project.as_str() {
@@ -59,7 +59,7 @@ impl Monitoring {
     async fn put(&self, r: PutAlertChannelRequest) -> Result<AlertChannel, Failure> {
         let given = r.channel.unwrap_or_default();
         let name = given.name.clone();
-        let record = Channel::new(given, &r.url, &r.secret)?.seal(&self.0.vault)?;
+        let record = NotificationChannel::new(given, &r.url, &r.secret)?.seal(&self.0.vault)?;
         self.0
             .metadata
             .propose(operation(Change::PutAlertChannel(record)))
@@ -78,7 +78,7 @@ impl Monitoring {
             fired_at_ms: now_ms,
             ..Alert::default()
         };
-        Channel::open(&record, &self.0.vault)?
+        NotificationChannel::open(&record, &self.0.vault)?
             .send(&self.0.cluster_id, &[(alert, now_ms + 300_000)], now_ms)
             .await?;
         Ok(record.public.unwrap_or_default())
@@ -86,7 +86,7 @@ impl Monitoring {
 }
 
 #[tonic::async_trait]
-impl MonitoringService for Monitoring {
+impl MonitoringService for MonitoringApi {
     async fn get_history(&self, request: Request<GetHistoryRequest>) -> Result<Response<History>, Status> {
         answer(self.history(is_forwarded(&request), request.into_inner()).await)
     }

@@ -1,7 +1,7 @@
-//! Nodes and the cluster as a whole.
+//! The gRPC node service: the status and administration of nodes and of the cluster.
 //!
-//! Only the leader hears of all nodes, so it answers every call of this service; the others pass theirs
-//! on to it. While there is none, lists are answered from the local state, without health.
+//! Only the leader receives heartbeats from all nodes, so it answers every call of this service and the other nodes
+//! forward to it. While there is no leader, lists are served from the local state, without health.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -20,14 +20,14 @@ use oms_raft::RaftMetrics;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use super::{Backend, forward::Peer, status};
+use super::{Backend, forward::ForwardTarget, status};
 
 /// How long reads may wait for the leader, before they show what this node knows.
 const READ: Duration = Duration::from_secs(3);
 
 /// The node service.
 #[derive(Clone)]
-pub(crate) struct Nodes(pub(crate) Backend);
+pub(crate) struct NodeApi(pub(crate) Backend);
 
 /// Everything that nodes are shown from, at one moment.
 struct Scene {
@@ -81,7 +81,7 @@ pub(super) fn components(state: &MetaState) -> BTreeMap<u64, u64> {
     loads
 }
 
-impl Nodes {
+impl NodeApi {
     /// What is known here: with everything that is committed, unless no majority can be asked.
     async fn scene(&self) -> Result<Scene, Failure> {
         // What this node holds may be late, but a cluster in trouble must show its nodes.
@@ -291,7 +291,7 @@ macro_rules! ask_leader {
                     .$method(peer.within(READ, $request.get_ref().clone()))
                     .await;
                 match asked.map_err(|e| peer.failed(&e)) {
-                    Err(e) if Peer::is_silent(&e) => None,
+                    Err(e) if ForwardTarget::is_silent(&e) => None,
                     answer => Some(answer),
                 }
             }
@@ -310,7 +310,7 @@ macro_rules! leave_to_leader {
 }
 
 #[tonic::async_trait]
-impl NodeService for Nodes {
+impl NodeService for NodeApi {
     async fn list_nodes(
         &self,
         request: Request<ListNodesRequest>,

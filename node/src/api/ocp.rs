@@ -1,4 +1,4 @@
-//! Associations with OCP, and data sources that are created from them.
+//! The gRPC OCP service: associations with OceanBase Cloud Platform, and data sources created from them.
 
 use oms_core::{Failure, Secret, codes};
 use oms_meta::operation;
@@ -14,21 +14,21 @@ use oms_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Backend, answer, data_source::DataSources, status};
+use super::{Backend, answer, data_source::DataSourceApi, status};
 use crate::{
     CONNECTORS,
     ocp::{OcpClient, account, base_url, find_cluster},
 };
 
 /// The OCP service.
-pub(crate) struct Ocps(pub(crate) Backend);
+pub(crate) struct OcpApi(pub(crate) Backend);
 
 /// What a sealed password is bound to.
 fn seal_id(name: &str) -> String {
     format!("ocp/{name}")
 }
 
-impl Ocps {
+impl OcpApi {
     async fn stored(&self, name: &str) -> Result<OcpRecord, Failure> {
         let state = self.0.metadata.latest().await?;
         state.ocp(name).cloned().ok_or_else(|| {
@@ -101,7 +101,7 @@ impl Ocps {
 }
 
 #[tonic::async_trait]
-impl OcpService for Ocps {
+impl OcpService for OcpApi {
     async fn associate_ocp(&self, request: Request<AssociateOcpRequest>) -> Result<Response<Ocp>, Status> {
         answer(self.associate(request.into_inner()).await)
     }
@@ -151,7 +151,7 @@ impl OcpService for Ocps {
         request: Request<CreateOcpDataSourceRequest>,
     ) -> Result<Response<DataSource>, Status> {
         let request = self.completed(request.into_inner()).await.map_err(status)?;
-        DataSources(self.0.clone())
+        DataSourceApi(self.0.clone())
             .create_data_source(Request::new(request))
             .await
     }

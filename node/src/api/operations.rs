@@ -1,7 +1,7 @@
-//! Audit, tickets and parameters.
+//! The gRPC operations service: the audit log, tickets and cluster parameters.
 
 use oms_core::{ErrorCode, Failure, codes};
-use oms_meta::{MetaCommand, MetaState, Scope, operation};
+use oms_meta::{MetaCommand, MetaState, VisibilityScope, operation};
 use oms_proto::{
     meta::{ChangeProject, ProjectChange, change_operations::Change},
     v1::{
@@ -17,18 +17,18 @@ use super::{Backend, answer};
 use crate::access::Principal;
 
 /// The operations service.
-pub(crate) struct Operations(pub(crate) Backend);
+pub(crate) struct OperationsApi(pub(crate) Backend);
 
 /// Whether a caller who sees `state` sees an alert or a ticket about this project; without one it is about a node.
 pub(super) fn sees(caller: &Principal, state: &MetaState, project: &str) -> bool {
     match caller.scope() {
-        Scope::All => true,
-        Scope::Department(_) if project.is_empty() => true,
+        VisibilityScope::All => true,
+        VisibilityScope::Department(_) if project.is_empty() => true,
         _ => !project.is_empty() && state.project(project).is_some(),
     }
 }
 
-impl Operations {
+impl OperationsApi {
     async fn tickets(&self, wanted: impl Fn(&Ticket) -> bool) -> Result<Vec<Ticket>, Failure> {
         let (caller, state) = (Principal::current()?, self.0.visible().await?);
         Ok(state
@@ -142,7 +142,7 @@ impl Operations {
 }
 
 #[tonic::async_trait]
-impl OperationsService for Operations {
+impl OperationsService for OperationsApi {
     async fn list_audit_entries(
         &self,
         request: Request<ListAuditEntriesRequest>,

@@ -1,4 +1,4 @@
-//! Projects.
+//! The gRPC project service. Lifecycle calls are handled here, the others in the submodules.
 
 mod changes;
 mod conflicts;
@@ -46,7 +46,7 @@ type Streaming<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// The project service.
 #[derive(Clone)]
-pub(crate) struct Projects(pub(crate) Backend);
+pub(crate) struct ProjectApi(pub(crate) Backend);
 
 pub(super) fn unknown(name: &str) -> Failure {
     Failure::new(
@@ -67,7 +67,7 @@ fn public(record: &ProjectRecord) -> Result<Project, Failure> {
         .ok_or_else(|| Failure::new(codes::api::INTERNAL, "the project's record is empty"))
 }
 
-impl Projects {
+impl ProjectApi {
     async fn get(&self, name: &str) -> Result<Project, Failure> {
         public(find(&*self.0.visible().await?, name)?)
     }
@@ -110,7 +110,7 @@ impl Projects {
 }
 
 #[tonic::async_trait]
-impl ProjectService for Projects {
+impl ProjectService for ProjectApi {
     async fn validate_project(
         &self,
         request: Request<ValidateProjectRequest>,
@@ -261,7 +261,7 @@ impl ProjectService for Projects {
     }
 
     async fn add_objects(&self, request: Request<AddObjectsRequest>) -> Result<Response<Project>, Status> {
-        let added = Projects::add_objects(self, request.into_inner()).await;
+        let added = ProjectApi::add_objects(self, request.into_inner()).await;
         added.map(Response::new).map_err(status)
     }
 
@@ -269,7 +269,7 @@ impl ProjectService for Projects {
         &self,
         request: Request<RemoveObjectsRequest>,
     ) -> Result<Response<Project>, Status> {
-        let removed = Projects::remove_objects(self, request.into_inner()).await;
+        let removed = ProjectApi::remove_objects(self, request.into_inner()).await;
         removed.map(Response::new).map_err(status)
     }
 
@@ -326,7 +326,7 @@ impl ProjectService for Projects {
     }
 
     async fn put_template(&self, request: Request<PutTemplateRequest>) -> Result<Response<Template>, Status> {
-        let put = Projects::put_template(self, request.into_inner()).await;
+        let put = ProjectApi::put_template(self, request.into_inner()).await;
         put.map(Response::new).map_err(status)
     }
 
@@ -343,7 +343,7 @@ impl ProjectService for Projects {
         &self,
         request: Request<DeleteTemplateRequest>,
     ) -> Result<Response<DeleteTemplateResponse>, Status> {
-        let deleted = Projects::delete_template(self, request.into_inner().name).await;
+        let deleted = ProjectApi::delete_template(self, request.into_inner().name).await;
         deleted
             .map(|()| Response::new(DeleteTemplateResponse {}))
             .map_err(status)

@@ -1,4 +1,4 @@
-//! Tokens that let new nodes in.
+//! The gRPC token service: creates, lists and revokes join tokens.
 
 use std::net::IpAddr;
 
@@ -27,9 +27,9 @@ const USUAL_SECONDS: u64 = 3600;
 const MOST_SECONDS: u64 = 30 * 24 * 3600;
 
 /// The token service.
-pub(crate) struct Tokens(pub(crate) Backend);
+pub(crate) struct TokenApi(pub(crate) Backend);
 
-impl Tokens {
+impl TokenApi {
     async fn create(&self, r: CreateTokenRequest) -> Result<CreateTokenResponse, Failure> {
         if r.valid_seconds > MOST_SECONDS {
             let words = format!(
@@ -86,7 +86,7 @@ impl Tokens {
 }
 
 #[tonic::async_trait]
-impl TokenService for Tokens {
+impl TokenService for TokenApi {
     async fn create_token(
         &self,
         request: Request<CreateTokenRequest>,

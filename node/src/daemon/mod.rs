@@ -1,4 +1,4 @@
-//! One running node.
+//! The lifecycle of a node: starting, joining a cluster and shutting down.
 
 mod startup;
 mod tasks;
@@ -9,24 +9,24 @@ use oms_actors::ComponentHost;
 use oms_config::NodeConfig;
 use oms_core::{ErrorCode, Failure, codes};
 use oms_proto::Feature;
-use oms_raft::{RaftHandle, Role, TcpConnect};
+use oms_raft::{RaftHandle, RaftRole, TcpConnect};
 use thiserror::Error;
 use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-use self::tasks::Tasks;
+use self::tasks::TaskSupervisor;
 use crate::{
     data_dir,
-    ending::Ending,
-    heartbeat::Leave,
+    ending::FatalErrorSignal,
+    heartbeat::ShutdownNotifier,
     identity::{self, Identity},
-    join::{self, JoinOptions, Newcomer},
-    leadership::Deed,
+    join::{self, JoinOptions, JoiningNode},
+    leadership::LeadershipTransfer,
     lease::Lease,
-    metadata::Machine,
+    metadata::MetaStateMachine,
     peer::PeerChannels,
     secrets::Vault,
-    trust::{Authority, NodeConnect, NodeTls},
+    trust::{ClusterAuthority, NodeConnect, NodeTls},
 };
 
 /// Directory of the metadata in the data directory.
@@ -36,7 +36,7 @@ const STOP_GRACE: Duration = Duration::from_secs(30);
 /// The same when nothing can be written down any more: only what they hold open is waited for.
 const LAME_GRACE: Duration = Duration::from_secs(5);
 
-/// Why a node does not start.
+/// An error that prevents a node from starting.
 #[derive(Debug, Error)]
 #[error("{code} {message}")]
 pub struct DaemonError {
@@ -83,13 +83,13 @@ pub struct Daemon {
     address: SocketAddr,
     cancel: CancellationToken,
     host: Arc<ComponentHost>,
-    raft: RaftHandle<Machine>,
+    raft: RaftHandle<MetaStateMachine>,
     server: JoinHandle<Result<(), tonic::transport::Error>>,
-    tasks: Tasks,
+    tasks: TaskSupervisor,
     lease: Arc<Lease>,
-    ending: Ending,
-    leave: Leave,
-    deed: Deed,
+    ending: FatalErrorSignal,
+    leave: ShutdownNotifier,
+    deed: LeadershipTransfer,
     // Held as long as the node lives: one process per data directory.
     _lock: std::fs::File,
 }
@@ -221,7 +221,7 @@ impl Daemon {
         tokio::select! {
             // Tasks end when consensus does, which is then the cause.
             biased;
-            _ = status.wait_for(|s| s.role == Role::Stopped) => {
+            _ = status.wait_for(|s| s.role == RaftRole::Stopped) => {
                 let cause = self.raft.metrics().stopped_because;
                 let cause = cause.unwrap_or_else(|| "it was shut down".to_owned());
                 failed(codes::cluster::NODE_STOPPED, format!("consensus has stopped on this node: {cause}"))
@@ -243,7 +243,7 @@ impl Daemon {
         // The loops end first, so that stopping components is not taken for something to fix.
         self.cancel.cancel();
         // What a component reports last may have nowhere to go. It is as safe as a crash to leave then.
-        let writable = self.raft.watch().borrow().role != Role::Stopped;
+        let writable = self.raft.watch().borrow().role != RaftRole::Stopped;
         let lame = !(writable && self.lease.held(tokio::time::Instant::now()));
         let grace = if lame { LAME_GRACE } else { STOP_GRACE };
         let components = async {
@@ -280,7 +280,7 @@ async fn admit(
     }
     // The directory's own id is durable before anybody hears it: a repeated join is the same node.
     identity.write(dir)?;
-    let newcomer = Newcomer {
+    let newcomer = JoiningNode {
         identity: &identity,
         address: &place.advertised(config),
         region: &config.region,
@@ -297,7 +297,7 @@ async fn admit(
 
 /// How this node serves, and how it reaches others.
 fn own_tls(identity: &Identity, vault: &Vault) -> Result<NodeTls, Failure> {
-    Authority::new(&identity.cluster, vault.expose())?.node()
+    ClusterAuthority::new(&identity.cluster, vault.expose())?.node()
 }
 
 /// Refuses a full disk. The metadata may have room left in its own files, and would end the node some writes later.

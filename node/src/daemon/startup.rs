@@ -14,33 +14,33 @@ use oms_proto::{meta::NodeRecord, v1::NodeState};
 use oms_raft::{NodeInfo, RaftConfig, RaftError, RaftHandle, RaftTimings};
 use tokio_util::sync::CancellationToken;
 
-use super::{Daemon, DaemonError, METADATA, Place, io_error, own_tls, tasks::Tasks};
+use super::{Daemon, DaemonError, METADATA, Place, io_error, own_tls, tasks::TaskSupervisor};
 use crate::{
-    access::Authentication,
+    access::Authenticator,
     agent::Agent,
     alerts,
     api::Backend,
     controller,
     data_dir::{self, LOGS_DIR},
-    ending::Ending,
-    guard::Guard,
-    heartbeat::Heart,
+    ending::FatalErrorSignal,
+    guard::LeaseGuard,
+    heartbeat::HeartbeatSender,
     identity::Identity,
-    leadership::{Deed, Leadership},
+    leadership::{LeadershipBalancer, LeadershipTransfer},
     lease::Lease,
-    leftovers::{Leftovers, logs_dir},
+    leftovers::{OrphanFileCleaner, logs_dir},
     liveness::LivenessTable,
     membership,
-    metadata::{Machine, Metadata},
-    monitoring::{HISTORY_DIR, InfluxDb, Monitor, Sampler},
-    observer::Observer,
-    peer::{Elsewhere, PeerChannels},
+    metadata::{MetaStateMachine, Metadata},
+    monitoring::{HISTORY_DIR, InfluxDb, MetricsSampler, NodeMonitor},
+    observer::ComponentObserver,
+    peer::{PeerChannels, RemoteComponents},
     primaries,
-    removal::Removals,
+    removal::RemovalRunner,
     secrets::Vault,
     server,
-    trust::{Gate, Incoming, NodeConnect, all_can, console_tls},
-    wiring::Wiring,
+    trust::{AccessGate, ConnectionAcceptor, NodeConnect, all_can, console_tls},
+    wiring::NodeMetadataStore,
 };
 
 /// Starts the node of a data directory that has its identity.
@@ -69,18 +69,18 @@ pub(super) async fn run(
 
     let backend = backend(config, &identity, metadata.clone(), vault, connect.clone()).await?;
     let cancel = CancellationToken::new();
-    let incoming = Incoming {
+    let incoming = ConnectionAcceptor {
         tls: tls.server,
         console_tls: console_tls(&config.console)?,
         nodes: connect.clone(),
     };
-    let gate = Gate::new(config.clients == "known").opening_metrics(config.metrics_clients == "anyone");
+    let gate = AccessGate::new(config.clients == "known").opening_metrics(config.metrics_clients == "anyone");
     let connections = incoming.accept(place.listener);
     let server = server::serve(connections, gate, backend.clone(), &raft, cancel.clone());
 
-    let ending = Ending::default();
+    let ending = FatalErrorSignal::default();
     let lease = Arc::new(Lease::new(lease_length, move || metadata.is_sole_voter()));
-    let heart = Heart {
+    let heart = HeartbeatSender {
         metadata: backend.metadata.clone(),
         lease: lease.clone(),
         liveness: backend.liveness.clone(),
@@ -95,7 +95,7 @@ pub(super) async fn run(
         granted: AtomicU64::default(),
     };
     let leave = heart.leave();
-    let mut tasks = Tasks::new(cancel.clone(), ending.clone());
+    let mut tasks = TaskSupervisor::new(cancel.clone(), ending.clone());
     tasks.critical("heartbeat", |cancel| heart.run(registered, cancel));
     spawn_agent(&mut tasks, config, &backend, lease.clone());
     let deed = spawn_leader_tasks(&mut tasks, &backend, lease.clone());
@@ -143,7 +143,7 @@ fn describe(config: &NodeConfig, place: &Place, identity: &Identity) -> (NodeInf
 /// Returns the generation of a sole voter, which leads in a moment. Any other node may have to wait for a majority, so its
 /// heartbeat registers it, and until then it serves what it can.
 async fn register_if_sole_voter(
-    raft: &RaftHandle<Machine>,
+    raft: &RaftHandle<MetaStateMachine>,
     metadata: &Metadata,
     identity: &Identity,
     record: &NodeRecord,
@@ -154,7 +154,7 @@ async fn register_if_sole_voter(
     }
     raft.initialize_single().await.map_err(refused)?;
     // The first command of a run also commits what earlier runs acknowledged last, and before that a read could miss it.
-    Ok(Some(Heart::register(metadata, record).await?))
+    Ok(Some(HeartbeatSender::register(metadata, record).await?))
 }
 
 /// The services that the API and the background tasks share.
@@ -171,17 +171,17 @@ async fn backend(
         .map_err(|e| DaemonError::new(codes::api::INTERNAL, e.to_string()))?;
     let host = Arc::new(host.keeping_logs(dir.join(LOGS_DIR)));
     let peers = Arc::new(PeerChannels::new(Arc::new(connect)));
-    let elsewhere = Arc::new(Elsewhere::new(
+    let elsewhere = Arc::new(RemoteComponents::new(
         metadata.clone(),
         peers.clone(),
         identity.cluster.clone(),
     ));
     Ok(Backend {
-        wiring: Arc::new(Wiring {
+        wiring: Arc::new(NodeMetadataStore {
             metadata: metadata.clone(),
             vault: vault.clone(),
         }),
-        observer: Arc::new(Observer {
+        observer: Arc::new(ComponentObserver {
             host: host.clone(),
             elsewhere: elsewhere.clone(),
         }),
@@ -191,8 +191,8 @@ async fn backend(
             Duration::from_millis(config.lease_ms),
         )),
         log_registry: Arc::new(LogRegistry::new(elsewhere)),
-        authentication: Arc::new(Authentication::new(metadata.clone(), dir, config.require_login)?),
-        monitor: Arc::new(Monitor::new(dir)?),
+        authentication: Arc::new(Authenticator::new(metadata.clone(), dir, config.require_login)?),
+        monitor: Arc::new(NodeMonitor::new(dir)?),
         metadata,
         vault,
         host,
@@ -201,8 +201,8 @@ async fn backend(
 }
 
 /// Starts the tasks that run this node's components while it holds its lease.
-fn spawn_agent(tasks: &mut Tasks, config: &NodeConfig, backend: &Backend, lease: Arc<Lease>) {
-    let (guard, permission) = Guard::new(lease, backend.host.clone(), backend.liveness.lease());
+fn spawn_agent(tasks: &mut TaskSupervisor, config: &NodeConfig, backend: &Backend, lease: Arc<Lease>) {
+    let (guard, permission) = LeaseGuard::new(lease, backend.host.clone(), backend.liveness.lease());
     let agent = Agent {
         metadata: backend.metadata.clone(),
         host: backend.host.clone(),
@@ -212,7 +212,7 @@ fn spawn_agent(tasks: &mut Tasks, config: &NodeConfig, backend: &Backend, lease:
             logs_dir: logs_dir(&config.data_dir),
             reserve_bytes: config.disk_reserve_mb << 20,
         },
-        removals: Removals::new(backend.metadata.clone()),
+        removals: RemovalRunner::new(backend.metadata.clone()),
         permission,
     };
     tasks.critical("lease guard", |cancel| guard.run(cancel));
@@ -220,18 +220,22 @@ fn spawn_agent(tasks: &mut Tasks, config: &NodeConfig, backend: &Backend, lease:
 }
 
 /// Starts the tasks that act while this node leads; returns the handle that transfers leadership.
-fn spawn_leader_tasks(tasks: &mut Tasks, backend: &Backend, lease: Arc<Lease>) -> Deed {
+fn spawn_leader_tasks(
+    tasks: &mut TaskSupervisor,
+    backend: &Backend,
+    lease: Arc<Lease>,
+) -> LeadershipTransfer {
     let Backend {
         metadata, liveness, ..
     } = backend;
-    let deed = Deed {
+    let deed = LeadershipTransfer {
         metadata: metadata.clone(),
         liveness: liveness.clone(),
         lease,
         peers: backend.peers.clone(),
         cluster_id: backend.cluster_id.clone(),
     };
-    let leadership = Leadership::new(deed.clone());
+    let leadership = LeadershipBalancer::new(deed.clone());
     tasks.critical("controller", |cancel| {
         controller::run(metadata.clone(), liveness.clone(), cancel)
     });
@@ -244,16 +248,16 @@ fn spawn_leader_tasks(tasks: &mut Tasks, backend: &Backend, lease: Arc<Lease>) -
     deed
 }
 
-fn spawn_housekeeping(tasks: &mut Tasks, backend: &Backend, dir: &Path, influxdb: Option<InfluxDb>) {
-    let leftovers = Leftovers {
+fn spawn_housekeeping(tasks: &mut TaskSupervisor, backend: &Backend, dir: &Path, influxdb: Option<InfluxDb>) {
+    let leftovers = OrphanFileCleaner {
         metadata: backend.metadata.clone(),
         host: backend.host.clone(),
         data_dir: dir.to_owned(),
     };
-    tasks.restarting("file cleanup", leftovers, Leftovers::run);
+    tasks.restarting("file cleanup", leftovers, OrphanFileCleaner::run);
     let sampler = (backend.clone(), dir.to_owned(), influxdb);
     tasks.restarting("sampler", sampler, |(backend, dir, influxdb), cancel| {
-        Sampler::new(backend, dir, influxdb).run(cancel)
+        MetricsSampler::new(backend, dir, influxdb).run(cancel)
     });
     tasks.once("login warning", |cancel| {
         backend.authentication.clone().warn_if_open(cancel)
@@ -286,7 +290,7 @@ async fn open_consensus(
     node: NodeInfo,
     lease: Duration,
     connect: NodeConnect,
-) -> Result<RaftHandle<Machine>, DaemonError> {
+) -> Result<RaftHandle<MetaStateMachine>, DaemonError> {
     let kv_dir = dir.join(METADATA);
     let engine = tokio::task::spawn_blocking(move || SledEngine::open(&kv_dir))
         .await
@@ -295,7 +299,7 @@ async fn open_consensus(
     let engine: Arc<dyn KvEngine> = Arc::new(engine);
     let mut config = RaftConfig::new(identity.cluster.clone(), identity.node, node);
     config.timings = timings(lease);
-    RaftHandle::open(config, engine, Machine::default(), Arc::new(connect))
+    RaftHandle::open(config, engine, MetaStateMachine::default(), Arc::new(connect))
         .await
         .map_err(refused)
 }

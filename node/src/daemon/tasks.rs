@@ -7,7 +7,7 @@ use oms_core::{Failure, codes};
 use tokio::time::{Instant, sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::ending::Ending;
+use crate::ending::FatalErrorSignal;
 
 /// Pause before the first restart; doubles with each failure in a row.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
@@ -15,14 +15,14 @@ const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// The named background tasks of a node. Each must return when its token is cancelled; a failure restarts it or ends the node.
-pub(super) struct Tasks {
+pub(super) struct TaskSupervisor {
     tracker: TaskTracker,
     cancel: CancellationToken,
-    ending: Ending,
+    ending: FatalErrorSignal,
 }
 
-impl Tasks {
-    pub(super) fn new(cancel: CancellationToken, ending: Ending) -> Self {
+impl TaskSupervisor {
+    pub(super) fn new(cancel: CancellationToken, ending: FatalErrorSignal) -> Self {
         Self {
             tracker: TaskTracker::new(),
             cancel,
@@ -122,8 +122,8 @@ mod tests {
 
     use super::*;
 
-    fn tasks() -> Tasks {
-        Tasks::new(CancellationToken::new(), Ending::default())
+    fn tasks() -> TaskSupervisor {
+        TaskSupervisor::new(CancellationToken::new(), FatalErrorSignal::default())
     }
 
     #[tokio::test]

@@ -1,4 +1,4 @@
-//! What the requests of browsers pass: the checks of origin and host, the cookie, and gRPC-Web.
+//! Middleware for browser requests: origin and host checks, the login cookie and gRPC-Web.
 
 use std::net::IpAddr;
 
@@ -16,7 +16,7 @@ use tower::{Layer as _, ServiceExt as _};
 use super::{LoginCookie, is_grpc, refusal};
 use crate::{
     api::{Backend, status},
-    trust::Opened,
+    trust::ConnectionOrigin,
 };
 
 /// Middleware of every route. A browser names the page's origin in each POST, also in those that it sends for another site.
@@ -80,11 +80,11 @@ pub(super) fn check_host(head: &Parts) -> Result<(Authority, bool), Failure> {
         .cloned()
         .or(named)
         .ok_or_else(|| denied("the request names no host"))?;
-    let opened = head.extensions.get::<Opened>();
+    let opened = head.extensions.get::<ConnectionOrigin>();
     if opened.is_some_and(|opened| opened.is_encrypted) {
         return Ok((host, true));
     }
-    if !opened.is_some_and(Opened::is_local) {
+    if !opened.is_some_and(ConnectionOrigin::is_local) {
         return Err(denied(
             "browsers on other machines need TLS: set console.certificate and console.key, and use https",
         ));

@@ -1,4 +1,4 @@
-//! Requests to other servers.
+//! A minimal HTTP client for POST requests to other servers.
 
 use std::{error::Error, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The files of the web console.
+//! Serves the embedded static files of the web console.
 
 use axum::response::{IntoResponse as _, Response};
 use http::{Method, StatusCode, header, request::Parts};

@@ -1,4 +1,4 @@
-//! HTTP on the node's port, and to other servers.
+//! The HTTP routes on the node's port, and the client for outgoing HTTP requests.
 
 mod browser;
 mod client;

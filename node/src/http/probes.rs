@@ -13,7 +13,7 @@ use super::refusal;
 use crate::{
     api::{Backend, seen_by},
     health, monitoring,
-    trust::Opened,
+    trust::ConnectionOrigin,
 };
 
 pub(super) fn routes(backend: Backend) -> Router {
@@ -29,7 +29,7 @@ async fn metrics(State(backend): State<Backend>, request: Request) -> Response {
     let text = async {
         let caller = backend
             .authentication
-            .identify(&head.headers, head.extensions.get::<Opened>(), false)
+            .identify(&head.headers, head.extensions.get::<ConnectionOrigin>(), false)
             .await?;
         let state = seen_by(&caller, backend.metadata.state()?);
         monitoring::metrics(&backend, &state)

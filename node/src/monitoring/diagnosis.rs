@@ -1,4 +1,4 @@
-//! From two readings of a project to what bounds its speed.
+//! Finds a project's bottleneck from two samples of its progress.
 
 use std::time::Duration;
 
@@ -14,26 +14,27 @@ const FULL: f64 = 0.6;
 /// Round trips of a chunk or a batch, at least.
 const ROUND_TRIPS: f64 = 2.0;
 
-/// A component at the start and at the end of the time for which it was watched.
+/// A component's progress at the start and at the end of the observation period.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Interval {
+pub(crate) struct ProgressInterval {
     pub(crate) before: StepProgress,
     pub(crate) after: StepProgress,
 }
 
-impl Interval {
+impl ProgressInterval {
     fn rise(&self, of: fn(&StepProgress) -> u64) -> f64 {
         of(&self.after).saturating_sub(of(&self.before)) as f64
     }
 }
 
+/// The measurements from which a project's bottleneck is diagnosed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Readings {
+pub(crate) struct DiagnosisInput {
     pub(crate) length: Duration,
     /// Full import or incremental synchronization.
-    pub(crate) worker: Interval,
+    pub(crate) worker: ProgressInterval,
     /// Of incremental synchronization, if its Store runs and was seen.
-    pub(crate) store: Option<Interval>,
+    pub(crate) store: Option<ProgressInterval>,
     pub(crate) store_is_remote: bool,
     /// The spec limits the rate of full import.
     pub(crate) is_throttled: bool,
@@ -64,7 +65,7 @@ const BUSY: Verdict = (
     "It waits for neither database. Look at the node's processors with `omsnode node history`.",
 );
 
-pub(crate) fn diagnose(r: &Readings) -> Diagnosis {
+pub(crate) fn diagnose(r: &DiagnosisInput) -> Diagnosis {
     let (worker, seconds) = (&r.worker, r.length.as_secs_f64());
     let connections = |of: fn(&StepProgress) -> u64| worker.rise(of) / 1e3 / seconds;
     let (reading, writing) = (connections(|p| p.reading_ms), connections(|p| p.writing_ms));
@@ -120,7 +121,7 @@ pub(crate) fn diagnose(r: &Readings) -> Diagnosis {
 }
 
 /// Whether the link explains the waits of so many connections: it is full, or round trips take half of their time.
-fn is_far(r: &Readings, link: Option<Link>, traffic: &Interval, connections: f64) -> bool {
+fn is_far(r: &DiagnosisInput, link: Option<Link>, traffic: &ProgressInterval, connections: f64) -> bool {
     let seconds = r.length.as_secs_f64();
     link.is_some_and(|link| {
         let in_round_trips = traffic.rise(|p| p.commits) * ROUND_TRIPS * link.round_trip_us as f64 / 1e6;
@@ -129,7 +130,7 @@ fn is_far(r: &Readings, link: Option<Link>, traffic: &Interval, connections: f64
     })
 }
 
-fn import(r: &Readings, reading: f64, writing: f64) -> Verdict {
+fn import(r: &DiagnosisInput, reading: f64, writing: f64) -> Verdict {
     if r.worker.after.detail.starts_with("held back") {
         (
             Bottleneck::Destination,
@@ -155,7 +156,7 @@ fn import(r: &Readings, reading: f64, writing: f64) -> Verdict {
     }
 }
 
-fn incremental(r: &Readings, writing: f64) -> Verdict {
+fn incremental(r: &DiagnosisInput, writing: f64) -> Verdict {
     let lag_ms = r.worker.after.lag_ms.unwrap_or(u64::MAX);
     let capture = r
         .store
@@ -215,7 +216,7 @@ mod tests {
     };
 
     /// Five seconds with 5 MB in 50 commits.
-    fn interval(kind: StepKind, (reading_ms, writing_ms): (u64, u64), lag_ms: u64) -> Interval {
+    fn interval(kind: StepKind, (reading_ms, writing_ms): (u64, u64), lag_ms: u64) -> ProgressInterval {
         let after = StepProgress {
             kind: kind as i32,
             bytes: 5_000_000,
@@ -226,14 +227,18 @@ mod tests {
             position: "2".into(),
             ..Default::default()
         };
-        Interval {
+        ProgressInterval {
             before: StepProgress::default(),
             after,
         }
     }
 
-    fn readings(worker: Interval, store: Option<Interval>, (source, destination): (Link, Link)) -> Readings {
-        Readings {
+    fn readings(
+        worker: ProgressInterval,
+        store: Option<ProgressInterval>,
+        (source, destination): (Link, Link),
+    ) -> DiagnosisInput {
+        DiagnosisInput {
             length: Duration::from_secs(5),
             worker,
             store,

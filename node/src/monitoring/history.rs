@@ -1,4 +1,4 @@
-//! The files with history in a node's data directory.
+//! Reads and writes the metrics history files in a node's data directory.
 
 use std::{
     fs, io,

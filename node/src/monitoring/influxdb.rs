@@ -1,4 +1,4 @@
-//! Samples in InfluxDB 1.x.
+//! Exports metric samples to InfluxDB 1.x.
 
 use std::sync::{
     Arc,
@@ -12,6 +12,7 @@ use reqwest::Url;
 use super::ring::{SERIES, Sample};
 use crate::http::post;
 
+/// A client that writes samples to InfluxDB.
 #[derive(Clone)]
 pub(crate) struct InfluxDb {
     url: Url,

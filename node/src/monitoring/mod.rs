@@ -16,23 +16,23 @@ use parking_lot::Mutex;
 use prometheus::{IntCounterVec, Opts};
 
 pub(crate) use self::{
-    diagnosis::{Interval, Readings, diagnose},
+    diagnosis::{ProgressInterval, DiagnosisInput, diagnose},
     history::{HISTORY_DIR, HistoryFiles, merge_history},
     influxdb::InfluxDb,
     metrics::metrics,
-    sampler::Sampler,
+    sampler::MetricsSampler,
 };
 use crate::load::LoadMeter;
 
-/// What this node measures of itself, and remembers of all.
-pub(crate) struct Monitor {
+/// This node's own measurements, and its stored history of all nodes and components.
+pub(crate) struct NodeMonitor {
     /// Calls of the API by method and result.
     pub(crate) calls: IntCounterVec,
     pub(crate) history: HistoryFiles,
     meter: Mutex<(LoadMeter, NodeLoad)>,
 }
 
-impl Monitor {
+impl NodeMonitor {
     pub(crate) fn new(data_dir: &Path) -> Result<Self, Failure> {
         let calls = IntCounterVec::new(
             Opts::new(

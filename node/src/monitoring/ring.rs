@@ -1,7 +1,8 @@
-//! A file of fixed size with the means of some series, at three resolutions.
+//! A fixed-size round-robin file that stores the means of several time series at three resolutions.
 //!
-//! Each resolution is a ring of slots, and a time has one slot in each. A slot holds the number of its step since 1970 (8 bytes),
-//! then for each series a mean (`f32`) and its count of samples (`u32`), all little-endian. A slot with another number is empty.
+//! Each resolution is a ring of slots, and a timestamp maps to one slot in each. A slot holds the number of its step
+//! since 1970 (8 bytes), then for each series a mean (`f32`) and its count of samples (`u32`), all little-endian. A
+//! slot with another step number is empty.
 
 use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};
 

@@ -1,4 +1,4 @@
-//! Takes a sample of every node and component every ten seconds. Each node does, so history outlives any of them.
+//! Samples every node and component every ten seconds. Every node does this, so history survives the loss of any one.
 
 use std::{collections::BTreeMap, io, path::PathBuf, time::Duration};
 
@@ -28,7 +28,8 @@ const EVERY_MS: i64 = 10_000;
 /// How long another node may take to show its components.
 const ANSWER: Duration = Duration::from_secs(3);
 
-pub(crate) struct Sampler {
+/// Periodically samples nodes and components, and writes the samples to the history files and to InfluxDB.
+pub(crate) struct MetricsSampler {
     backend: Backend,
     data_dir: PathBuf,
     influxdb: Option<InfluxDb>,
@@ -48,7 +49,7 @@ struct Round {
     lines: String,
 }
 
-impl Sampler {
+impl MetricsSampler {
     pub(crate) fn new(backend: Backend, data_dir: PathBuf, influxdb: Option<InfluxDb>) -> Self {
         Self {
             backend,

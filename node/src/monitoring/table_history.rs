@@ -1,4 +1,4 @@
-//! A project's counts per table and day.
+//! Stores a project's row counts per table and day.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +13,9 @@ const DAY_MS: i64 = 86_400_000;
 const DAYS: i64 = 8;
 
 /// Imported rows, inserts, updates and deletes, by database and table.
-pub(super) type Counts = BTreeMap<(String, String), [u64; 4]>;
+pub(super) type CountsByTable = BTreeMap<(String, String), [u64; 4]>;
 
-pub(super) fn counts(tables: Vec<TableCounts>) -> Counts {
+pub(super) fn counts(tables: Vec<TableCounts>) -> CountsByTable {
     tables
         .into_iter()
         .map(|t| {
@@ -28,7 +28,7 @@ pub(super) fn counts(tables: Vec<TableCounts>) -> Counts {
         .collect()
 }
 
-pub(super) fn tables(counts: Counts) -> Vec<TableCounts> {
+pub(super) fn tables(counts: CountsByTable) -> Vec<TableCounts> {
     let table = |((database, table), [imported, inserts, updates, deletes]): (_, [u64; 4])| TableCounts {
         database,
         table,
@@ -42,7 +42,7 @@ pub(super) fn tables(counts: Counts) -> Vec<TableCounts> {
 }
 
 /// Combines each number of `more` with that of `into`.
-pub(super) fn combine(into: &mut Counts, more: Counts, how: fn(u64, u64) -> u64) {
+pub(super) fn combine(into: &mut CountsByTable, more: CountsByTable, how: fn(u64, u64) -> u64) {
     for (name, numbers) in more {
         into.entry(name)
             .or_default()
@@ -98,7 +98,7 @@ pub(super) fn add(history: &mut TableHistory, reading: ComponentTables, now_ms: 
 pub(super) fn between(history: TableHistory, from_ms: i64, to_ms: i64) -> Vec<TableCounts> {
     let (days, mut sums) = (
         from_ms.div_euclid(DAY_MS)..=to_ms.div_euclid(DAY_MS),
-        Counts::new(),
+        CountsByTable::new(),
     );
     for day in history.days.into_iter().filter(|known| days.contains(&known.day)) {
         combine(&mut sums, counts(day.tables), u64::saturating_add);

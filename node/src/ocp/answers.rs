@@ -1,13 +1,16 @@
-//! What OCP answers, as far as it is read. Releases differ in what they leave out or give as null.
+//! The JSON responses of OCP's API, limited to the fields in use. OCP releases differ in the fields they omit or set to
+//! null.
 
 use serde::Deserialize;
 
+/// The response to OCP's `info` request.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Info {
     pub(super) build_version: String,
 }
 
+/// The response to a list request.
 #[derive(Deserialize)]
 pub(super) struct Listing<T> {
     pub(super) data: Page<T>,
@@ -27,6 +30,7 @@ pub(super) struct Paging {
     pub(super) total_pages: u32,
 }
 
+/// The success flag and the error of any response.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Outcome {
@@ -72,6 +76,7 @@ pub(super) struct ProxyCluster {
     pub(super) ob_links: Option<Vec<Link>>,
 }
 
+/// A proxy cluster's reference to an OceanBase cluster.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Link {

@@ -1,4 +1,4 @@
-//! The requests to OCP's open API.
+//! The HTTP client for OCP's open API.
 
 use std::{error::Error, time::Duration};
 

@@ -1,4 +1,4 @@
-//! From what OCP lists to where a tenant is reached, and under which name. Pure.
+//! Derives a tenant's address and login name from OCP's listings. Does no I/O.
 
 use std::collections::BTreeMap;
 

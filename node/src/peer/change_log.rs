@@ -1,8 +1,8 @@
-//! The change log of a Store that runs here, for readers elsewhere.
+//! Serves the change log of a local Store to readers on other nodes.
 //!
-//! One stream reads one log. Records go out only as far as the reader's credit reaches, in messages of
-//! bounded size, so that neither a large record nor a slow link keeps the signs of life from coming
-//! through. The reader's place holds back retention while the stream lives.
+//! One stream reads one log. Records are sent only while the reader has credit, in messages of bounded size, so that
+//! neither a large record nor a slow link blocks keep-alive messages. The reader's position holds back retention while
+//! the stream is open.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,7 +26,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Peer, PeerService};
+use super::{PeerApi, PeerService};
 use crate::api::{Backend, status};
 
 /// Payload bytes of one message.
@@ -47,7 +47,7 @@ pub(super) const RECORD_COST: usize = 40;
 pub(crate) async fn read(
     backend: &Backend,
     request: Request<Streaming<ReadChangeLogRequest>>,
-) -> Result<Response<<Peer as PeerService>::ReadChangeLogStream>, Status> {
+) -> Result<Response<<PeerApi as PeerService>::ReadChangeLogStream>, Status> {
     let stream = serve(
         backend.log_registry.clone(),
         &backend.cluster_id,

@@ -1,10 +1,10 @@
-//! Connections to other nodes.
+//! A cache of gRPC channels to other nodes.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use oms_core::{Failure, codes};
 use oms_proto::peer::peer_service_client::PeerServiceClient;
-use oms_raft::{Connect, NodeInfo};
+use oms_raft::{NodeInfo, PeerConnector};
 use parking_lot::Mutex;
 use tonic::transport::Channel;
 
@@ -13,12 +13,12 @@ const MOST: usize = 256;
 
 /// Channels to other nodes by address. They connect when first used and again after a loss.
 pub(crate) struct PeerChannels {
-    connect: Arc<dyn Connect>,
+    connect: Arc<dyn PeerConnector>,
     channels: Mutex<BTreeMap<String, Channel>>,
 }
 
 impl PeerChannels {
-    pub(crate) fn new(connect: Arc<dyn Connect>) -> Self {
+    pub(crate) fn new(connect: Arc<dyn PeerConnector>) -> Self {
         Self {
             connect,
             channels: Mutex::default(),

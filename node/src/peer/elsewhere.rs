@@ -1,4 +1,4 @@
-//! Other nodes, as the components and the API of this one see them.
+//! Gives this node's components and API access to the components and change logs on other nodes.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -25,8 +25,8 @@ const FRESH: Duration = Duration::from_millis(250);
 /// The same for a node that did not answer: asking costs the deadline.
 const SILENT: Duration = Duration::from_secs(2);
 
-/// Finds components on other nodes by this node's copy of the metadata.
-pub(crate) struct Elsewhere {
+/// Locates components on other nodes using this node's copy of the metadata.
+pub(crate) struct RemoteComponents {
     metadata: Metadata,
     peers: Arc<PeerChannels>,
     cluster_id: String,
@@ -40,7 +40,7 @@ struct Seen {
     answer: Option<Arc<ObserveResponse>>,
 }
 
-impl Elsewhere {
+impl RemoteComponents {
     pub(crate) fn new(metadata: Metadata, peers: Arc<PeerChannels>, cluster_id: String) -> Self {
         Self {
             metadata,
@@ -136,7 +136,7 @@ impl Elsewhere {
 }
 
 #[async_trait]
-impl OtherNodes for Elsewhere {
+impl OtherNodes for RemoteComponents {
     fn store_site(&self, project: &ProjectId) -> StoreSite {
         match self.component(project, ComponentKind::Store) {
             None => StoreSite::Nowhere,

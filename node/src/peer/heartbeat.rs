@@ -1,4 +1,4 @@
-//! The leader's side of leases.
+//! The leader's side of the lease protocol: handles heartbeats and grants leases.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use tonic::Status;
 
 use crate::{
     api::{Backend, status},
-    liveness::Heard,
+    liveness::ReceivedHeartbeat,
 };
 
 /// Deadline of correcting a member's address.
@@ -63,7 +63,7 @@ pub(crate) async fn heartbeat(
     if registered {
         backend.liveness.hear(
             request.node,
-            Heard {
+            ReceivedHeartbeat {
                 at: now,
                 generation: request.generation,
                 applied_index: request.applied_index,

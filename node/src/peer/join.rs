@@ -1,4 +1,4 @@
-//! Letting a new node in.
+//! The server side of the join handshake: authenticates and admits a new node.
 
 use oms_core::{Failure, codes};
 use oms_meta::{FEATURE_LEVEL, MetaCommand, MetaState};

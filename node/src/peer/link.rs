@@ -1,4 +1,4 @@
-//! The link from this node to a data source.
+//! Measures the network link from this node to a data source.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What nodes ask of each other besides consensus.
+//! The peer service: all RPCs between nodes other than Raft's.
 
 mod change_log;
 mod channels;
@@ -27,22 +27,22 @@ use tonic::{Request, Response, Status, Streaming, codec::CompressionEncoding};
 use crate::api::{Backend, status};
 
 pub(crate) use channels::PeerChannels;
-pub(crate) use elsewhere::Elsewhere;
+pub(crate) use elsewhere::RemoteComponents;
 pub(crate) use link::measure_link;
 pub(crate) use observe::observe;
 pub(crate) use seal::{JOIN_VERSION, TokenSecret, fresh_nonce};
 
 /// The service, which compresses what it sends to those who understand it.
-pub(crate) fn service(backend: Backend) -> PeerServiceServer<Peer> {
-    PeerServiceServer::new(Peer(backend)).send_compressed(CompressionEncoding::Zstd)
+pub(crate) fn service(backend: Backend) -> PeerServiceServer<PeerApi> {
+    PeerServiceServer::new(PeerApi(backend)).send_compressed(CompressionEncoding::Zstd)
 }
 
-/// The answering side.
+/// The server side of the peer service.
 #[derive(Clone)]
-pub(crate) struct Peer(pub(crate) Backend);
+pub(crate) struct PeerApi(pub(crate) Backend);
 
 #[tonic::async_trait]
-impl PeerService for Peer {
+impl PeerService for PeerApi {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
         let answer = join::join(&self.0, request.into_inner()).await;
         answer.map(Response::new).map_err(status)

@@ -1,4 +1,4 @@
-//! Components as they are on this node now.
+//! Reports the current status of this node's components to other nodes.
 
 use oms_actors::ComponentHost;
 use oms_core::{ComponentId, Epoch};

@@ -1,4 +1,4 @@
-//! The change log of a Store that runs on another node.
+//! Reads the change log of a Store that runs on another node.
 
 use std::{
     collections::VecDeque,
@@ -36,7 +36,7 @@ const QUEUED: usize = 16;
 /// A message holds 256 KiB of payload, and the position of one large record.
 const MOST_MESSAGE: usize = 24 << 20;
 
-/// One connection to a log on another node.
+/// One connection to a change log on another node.
 pub(crate) struct RemoteStream {
     log_id: LogId,
     responses: Streaming<ReadChangeLogResponse>,

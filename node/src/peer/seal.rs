@@ -1,9 +1,9 @@
-//! What both sides of a join compute.
+//! The cryptography of the join handshake, shared by both sides.
 //!
-//! The token's secret, 32 random bytes, never travels. Both sides prove that they know it by an HMAC over
-//! everything that they say, the answer's over the request's proof too, so that neither message can be
-//! altered, nor an answer be given to another question. The cluster's key travels sealed under a key that
-//! both derive from the secret and their two nonces; every join has its own.
+//! The token's secret, 32 random bytes, is never transmitted. Each side proves that it knows the secret with an HMAC
+//! over its whole message. The response's HMAC also covers the request's proof, so neither message can be altered and a
+//! response cannot be replayed for another request. The cluster key is sent encrypted under a key that both sides
+//! derive from the secret and their two nonces, so every join has its own.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;

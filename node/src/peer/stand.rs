@@ -1,4 +1,4 @@
-//! The voter that shall lead next.
+//! The successor's side of a leadership transfer: stands for election at the leader's request.
 
 use std::time::Duration;
 

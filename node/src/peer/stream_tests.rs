@@ -13,11 +13,11 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use oms_actors::{LogRegistry, LogStart, LogStream as _, OpenLog, Registration};
+use oms_actors::{LogRegistration, LogRegistry, LogStart, LogStream as _, OpenLog};
 use oms_changelog::{
     ChangeLog, ChangeLogError, LogConfig, LogId, LogOrigin, LogReader, LogRecord, LogSeq, LogStats,
-    LogWriter, NewRecord, ReadFrom, RecordFlags, Retained, RetentionPolicy, SegmentLog,
-    testing::{self, Subject, payload, position},
+    LogWriter, NewRecord, ReadFrom, RecordFlags, RetentionOutcome, RetentionPolicy, SegmentLog,
+    testing::{self, ChangeLogFixture, payload, position},
 };
 use oms_core::{Failure, Position, codes};
 use oms_proto::peer::{
@@ -40,7 +40,7 @@ use tonic::{
     transport::{Channel, Server},
 };
 
-use super::{Peer, PeerChannels, PeerService, change_log, remote_log::RemoteStream};
+use super::{PeerApi, PeerChannels, PeerService, change_log, remote_log::RemoteStream};
 
 const CLUSTER: &str = "the-cluster";
 
@@ -74,7 +74,7 @@ impl PeerService for LogsOnly {
     ) -> Result<Response<oms_proto::peer::MeasureLinkResponse>, Status> {
         Err(Status::unimplemented("measure_link"))
     }
-    type ReadChangeLogStream = <Peer as PeerService>::ReadChangeLogStream;
+    type ReadChangeLogStream = <PeerApi as PeerService>::ReadChangeLogStream;
     async fn read_change_log(
         &self,
         request: Request<Streaming<ReadChangeLogRequest>>,
@@ -89,7 +89,7 @@ struct Bed {
     log_registry: Arc<LogRegistry>,
     link: Link,
     folder: tempfile::TempDir,
-    up: Mutex<Option<Registration>>,
+    up: Mutex<Option<LogRegistration>>,
 }
 
 impl Bed {
@@ -327,7 +327,7 @@ impl ChangeLog for OverTheWire {
     async fn remove_consumer(&self, consumer: &str) -> oms_changelog::Result<bool> {
         self.log.remove_consumer(consumer).await
     }
-    async fn retain(&self, now_us: i64, policy: RetentionPolicy) -> oms_changelog::Result<Retained> {
+    async fn retain(&self, now_us: i64, policy: RetentionPolicy) -> oms_changelog::Result<RetentionOutcome> {
         self.log.retain(now_us, policy).await
     }
     fn stats(&self) -> LogStats {
@@ -341,7 +341,7 @@ impl ChangeLog for OverTheWire {
 struct Wire;
 
 #[async_trait]
-impl Subject for Wire {
+impl ChangeLogFixture for Wire {
     async fn fresh(&self) -> Arc<dyn ChangeLog> {
         let bed = Arc::new(Bed::new().await);
         let log = bed.log(1, 0).await;

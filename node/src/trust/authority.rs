@@ -27,28 +27,28 @@ const PKCS8_ED25519: &[u8] = &[
 ];
 const HTTP2: &[u8] = b"h2";
 
-/// Signs the certificates of one cluster's nodes and clients.
+/// The certificate authority that signs the certificates of one cluster's nodes and clients.
 ///
-/// Its key is derived from the cluster's key and id, so each member has the same authority without asking anybody, and a
-/// cluster that was restored under another id has another one.
-pub(crate) struct Authority {
+/// Its key is derived from the cluster's key and id, so every member has the same authority without coordination, and a
+/// cluster restored under another id has a different one.
+pub(crate) struct ClusterAuthority {
     issuer: Issuer<'static, KeyPair>,
     certificate: Certificate,
 }
 
-/// A certificate with its private key, both signed for and made a moment ago.
-pub(super) struct Issued {
+/// A newly issued certificate with its private key.
+pub(super) struct IssuedCertificate {
     pub(super) certificate: Certificate,
     pub(super) key: KeyPair,
 }
 
-/// What a node needs for its connections.
+/// A node's TLS server and client configurations.
 pub(crate) struct NodeTls {
     pub(crate) server: Arc<ServerConfig>,
     pub(crate) client: Arc<ClientConfig>,
 }
 
-impl Authority {
+impl ClusterAuthority {
     /// The authority of the cluster with this id and key.
     pub(crate) fn new(cluster: &str, key: &[u8; KEY_LEN]) -> Result<Self, Failure> {
         let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, cluster.as_bytes());
@@ -76,7 +76,12 @@ impl Authority {
     }
 
     /// A certificate for a client of this name, valid between two moments since 1970.
-    pub(super) fn client(&self, name: &str, from: Duration, until: Duration) -> Result<Issued, Failure> {
+    pub(super) fn client(
+        &self,
+        name: &str,
+        from: Duration,
+        until: Duration,
+    ) -> Result<IssuedCertificate, Failure> {
         let mut params = params(name, &[CLIENT])?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         params.not_before = date_time_ymd(1970, 1, 1) + from;
@@ -127,10 +132,10 @@ impl Authority {
         Ok(roots)
     }
 
-    fn issue(&self, params: &CertificateParams) -> Result<Issued, Failure> {
+    fn issue(&self, params: &CertificateParams) -> Result<IssuedCertificate, Failure> {
         let key = KeyPair::generate_for(&PKCS_ED25519).map_err(internal)?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(internal)?;
-        Ok(Issued { certificate, key })
+        Ok(IssuedCertificate { certificate, key })
     }
 }
 

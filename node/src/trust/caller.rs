@@ -1,4 +1,4 @@
-//! Who is at the other end of a connection.
+//! Classifies the remote end of a connection: a cluster node, a client with credentials, or unauthenticated.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,7 @@ use webpki::EndEntityCert;
 
 use super::authority::{CLIENT, NODE};
 
-/// What a connection proves about who opened it.
+/// The kind of caller, as far as its connection proves it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Caller {
     /// A node of this cluster: it has the cluster's key.

@@ -1,4 +1,4 @@
-//! How this node opens connections to others.
+//! Opens connections to other nodes, with mutual TLS once all nodes support it.
 
 use std::{
     sync::{
@@ -12,7 +12,7 @@ use http::Uri;
 use hyper_util::rt::TokioIo;
 use oms_meta::MetaState;
 use oms_proto::Feature;
-use oms_raft::{Connect, NodeInfo};
+use oms_raft::{NodeInfo, PeerConnector};
 use rustls::{ClientConfig, pki_types::ServerName};
 use thiserror::Error;
 use tokio::net::TcpStream;
@@ -26,10 +26,10 @@ use crate::metadata::Metadata;
 /// How long a node may take to accept a connection and to prove who it is.
 const WITHIN: Duration = Duration::from_secs(3);
 
-/// Whoever answers there is no node of this cluster.
+/// The remote end is not a node of this cluster.
 #[derive(Debug, Error)]
 #[error("whoever answers there is no node of this cluster: {0}")]
-pub(crate) struct Foreign(rustls::Error);
+pub(crate) struct ForeignNodeError(rustls::Error);
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -90,7 +90,10 @@ impl NodeConnect {
                     let why = error
                         .into_inner()
                         .and_then(|e| e.downcast::<rustls::Error>().ok());
-                    Err(why.map_or_else(|| "its certificate is invalid".into(), |why| Foreign(*why).into()))
+                    Err(why.map_or_else(
+                        || "its certificate is invalid".into(),
+                        |why| ForeignNodeError(*why).into(),
+                    ))
                 }
                 _ => Err(error.into()),
             },
@@ -103,7 +106,7 @@ pub(crate) fn all_can(state: &MetaState) -> bool {
     state.nodes().next().is_some() && state.supports(Feature::PeerTls)
 }
 
-impl Connect for NodeConnect {
+impl PeerConnector for NodeConnect {
     fn channel(&self, node: &NodeInfo) -> Result<Channel, String> {
         let this = self.clone();
         let connector = tower::service_fn(move |to: Uri| {

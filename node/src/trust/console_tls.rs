@@ -1,4 +1,4 @@
-//! The operator's certificate, which browsers trust.
+//! Loads the operator's TLS certificate for the web console, which browsers trust.
 
 use std::{fmt::Display, path::Path, sync::Arc};
 

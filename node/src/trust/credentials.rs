@@ -1,11 +1,11 @@
-//! Credentials for clients on other machines.
+//! Issues TLS credentials for clients on other machines.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use oms_config::NodeConfig;
 use oms_core::{Failure, codes};
 
-use super::Authority;
+use super::ClusterAuthority;
 use crate::{daemon::DaemonError, identity::Identity, secrets::Vault};
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -28,13 +28,13 @@ fn issue(config: &NodeConfig, client: &str, days: u32) -> Result<String, Failure
         let words = format!("{} is not the data directory of a node", dir.display());
         Failure::new(codes::cluster::RECOVERY_IMPOSSIBLE, words)
     })?;
-    let authority = Authority::new(&identity.cluster, Vault::open(dir, false)?.expose())?;
+    let authority = ClusterAuthority::new(&identity.cluster, Vault::open(dir, false)?.expose())?;
     Ok(client_credentials(&authority, client, DAY * days)?.0)
 }
 
 /// The text of credentials that are valid for so long from now, and their certificate as DER.
 pub(crate) fn client_credentials(
-    authority: &Authority,
+    authority: &ClusterAuthority,
     client: &str,
     valid: Duration,
 ) -> Result<(String, Vec<u8>), Failure> {

@@ -1,4 +1,4 @@
-//! Who may call what.
+//! Connection-level access control: the services that each kind of caller may reach.
 
 use std::{
     sync::Arc,
@@ -14,15 +14,15 @@ use tokio::time::Instant;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-use super::{Caller, incoming::Opened};
+use super::{Caller, incoming::ConnectionOrigin};
 use crate::api::status;
 
 /// How often is told at most that somebody wants to be a node and cannot prove it.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
 
-/// Lets each call through to the services, or refuses it.
+/// A layer that admits or rejects each call according to its kind of caller.
 #[derive(Clone, Debug)]
-pub(crate) struct Gate {
+pub(crate) struct AccessGate {
     known_clients_only: bool,
     /// Whether metrics and probes are for anyone all the same.
     open_metrics: bool,
@@ -53,7 +53,7 @@ fn purpose(path: &str) -> Purpose {
     }
 }
 
-impl Gate {
+impl AccessGate {
     /// `known_clients_only`: whether clients on other machines need credentials.
     pub(crate) fn new(known_clients_only: bool) -> Self {
         Self {
@@ -69,7 +69,7 @@ impl Gate {
     }
 
     /// Says in the log who wanted to be a node: its own log may not know why it is left alone.
-    fn tell(&self, path: &str, opened: Option<&Opened>) {
+    fn tell(&self, path: &str, opened: Option<&ConnectionOrigin>) {
         let Some(from) = opened
             .and_then(|o| o.from)
             .filter(|_| purpose(path) == Purpose::Nodes)
@@ -109,25 +109,25 @@ impl Gate {
     }
 }
 
-impl<S> Layer<S> for Gate {
-    type Service = Gated<S>;
+impl<S> Layer<S> for AccessGate {
+    type Service = GatedService<S>;
 
-    fn layer(&self, services: S) -> Gated<S> {
-        Gated {
+    fn layer(&self, services: S) -> GatedService<S> {
+        GatedService {
             gate: self.clone(),
             services,
         }
     }
 }
 
-/// Services behind a [`Gate`].
+/// Services wrapped by an [`AccessGate`].
 #[derive(Clone, Debug)]
-pub(crate) struct Gated<S> {
-    gate: Gate,
+pub(crate) struct GatedService<S> {
+    gate: AccessGate,
     services: S,
 }
 
-impl<S> Service<Request<Body>> for Gated<S>
+impl<S> Service<Request<Body>> for GatedService<S>
 where
     S: Service<Request<Body>, Response = Response<Body>>,
 {
@@ -140,7 +140,7 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let opened = request.extensions().get::<Opened>();
+        let opened = request.extensions().get::<ConnectionOrigin>();
         let caller = opened.map_or(Caller::Stranger, |o| o.by);
         let path = request.uri().path();
         match self.gate.check(path, caller) {
@@ -168,7 +168,7 @@ mod tests {
     const HEALTH: &str = "/grpc.health.v1.Health/Check";
 
     fn allowed(known_clients_only: bool, caller: Caller) -> Vec<&'static str> {
-        let gate = Gate::new(known_clients_only);
+        let gate = AccessGate::new(known_clients_only);
         let all = [JOIN, BEAT, VOTE, LIST, HEALTH];
         all.into_iter()
             .filter(|path| gate.check(path, caller).is_ok())
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn other_machines_get_metrics_only_if_told() {
-        let (closed, open) = (Gate::new(true), Gate::new(true).opening_metrics(true));
+        let (closed, open) = (AccessGate::new(true), AccessGate::new(true).opening_metrics(true));
         assert!(
             closed.check("/metrics", Caller::Neighbour).is_ok()
                 && closed.check("/metrics", Caller::Stranger).is_err()

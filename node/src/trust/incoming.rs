@@ -1,4 +1,4 @@
-//! How others open connections to this node.
+//! Accepts TLS and plain-text connections on the node's port and identifies the caller.
 
 use std::{
     convert::Infallible,
@@ -32,16 +32,16 @@ const MOST: usize = 256;
 /// How long nothing is accepted when the system has no room for another connection.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A connection whose caller is known as well as it can be.
-pub(crate) struct Connection {
+/// An accepted connection whose caller has been identified as far as possible.
+pub(crate) struct AcceptedConnection {
     stream: Either<TcpStream, TlsStream<TcpStream>>,
     caller: Caller,
     certificate: Option<[u8; 32]>,
 }
 
-/// Who opened a connection, and from where.
+/// The caller, addresses and TLS details of a connection.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Opened {
+pub(crate) struct ConnectionOrigin {
     pub(super) by: Caller,
     pub(crate) from: Option<SocketAddr>,
     /// SHA-256 of the certificate whose key it has proven to have.
@@ -50,7 +50,7 @@ pub(crate) struct Opened {
     local: Option<SocketAddr>,
 }
 
-impl Opened {
+impl ConnectionOrigin {
     /// Whether it is a node of this cluster.
     pub(crate) fn is_node(&self) -> bool {
         self.by == Caller::Node
@@ -67,8 +67,8 @@ impl Opened {
     }
 }
 
-/// Accepts connections under TLS and in plain text at one port.
-pub(crate) struct Incoming {
+/// Accepts TLS and plain-text connections on one port.
+pub(crate) struct ConnectionAcceptor {
     pub(crate) tls: Arc<ServerConfig>,
     /// For callers that ask for another name than a node's.
     pub(crate) console_tls: Option<Arc<ServerConfig>>,
@@ -76,9 +76,12 @@ pub(crate) struct Incoming {
     pub(crate) nodes: NodeConnect,
 }
 
-impl Incoming {
+impl ConnectionAcceptor {
     /// The connections, until the stream is dropped; the port is free then.
-    pub(crate) fn accept(self, listener: TcpListener) -> ReceiverStream<Result<Connection, Infallible>> {
+    pub(crate) fn accept(
+        self,
+        listener: TcpListener,
+    ) -> ReceiverStream<Result<AcceptedConnection, Infallible>> {
         let (found, connections) = mpsc::channel(MOST);
         let this = Arc::new(self);
         tokio::spawn(async move {
@@ -115,7 +118,7 @@ impl Incoming {
         ReceiverStream::new(connections)
     }
 
-    async fn meet(&self, stream: TcpStream) -> io::Result<Connection> {
+    async fn meet(&self, stream: TcpStream) -> io::Result<AcceptedConnection> {
         stream.set_nodelay(true)?;
         let uncertified = Caller::uncertified(
             stream.local_addr().ok(),
@@ -127,7 +130,7 @@ impl Incoming {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         if first != [HANDSHAKE] {
-            return Ok(Connection {
+            return Ok(AcceptedConnection {
                 stream: Either::Left(stream),
                 caller: uncertified,
                 certificate: None,
@@ -148,7 +151,7 @@ impl Incoming {
         };
         let stream = handshake.into_stream(config.clone()).await?;
         let shown = stream.get_ref().1.peer_certificates().and_then(|c| c.first());
-        Ok(Connection {
+        Ok(AcceptedConnection {
             caller: shown.and_then(Caller::certified).unwrap_or(uncertified),
             certificate: shown.and_then(|shown| crate::access::digest(shown).try_into().ok()),
             stream: Either::Right(stream),
@@ -156,15 +159,15 @@ impl Incoming {
     }
 }
 
-impl Connected for Connection {
-    type ConnectInfo = Opened;
+impl Connected for AcceptedConnection {
+    type ConnectInfo = ConnectionOrigin;
 
-    fn connect_info(&self) -> Opened {
+    fn connect_info(&self) -> ConnectionOrigin {
         let stream = match &self.stream {
             Either::Left(stream) => stream,
             Either::Right(stream) => stream.get_ref().0,
         };
-        Opened {
+        ConnectionOrigin {
             by: self.caller,
             from: stream.peer_addr().ok(),
             certificate: self.certificate,
@@ -174,7 +177,7 @@ impl Connected for Connection {
     }
 }
 
-impl AsyncRead for Connection {
+impl AsyncRead for AcceptedConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -184,7 +187,7 @@ impl AsyncRead for Connection {
     }
 }
 
-impl AsyncWrite for Connection {
+impl AsyncWrite for AcceptedConnection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }

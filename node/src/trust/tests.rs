@@ -9,7 +9,7 @@ use oms_proto::{
     raft::{PeerRequest, raft_service_client::RaftServiceClient},
     v1::{ListProjectsRequest, project_service_client::ProjectServiceClient},
 };
-use oms_raft::{Connect, NodeInfo, TcpConnect};
+use oms_raft::{NodeInfo, PeerConnector, TcpConnect};
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{
@@ -17,7 +17,7 @@ use tonic::{
     transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Server},
 };
 
-use super::{Authority, Foreign, Gate, Incoming, NodeConnect};
+use super::{AccessGate, ClusterAuthority, ConnectionAcceptor, ForeignNodeError, NodeConnect};
 
 const KEY: [u8; 32] = [7; 32];
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -28,16 +28,16 @@ struct Port {
     _running: DropGuard,
 }
 
-async fn port(authority: &Authority, secured: bool) -> Port {
+async fn port(authority: &ClusterAuthority, secured: bool) -> Port {
     let tls = authority.node().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let incoming = Incoming {
+    let incoming = ConnectionAcceptor {
         tls: tls.server,
         console_tls: None,
         nodes: NodeConnect::new(tls.client, secured),
     };
-    let gate = Gate::new(true);
+    let gate = AccessGate::new(true);
     let (_, health) = tonic_health::server::health_reporter();
     let server = Server::builder().layer(gate).add_service(health);
     let stop = CancellationToken::new();
@@ -50,11 +50,11 @@ async fn port(authority: &Authority, secured: bool) -> Port {
     }
 }
 
-fn node(authority: &Authority, secured: bool) -> NodeConnect {
+fn node(authority: &ClusterAuthority, secured: bool) -> NodeConnect {
     NodeConnect::new(authority.node().unwrap().client, secured)
 }
 
-fn channel(connect: &dyn Connect, port: &Port) -> Channel {
+fn channel(connect: &dyn PeerConnector, port: &Port) -> Channel {
     let node = NodeInfo {
         address: port.address.clone(),
         ..NodeInfo::default()
@@ -80,10 +80,10 @@ async fn lists(channel: Channel) -> Status {
 
 #[tokio::test]
 async fn nodes_prove_who_they_are() {
-    let ours = Authority::new("c1", &KEY).unwrap();
+    let ours = ClusterAuthority::new("c1", &KEY).unwrap();
     let port = port(&ours, true).await;
     // Another node of the cluster has made the same authority from the same key.
-    let other = Authority::new("c1", &KEY).unwrap();
+    let other = ClusterAuthority::new("c1", &KEY).unwrap();
     assert_eq!(
         votes(channel(&node(&other, true), &port)).await.code(),
         Code::Unimplemented
@@ -99,13 +99,13 @@ async fn nodes_prove_who_they_are() {
 
 #[tokio::test]
 async fn clusters_do_not_mix() {
-    let ours = Authority::new("c1", &KEY).unwrap();
+    let ours = ClusterAuthority::new("c1", &KEY).unwrap();
     let port = port(&ours, true).await;
     for (cluster, key) in [("c2", KEY), ("c1", [8; 32])] {
-        let theirs = Authority::new(cluster, &key).unwrap();
+        let theirs = ClusterAuthority::new(cluster, &key).unwrap();
         let refused = votes(channel(&node(&theirs, true), &port)).await;
         let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(&refused);
-        while let Some(error) = cause.filter(|e| !e.is::<Foreign>()) {
+        while let Some(error) = cause.filter(|e| !e.is::<ForeignNodeError>()) {
             cause = error.source();
         }
         assert!(cause.is_some(), "{refused:?}");
@@ -114,7 +114,7 @@ async fn clusters_do_not_mix() {
 
 #[tokio::test]
 async fn nothing_has_to_be_proven_while_older_nodes_are_members() {
-    let ours = Authority::new("c1", &KEY).unwrap();
+    let ours = ClusterAuthority::new("c1", &KEY).unwrap();
     let port = port(&ours, false).await;
     let connect = node(&ours, false);
     let early = channel(&connect, &port);
@@ -135,7 +135,7 @@ async fn nothing_has_to_be_proven_while_older_nodes_are_members() {
 
 #[tokio::test]
 async fn clients_are_known_for_a_while() {
-    let ours = Authority::new("c1", &KEY).unwrap();
+    let ours = ClusterAuthority::new("c1", &KEY).unwrap();
     let port = port(&ours, true).await;
     let connect = async |from: Duration, until: Duration| {
         let issued = ours.client("alice", from, until).unwrap();

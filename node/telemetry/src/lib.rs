@@ -17,7 +17,7 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
-use crate::one_line::OneLine;
+use crate::one_line::SingleLineWriter;
 pub use crate::traces::{TRACEPARENT, continue_trace, traceparent};
 
 /// Why telemetry could not be set up.
@@ -37,9 +37,9 @@ pub enum TelemetryError {
     Again,
 }
 
-/// How to log.
+/// Logging and tracing options.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct TelemetryOptions {
     /// What is logged, for example `info` or `warn,oms_mysql=debug`.
     pub filter: String,
     /// JSON lines instead of text.
@@ -54,13 +54,13 @@ pub struct Options {
     pub node: String,
 }
 
-/// Flushes what was not exported yet when it is dropped.
+/// Flushes pending exports when dropped.
 #[derive(Debug, Default)]
-pub struct Guard {
+pub struct TelemetryGuard {
     provider: Option<SdkTracerProvider>,
 }
 
-impl Drop for Guard {
+impl Drop for TelemetryGuard {
     fn drop(&mut self) {
         if let Some(provider) = self.provider.take() {
             // Nothing is left to do about traces that cannot be exported at the very end.
@@ -70,16 +70,16 @@ impl Drop for Guard {
 }
 
 /// Sets up logging, and tracing if a collector is named. Call once, inside a tokio runtime.
-pub fn start(options: &Options) -> Result<Guard, TelemetryError> {
+pub fn start(options: &TelemetryOptions) -> Result<TelemetryGuard, TelemetryError> {
     // Ractor would put the number of an actor before every line that a component logs; ZooKeeper's client tells of every session.
     let filter = EnvFilter::try_new(format!("ractor=error,zookeeper_client=error,{}", options.filter))
         .map_err(|e| TelemetryError::Filter(options.filter.clone(), e.to_string()))?;
     let writer = match &options.file {
-        None => BoxMakeWriter::new(|| OneLine(std::io::stderr())),
+        None => BoxMakeWriter::new(|| SingleLineWriter(std::io::stderr())),
         Some(path) => {
             let file = File::options().create(true).append(true).open(path);
             let file = Arc::new(file.map_err(|e| TelemetryError::File(path.clone(), e))?);
-            BoxMakeWriter::new(move || OneLine(Arc::clone(&file)))
+            BoxMakeWriter::new(move || SingleLineWriter(Arc::clone(&file)))
         }
     };
     let lines: Box<dyn Layer<Registry> + Send + Sync> = if options.json {
@@ -98,7 +98,7 @@ pub fn start(options: &Options) -> Result<Guard, TelemetryError> {
                 .with_filter(filter),
         )
     };
-    let mut guard = Guard::default();
+    let mut guard = TelemetryGuard::default();
     let traces = if options.otlp_endpoint.is_empty() {
         None
     } else {

@@ -4,9 +4,9 @@ use std::io::{self, Write};
 
 /// Escapes the line ends inside an event, which names and servers' messages may hold. The subscriber writes each event,
 /// with its closing line end, in one call.
-pub(crate) struct OneLine<W>(pub(crate) W);
+pub(crate) struct SingleLineWriter<W>(pub(crate) W);
 
-impl<W: Write> Write for OneLine<W> {
+impl<W: Write> Write for SingleLineWriter<W> {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let mut line = Vec::with_capacity(event.len());
         for byte in event.strip_suffix(b"\n").unwrap_or(event) {
@@ -32,7 +32,7 @@ mod tests {
 
     #[test]
     fn a_name_cannot_begin_a_line() {
-        let mut log = OneLine(Vec::new());
+        let mut log = SingleLineWriter(Vec::new());
         log.write_all(b"INFO copied table=a\r\nERROR b\n").unwrap();
         assert_eq!(log.0, b"INFO copied table=a\\r\\nERROR b\n");
     }

@@ -1,4 +1,4 @@
-//! Spans, their export, and their context between processes.
+//! Exports trace spans and propagates their context between processes.
 
 use std::collections::HashMap;
 
@@ -18,7 +18,7 @@ use opentelemetry_sdk::{
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 
-use crate::{Options, TelemetryError};
+use crate::{TelemetryError, TelemetryOptions};
 
 /// The header, and the key of gRPC metadata, that carries a span's context (W3C Trace Context).
 pub const TRACEPARENT: &str = "traceparent";
@@ -47,7 +47,7 @@ impl ShouldSample for StepsAndAShare {
 }
 
 /// Exports in batches from a bounded queue: a collector that is gone costs spans and nothing else.
-pub(crate) fn provider(options: &Options) -> Result<SdkTracerProvider, TelemetryError> {
+pub(crate) fn provider(options: &TelemetryOptions) -> Result<SdkTracerProvider, TelemetryError> {
     let mut exporter = SpanExporter::builder()
         .with_tonic()
         .with_endpoint(&options.otlp_endpoint);

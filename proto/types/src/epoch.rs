@@ -1,4 +1,4 @@
-//! Fencing numbers.
+//! Fencing tokens: epochs and claim numbers.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Names of the things that metadata knows.
+//! Typed identifiers of projects, data sources, components and nodes.
 
 use std::{fmt, str::FromStr};
 

@@ -9,7 +9,7 @@ use crate::space::{KeyCodec, KeyRange, KeySpace, SpaceId, prefixed};
 
 /// One change inside a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Operation {
+pub enum BatchOperation {
     /// Insert or replace.
     Put {
         /// Where.
@@ -39,7 +39,7 @@ pub enum Operation {
 /// override earlier ones of the same batch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WriteBatch {
-    operations: Vec<Operation>,
+    operations: Vec<BatchOperation>,
 }
 
 impl WriteBatch {
@@ -51,7 +51,7 @@ impl WriteBatch {
 
     /// Inserts or replaces a record.
     pub fn put<S: KeySpace>(&mut self, key: &S::Key, value: &S::Value) -> &mut Self {
-        self.push(Operation::Put {
+        self.push(BatchOperation::Put {
             space: S::ID,
             key: key.encode(),
             value: S::encode(value),
@@ -60,7 +60,7 @@ impl WriteBatch {
 
     /// Removes a record.
     pub fn delete<S: KeySpace>(&mut self, key: &S::Key) -> &mut Self {
-        self.push(Operation::Delete {
+        self.push(BatchOperation::Delete {
             space: S::ID,
             key: key.encode(),
         })
@@ -68,21 +68,21 @@ impl WriteBatch {
 
     /// Removes every record in a range of keys.
     pub fn delete_range<S: KeySpace>(&mut self, range: impl RangeBounds<S::Key>) -> &mut Self {
-        self.push(Operation::DeleteRange {
+        self.push(BatchOperation::DeleteRange {
             space: S::ID,
             range: KeyRange::of(range),
         })
     }
 
     /// Adds an already encoded operation.
-    pub fn push(&mut self, operation: Operation) -> &mut Self {
+    pub fn push(&mut self, operation: BatchOperation) -> &mut Self {
         self.operations.push(operation);
         self
     }
 
     /// The operations in order.
     #[must_use]
-    pub fn operations(&self) -> &[Operation] {
+    pub fn operations(&self) -> &[BatchOperation] {
         &self.operations
     }
 
@@ -90,9 +90,9 @@ impl WriteBatch {
     pub(crate) fn check(&self) -> KvResult<()> {
         for operation in &self.operations {
             let (space, key, value) = match operation {
-                Operation::Put { space, key, value } => (space, key.len(), value.len()),
-                Operation::Delete { space, key } => (space, key.len(), 0),
-                Operation::DeleteRange { .. } => continue,
+                BatchOperation::Put { space, key, value } => (space, key.len(), value.len()),
+                BatchOperation::Delete { space, key } => (space, key.len(), 0),
+                BatchOperation::DeleteRange { .. } => continue,
             };
             for (what, size, limit) in [("key", key, MAX_KEY_BYTES), ("value", value, MAX_VALUE_BYTES)] {
                 if size > limit {
@@ -117,13 +117,13 @@ impl WriteBatch {
         let mut net = BTreeMap::new();
         for operation in &self.operations {
             match operation {
-                Operation::Put { space, key, value } => {
+                BatchOperation::Put { space, key, value } => {
                     net.insert(prefixed(*space, key), Some(value.as_slice()));
                 }
-                Operation::Delete { space, key } => {
+                BatchOperation::Delete { space, key } => {
                     net.insert(prefixed(*space, key), None);
                 }
-                Operation::DeleteRange { space, range } => {
+                BatchOperation::DeleteRange { space, range } => {
                     if range.is_empty() {
                         continue;
                     }

@@ -12,7 +12,7 @@ pub const MAX_KEY_BYTES: usize = 512;
 /// Longest value any engine accepts, in bytes.
 pub const MAX_VALUE_BYTES: usize = 16 << 20;
 
-/// What a write promises when it returns.
+/// The durability guarantee of a write once it returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
     /// The batch, and every batch written before it, survives loss of power.
@@ -24,7 +24,7 @@ pub enum Durability {
 
 /// Direction of a scan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Order {
+pub enum ScanOrder {
     /// Smallest key first.
     Ascending,
     /// Largest key first.
@@ -81,8 +81,13 @@ pub trait KvEngine: Send + Sync + 'static {
     fn get(&self, space: SpaceId, key: &[u8]) -> KvResult<Option<Vec<u8>>>;
 
     /// Records in a range, in the order asked for, until the limit.
-    fn scan(&self, space: SpaceId, range: &KeyRange, order: Order, limit: ScanLimit)
-    -> KvResult<Vec<Record>>;
+    fn scan(
+        &self,
+        space: SpaceId,
+        range: &KeyRange,
+        order: ScanOrder,
+        limit: ScanLimit,
+    ) -> KvResult<Vec<Record>>;
 
     /// Applies a batch. An error other than [`KvError::TooLarge`] leaves it unknown whether the batch
     /// took effect.
@@ -91,7 +96,7 @@ pub trait KvEngine: Send + Sync + 'static {
     /// Makes everything written so far durable.
     fn sync(&self) -> KvResult<()>;
 
-    /// What the store says about itself.
+    /// Returns the store's format header.
     fn header(&self) -> DataHeader;
 }
 
@@ -123,20 +128,23 @@ impl<E: KvEngine + ?Sized> TypedKv for E {
         range: impl RangeBounds<S::Key>,
         limit: ScanLimit,
     ) -> KvResult<Vec<(S::Key, S::Value)>> {
-        let records = self.scan(S::ID, &KeyRange::of(range), Order::Ascending, limit)?;
+        let records = self.scan(S::ID, &KeyRange::of(range), ScanOrder::Ascending, limit)?;
         records.iter().map(decode_record::<S>).collect()
     }
 
     fn first<S: KeySpace>(&self) -> KvResult<Option<(S::Key, S::Value)>> {
-        edge::<S, E>(self, Order::Ascending)
+        edge::<S, E>(self, ScanOrder::Ascending)
     }
 
     fn last<S: KeySpace>(&self) -> KvResult<Option<(S::Key, S::Value)>> {
-        edge::<S, E>(self, Order::Descending)
+        edge::<S, E>(self, ScanOrder::Descending)
     }
 }
 
-fn edge<S: KeySpace, E: KvEngine + ?Sized>(engine: &E, order: Order) -> KvResult<Option<(S::Key, S::Value)>> {
+fn edge<S: KeySpace, E: KvEngine + ?Sized>(
+    engine: &E,
+    order: ScanOrder,
+) -> KvResult<Option<(S::Key, S::Value)>> {
     let records = engine.scan(S::ID, &KeyRange::all(), order, ScanLimit::records(1))?;
     records.first().map(decode_record::<S>).transpose()
 }

@@ -1,4 +1,4 @@
-//! What can go wrong in an engine.
+//! Errors of the key-value engines.
 
 use std::io;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use oms_types::codes::cluster as codes;
 /// Result of an engine call.
 pub type KvResult<T> = Result<T, KvError>;
 
-/// An engine's refusal or failure. No variant carries a stored value.
+/// An error of a key-value engine. No variant carries a stored value.
 #[derive(Debug, thiserror::Error)]
 pub enum KvError {
     /// The operating system refused a file operation.

@@ -1,6 +1,6 @@
-//! What a data directory says about itself.
+//! The header that records a data directory's format version.
 
-/// Written when a directory is created and checked whenever it is opened.
+/// The format header of a data directory. Written when the directory is created and checked whenever it is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DataHeader {
     /// Version of everything the engine itself stores (record framing, key prefixes, totals).

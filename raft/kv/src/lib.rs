@@ -22,8 +22,10 @@ mod space;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use batch::{Operation, WriteBatch};
-pub use engine::{Durability, KvEngine, MAX_KEY_BYTES, MAX_VALUE_BYTES, Order, Record, ScanLimit, TypedKv};
+pub use batch::{BatchOperation, WriteBatch};
+pub use engine::{
+    Durability, KvEngine, MAX_KEY_BYTES, MAX_VALUE_BYTES, Record, ScanLimit, ScanOrder, TypedKv,
+};
 pub use error::{KvError, KvResult};
 pub use header::DataHeader;
 #[cfg(feature = "testing")]

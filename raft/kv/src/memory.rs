@@ -1,10 +1,10 @@
-//! The engine that forgets.
+//! An in-memory engine for tests, with simulated power loss and write failures.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use crate::batch::WriteBatch;
-use crate::engine::{Durability, KvEngine, Order, Record, ScanLimit};
+use crate::engine::{Durability, KvEngine, Record, ScanLimit, ScanOrder};
 use crate::error::{KvError, KvResult};
 use crate::header::DataHeader;
 use crate::space::{KeyRange, SpaceId, prefixed};
@@ -23,8 +23,8 @@ struct Inner {
     failing: Option<String>,
 }
 
-/// An engine in memory. Clones share the same data, so a clone kept aside is the "disk" of a process
-/// that ends; [`MemoryEngine::after_power_loss`] is what a power cut leaves of it.
+/// An in-memory engine. Clones share the same data, so a retained clone acts as the disk of a process that has exited.
+/// [`MemoryEngine::after_power_loss`] returns what survives a power loss.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryEngine {
     inner: Arc<RwLock<Inner>>,
@@ -123,7 +123,7 @@ impl KvEngine for MemoryEngine {
         &self,
         space: SpaceId,
         range: &KeyRange,
-        order: Order,
+        order: ScanOrder,
         limit: ScanLimit,
     ) -> KvResult<Vec<Record>> {
         if range.is_empty() {
@@ -132,8 +132,8 @@ impl KvEngine for MemoryEngine {
         let inner = self.inner.read().map_err(|_| stopped("a writer panicked"))?;
         let found = inner.live.range(range.in_space(space));
         let found: Box<dyn Iterator<Item = _>> = match order {
-            Order::Ascending => Box::new(found),
-            Order::Descending => Box::new(found.rev()),
+            ScanOrder::Ascending => Box::new(found),
+            ScanOrder::Descending => Box::new(found.rev()),
         };
         let mut out = Vec::new();
         let mut bytes = 0usize;

@@ -24,28 +24,28 @@ impl SpaceId {
     }
 }
 
-/// A kind of record: which space it lives in, and how keys and values are encoded.
+/// Declares a record type: its key space and the encoding of its keys and values.
 pub trait KeySpace {
-    /// Where the records live.
+    /// The key space that holds the records.
     const ID: SpaceId;
-    /// Name for error texts.
+    /// The name used in error messages.
     const NAME: &'static str;
     /// The key; its encoding orders like the key itself.
     type Key: KeyCodec;
     /// The value.
     type Value;
 
-    /// Bytes of a value.
+    /// Encodes a value.
     fn encode(value: &Self::Value) -> Vec<u8>;
-    /// A value from its bytes, or what is wrong with them (without quoting them).
+    /// Decodes a value. The error describes the fault and must not quote the bytes.
     fn decode(bytes: &[u8]) -> Result<Self::Value, String>;
 }
 
 /// A key whose encoded bytes sort exactly as the key does.
 pub trait KeyCodec: Sized {
-    /// The ordered encoding.
+    /// Encodes the key, preserving its order.
     fn encode(&self) -> Vec<u8>;
-    /// The key from its encoding; `None` when the bytes are no such key.
+    /// Decodes a key; `None` if the bytes are not a valid encoding.
     fn decode(bytes: &[u8]) -> Option<Self>;
 }
 

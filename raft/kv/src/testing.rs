@@ -5,22 +5,22 @@
 
 use std::sync::Arc;
 
-use crate::batch::{Operation, WriteBatch};
-use crate::engine::{Durability, KvEngine, MAX_KEY_BYTES, MAX_VALUE_BYTES, Order, ScanLimit, TypedKv};
+use crate::batch::{BatchOperation, WriteBatch};
+use crate::engine::{Durability, KvEngine, MAX_KEY_BYTES, MAX_VALUE_BYTES, ScanLimit, ScanOrder, TypedKv};
 use crate::error::{KvError, KvResult};
 use crate::header::DataHeader;
 use crate::space::{KeyRange, KeySpace, SpaceId};
 
-/// One place where an engine keeps its data, under test.
+/// A test fixture that owns the storage of the engine under test.
 pub trait EngineBench {
-    /// Opens the engine on the data the last one left. The caller has dropped the last one.
+    /// Opens an engine on the data that the previous one left. The caller has dropped the previous engine.
     fn open(&mut self) -> KvResult<Arc<dyn KvEngine>>;
     /// Opens an engine on what a power cut at this moment would leave, which may be as little as the
     /// contract allows. An engine opened before goes on undisturbed.
     fn open_after_power_loss(&mut self) -> KvResult<Arc<dyn KvEngine>>;
 }
 
-/// A key space of numbers to bytes, for tests.
+/// A key space that maps numbers to bytes, for tests.
 #[derive(Debug)]
 pub struct Numbers;
 
@@ -37,7 +37,7 @@ impl KeySpace for Numbers {
     }
 }
 
-/// A key space of names to texts, next to [`Numbers`], for tests.
+/// A key space that maps names to strings, adjacent to [`Numbers`], for tests.
 #[derive(Debug)]
 pub struct Names;
 
@@ -166,15 +166,19 @@ fn scans(bench: &mut dyn EngineBench) -> KvResult<()> {
             .collect())
     };
     assert_eq!(
-        some(KeyRange::of(2..300u64), Order::Ascending, ScanLimit::NONE)?,
+        some(KeyRange::of(2..300u64), ScanOrder::Ascending, ScanLimit::NONE)?,
         [2, 255, 256]
     );
     assert_eq!(
-        some(KeyRange::of(2..=300u64), Order::Descending, ScanLimit::NONE)?,
+        some(KeyRange::of(2..=300u64), ScanOrder::Descending, ScanLimit::NONE)?,
         [300, 256, 255, 2]
     );
     assert_eq!(
-        some(KeyRange::of(256u64..), Order::Ascending, ScanLimit::records(2))?,
+        some(
+            KeyRange::of(256u64..),
+            ScanOrder::Ascending,
+            ScanLimit::records(2)
+        )?,
         [256, 300]
     );
     // Each record is 18 bytes: the second reaches 20, the first alone passes 1.
@@ -182,8 +186,8 @@ fn scans(bench: &mut dyn EngineBench) -> KvResult<()> {
         records: usize::MAX,
         bytes,
     };
-    assert_eq!(some(KeyRange::all(), Order::Ascending, bytes(1))?, [1]);
-    assert_eq!(some(KeyRange::all(), Order::Ascending, bytes(20))?, [1, 2]);
+    assert_eq!(some(KeyRange::all(), ScanOrder::Ascending, bytes(1))?, [1]);
+    assert_eq!(some(KeyRange::all(), ScanOrder::Ascending, bytes(20))?, [1, 2]);
     Ok(())
 }
 
@@ -197,11 +201,11 @@ fn empty_ranges(bench: &mut dyn EngineBench) -> KvResult<()> {
         KeyRange::of(9..=5u64),
     ] {
         assert_eq!(
-            engine.scan(Numbers::ID, &range, Order::Ascending, ScanLimit::NONE)?,
+            engine.scan(Numbers::ID, &range, ScanOrder::Ascending, ScanLimit::NONE)?,
             []
         );
         let mut batch = WriteBatch::new();
-        batch.push(Operation::DeleteRange {
+        batch.push(BatchOperation::DeleteRange {
             space: Numbers::ID,
             range,
         });
@@ -285,12 +289,12 @@ fn too_large(bench: &mut dyn EngineBench) -> KvResult<()> {
 fn undecodable(bench: &mut dyn EngineBench) -> KvResult<()> {
     let engine = bench.open()?;
     let mut batch = WriteBatch::new();
-    batch.push(Operation::Put {
+    batch.push(BatchOperation::Put {
         space: Names::ID,
         key: b"n".to_vec(),
         value: vec![0xff],
     });
-    batch.push(Operation::Put {
+    batch.push(BatchOperation::Put {
         space: Numbers::ID,
         key: b"short".to_vec(),
         value: vec![],

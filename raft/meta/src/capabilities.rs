@@ -1,4 +1,5 @@
-//! What a stored data source can do. The state machine cannot ask a connector: replicas of different versions must agree.
+//! The capabilities of a stored data source. The state machine cannot ask a connector for them, because replicas of
+//! different versions must agree.
 
 use oms_proto::{
     Feature,

@@ -1,4 +1,4 @@
-//! The way in which a data source captures stays as it is while positions of that way are in use.
+//! Rejects a change of a data source's capture method while positions of that method are in use.
 
 use oms_proto::{
     meta::ProjectRecord,
@@ -7,7 +7,7 @@ use oms_proto::{
 use oms_types::codes;
 
 use crate::{
-    state::{MetaState, Outcome, project_name, refuse},
+    state::{CommandResult, MetaState, project_name, refuse},
     switchover::{forward_stopped, under_way},
 };
 
@@ -25,7 +25,7 @@ fn depends_on_capture(record: &ProjectRecord, id: &str) -> bool {
 
 impl MetaState {
     /// Refuses an update that would change how a project captures.
-    pub(crate) fn check_capture(&self, old: &DataSource, new: &DataSource) -> Outcome {
+    pub(crate) fn check_capture(&self, old: &DataSource, new: &DataSource) -> CommandResult {
         // Without a method it polls.
         let reads_log = |d: &DataSource| {
             d.connection

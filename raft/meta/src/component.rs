@@ -19,7 +19,7 @@ use crate::{
     project::{bump, touch},
     recopy,
     recovery::EPOCHS,
-    state::{MetaState, Outcome, refuse},
+    state::{CommandResult, MetaState, refuse},
     switchover::{forward_stopped, is_cancelling},
     verification::verifies_failed,
 };
@@ -33,7 +33,7 @@ const MAX_AVOID: usize = 16;
 const MAX_REASON: usize = 500;
 
 impl MetaState {
-    pub(crate) fn assign_component(&mut self, now: i64, c: &AssignComponent) -> Outcome {
+    pub(crate) fn assign_component(&mut self, now: i64, c: &AssignComponent) -> CommandResult {
         if c.raise_epoch {
             self.takes_components(c.node)?;
         }
@@ -124,7 +124,7 @@ impl MetaState {
     }
 
     /// Refuses nodes that never run components, whoever asks.
-    fn takes_components(&self, node: u64) -> Outcome {
+    fn takes_components(&self, node: u64) -> CommandResult {
         match self.node(node) {
             None => refuse(codes::api::NOT_FOUND, format!("node {node} does not exist")),
             Some(n) if is_removed(n) => refuse(
@@ -139,7 +139,7 @@ impl MetaState {
         }
     }
 
-    pub(crate) fn report_component(&mut self, now: i64, c: &ReportComponent) -> Outcome {
+    pub(crate) fn report_component(&mut self, now: i64, c: &ReportComponent) -> CommandResult {
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(
                 codes::api::NOT_FOUND,
@@ -226,7 +226,7 @@ impl MetaState {
         version
     }
 
-    pub(crate) fn freeze_component(&mut self, now: i64, c: &FreezeComponent) -> Outcome {
+    pub(crate) fn freeze_component(&mut self, now: i64, c: &FreezeComponent) -> CommandResult {
         if c.reason.chars().count() > MAX_REASON {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
@@ -251,7 +251,7 @@ impl MetaState {
     }
 
     /// Every component gets a higher epoch and is started anew by its node.
-    pub(crate) fn raise_epochs(&mut self, now: i64, c: &RaiseEpochs) -> Outcome {
+    pub(crate) fn raise_epochs(&mut self, now: i64, c: &RaiseEpochs) -> CommandResult {
         if c.by == 0 {
             return refuse(codes::api::INVALID_ARGUMENT, "epochs are raised by at least 1");
         }
@@ -292,7 +292,11 @@ pub(crate) fn is_live(component: &ComponentRecord) -> bool {
 
 /// Refuses an assignment that a user overtook: the epoch does not tell that a project was paused or released, a step
 /// skipped.
-fn still_wanted(record: &ProjectRecord, current: Option<&ComponentRecord>, c: &AssignComponent) -> Outcome {
+fn still_wanted(
+    record: &ProjectRecord,
+    current: Option<&ComponentRecord>,
+    c: &AssignComponent,
+) -> CommandResult {
     let Some(project) = &record.public else {
         return refuse(codes::api::INTERNAL, "the project's record is empty");
     };

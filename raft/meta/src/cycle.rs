@@ -1,4 +1,4 @@
-//! Detects projects that would bring the changes of a table back to it.
+//! Detects replication loops: projects that would replicate a table's changes back to that table.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -8,10 +8,10 @@ use oms_proto::{
 };
 use oms_types::codes;
 
-use crate::state::{MetaState, Outcome, project_name, refuse};
+use crate::state::{CommandResult, MetaState, project_name, refuse};
 
 impl MetaState {
-    pub(crate) fn create_data_source(&mut self, now: i64, c: &CreateDataSource) -> Outcome {
+    pub(crate) fn create_data_source(&mut self, now: i64, c: &CreateDataSource) -> CommandResult {
         let Some((record, public)) = c.record.as_ref().and_then(|r| r.public.as_ref().map(|p| (r, p))) else {
             return refuse(codes::api::INVALID_ARGUMENT, "the data source is missing");
         };
@@ -42,7 +42,7 @@ impl MetaState {
         Ok(1)
     }
 
-    pub(crate) fn update_data_source(&mut self, now: i64, c: &UpdateDataSource) -> Outcome {
+    pub(crate) fn update_data_source(&mut self, now: i64, c: &UpdateDataSource) -> CommandResult {
         let Some((record, public)) = c.record.as_ref().and_then(|r| r.public.as_ref().map(|p| (r, p))) else {
             return refuse(codes::api::INVALID_ARGUMENT, "the data source is missing");
         };
@@ -74,7 +74,7 @@ impl MetaState {
         Ok(version)
     }
 
-    pub(crate) fn delete_data_source(&mut self, id: &str) -> Outcome {
+    pub(crate) fn delete_data_source(&mut self, id: &str) -> CommandResult {
         if !self.data_sources.contains_key(id) {
             return refuse(codes::api::NOT_FOUND, format!("data source {id} does not exist"));
         }

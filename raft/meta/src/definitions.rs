@@ -1,4 +1,4 @@
-//! Commands about DDL statements of the source.
+//! Commands for DDL replication: decisions on the source's DDL statements, and the set of replicated tables.
 
 use oms_proto::{
     meta::{DdlDecisionRecord, DecideDdl, ProjectRecord, QualifiedName, SelectedObject, SetFollowedTables},
@@ -8,14 +8,14 @@ use oms_types::{ComponentKind, codes};
 
 use crate::{
     project::bump,
-    state::{MetaState, Outcome, refuse},
+    state::{CommandResult, MetaState, refuse},
 };
 
 /// Decisions that are kept. Older ones were followed long ago.
 const DECISIONS: usize = 1_000;
 
 impl MetaState {
-    pub(crate) fn decide_ddl(&mut self, now: i64, c: &DecideDdl) -> Outcome {
+    pub(crate) fn decide_ddl(&mut self, now: i64, c: &DecideDdl) -> CommandResult {
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(
                 codes::api::NOT_FOUND,
@@ -70,7 +70,7 @@ impl MetaState {
         version
     }
 
-    pub(crate) fn set_followed_tables(&mut self, now: i64, c: &SetFollowedTables) -> Outcome {
+    pub(crate) fn set_followed_tables(&mut self, now: i64, c: &SetFollowedTables) -> CommandResult {
         let known = match self.owned(&c.project, ComponentKind::IncrSync, c.epoch) {
             Ok(record) => record.clone(),
             Err(refused) => return Err(refused),

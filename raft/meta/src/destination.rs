@@ -1,4 +1,4 @@
-//! The evidence by which a restored destination is recognized. See `node/docs/design/restored-destinations.md`.
+//! Records the evidence used to detect a restored destination. See `node/docs/design/restored-destinations.md`.
 
 use oms_proto::{
     meta::{DestinationState, ProjectRecord, RestoredEpochs},
@@ -8,7 +8,7 @@ use oms_types::{ComponentKind, codes};
 
 use crate::{
     recovery::EPOCHS,
-    state::{Outcome, refuse},
+    state::{CommandResult, refuse},
     switchover::{forward_stopped, under_way},
 };
 
@@ -62,7 +62,7 @@ pub(crate) fn reset(record: &mut ProjectRecord) {
 }
 
 /// Records the user's decision to go on with the destination as it is. A refusal changes nothing.
-pub(crate) fn accept(record: &mut ProjectRecord) -> Outcome {
+pub(crate) fn accept(record: &mut ProjectRecord) -> CommandResult {
     let failed = record
         .public
         .as_ref()

@@ -1,4 +1,4 @@
-//! Who should lead.
+//! Leader placement: preferred regions, and when and to which voter leadership is transferred.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -8,8 +8,8 @@ use oms_types::codes;
 use crate::{
     MetaState,
     node::state_of,
-    state::{Outcome, refuse},
-    view::{ClusterView, Members},
+    state::{CommandResult, refuse},
+    view::{ClusterView, RaftMembers},
 };
 
 /// Regions that can be preferred.
@@ -19,7 +19,7 @@ const MAX_NAME: usize = 500;
 
 impl MetaState {
     /// Replaces the list of regions that the leader should be in.
-    pub(crate) fn set_preferred_regions(&mut self, regions: &[String]) -> Outcome {
+    pub(crate) fn set_preferred_regions(&mut self, regions: &[String]) -> CommandResult {
         if regions.len() > MAX_REGIONS {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
@@ -74,9 +74,9 @@ impl LeadershipPolicy {
     }
 }
 
-/// What a leader knows about its own time in office.
+/// How long the leader has led, and its recent attempts to transfer leadership.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tenure {
+pub struct LeaderTenure {
     /// How long it has led.
     pub led_ms: u64,
     /// How many handovers in a row failed.
@@ -85,9 +85,9 @@ pub struct Tenure {
     pub tried_ms: Option<u64>,
 }
 
-/// What the leader knows about the voters besides whether they are alive.
+/// The voters' replication progress and uninterrupted uptime, as the leader knows them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Followers {
+pub struct FollowerProgress {
     /// The end of the leader's log.
     pub last_log: u64,
     /// Up to where each member has stored it.
@@ -99,9 +99,9 @@ pub struct Followers {
 /// Entries that a voter may lack and still be caught up: it gets them while the leader waits.
 const LATE: u64 = 64;
 
-/// To whom the leader should hand over.
+/// The target and the reason of a leadership transfer that is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Handover {
+pub struct HandoverTarget {
     /// A voter that is alive and has the leader's log, nearly.
     pub to: u64,
     /// Why, for the log.
@@ -143,10 +143,10 @@ impl LeadershipPolicy {
         &self,
         state: &MetaState,
         view: &ClusterView,
-        members: &Members,
-        followers: &Followers,
-        tenure: Tenure,
-    ) -> Option<Handover> {
+        members: &RaftMembers,
+        followers: &FollowerProgress,
+        tenure: LeaderTenure,
+    ) -> Option<HandoverTarget> {
         if !members.voters.contains(&view.me) || self.pauses(tenure) {
             return None;
         }
@@ -176,10 +176,10 @@ impl LeadershipPolicy {
             (true, _) => format!("node {} was removed", view.me),
             (false, _) => format!("region {:?} is preferred", node.region),
         };
-        Some(Handover { to: node.id, because })
+        Some(HandoverTarget { to: node.id, because })
     }
 
-    fn pauses(&self, tenure: Tenure) -> bool {
+    fn pauses(&self, tenure: LeaderTenure) -> bool {
         let doubled = tenure.failures.saturating_sub(1).min(32);
         let pause = self
             .pause_ms
@@ -194,8 +194,8 @@ impl LeadershipPolicy {
 pub fn successor(
     state: &MetaState,
     view: &ClusterView,
-    members: &Members,
-    followers: &Followers,
+    members: &RaftMembers,
+    followers: &FollowerProgress,
 ) -> Option<u64> {
     best(state, view, members, followers, |_| true).map(|n| n.id)
 }
@@ -203,8 +203,8 @@ pub fn successor(
 fn best<'a>(
     state: &'a MetaState,
     view: &ClusterView,
-    members: &Members,
-    followers: &Followers,
+    members: &RaftMembers,
+    followers: &FollowerProgress,
     fits: impl Fn(&NodeRecord) -> bool,
 ) -> Option<&'a NodeRecord> {
     let others = members.voters.iter().filter(|id| **id != view.me);

@@ -1,4 +1,4 @@
-//! What every node must be able to do before a command may be proposed.
+//! Feature levels: the level that every node must support before a command may be proposed.
 
 use oms_proto::{
     Feature,

@@ -3,9 +3,9 @@
 //! * [`MetaState::apply`] is the only mutation. It is total: a command that cannot be carried out
 //!   leaves the state as it was and is answered with a refusal. Equal states and equal commands
 //!   give equal states and replies on every node; time comes in the command, maps are ordered.
-//! * [`schedule`] compares what is with what should be and proposes commands. It is level
+//! * [`schedule`] compares the actual state with the desired state and proposes commands. It is level
 //!   triggered: it may run at any time, on stale views and twice; every command that it proposes
-//!   names what it expects, so a stale one is refused.
+//!   names the state it expects, so a stale one is refused.
 
 mod capabilities;
 mod capture_method;
@@ -44,9 +44,11 @@ mod voters;
 pub use capabilities::capabilities_of;
 pub use command::{MetaCommand, command, command_of};
 pub use destination::{direction_ended, may_have_ended};
-pub use leadership::{Followers, Handover, LeadershipPolicy, Tenure, successor};
+pub use leadership::{FollowerProgress, HandoverTarget, LeaderTenure, LeadershipPolicy, successor};
 pub use level::{FEATURE_LEVEL, chooses_rows_or_columns, level_of};
-pub use operations::{AlertThresholds, DEFAULT_DEPARTMENT, Parameter, RESULT_UNKNOWN, Scope, operation};
+pub use operations::{
+    AlertThresholds, DEFAULT_DEPARTMENT, Parameter, RESULT_UNKNOWN, VisibilityScope, operation,
+};
 pub use recopy::combined_recopy;
 pub use schedule::{SchedulePolicy, schedule};
 pub use setting::{SETTINGS, SettingEffect};
@@ -59,7 +61,7 @@ pub use switchover::{
 };
 pub use tuning::{MOST_WORKERS, check_full, check_incremental};
 pub use verification::verifies_failed;
-pub use view::{ClusterView, Liveness, Members, NodeView};
+pub use view::{ClusterView, Liveness, NodeView, RaftMembers};
 pub use voters::{VoterChange, VoterPolicy, voter_change};
 
 /// Version of commands, replies and snapshots that this binary writes.

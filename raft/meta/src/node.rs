@@ -9,7 +9,7 @@ use oms_proto::{
 };
 use oms_types::codes;
 
-use crate::state::{MetaState, Outcome, refuse};
+use crate::state::{CommandResult, MetaState, refuse};
 
 /// Removed nodes that are remembered by more than the fact that their id was given away.
 const MAX_TOMBSTONES: usize = 256;
@@ -31,7 +31,7 @@ pub(crate) fn state_of(node: &NodeRecord) -> NodeState {
 
 impl MetaState {
     /// Lets a node in; gives its id.
-    pub(crate) fn admit_node(&mut self, now: i64, c: &AdmitNode) -> Outcome {
+    pub(crate) fn admit_node(&mut self, now: i64, c: &AdmitNode) -> CommandResult {
         let Some(node) = &c.node else {
             return refuse(codes::api::INVALID_ARGUMENT, "the node is missing");
         };
@@ -71,7 +71,7 @@ impl MetaState {
     }
 
     /// What a node says about itself at every start; gives its generation.
-    pub(crate) fn register_node(&mut self, now: i64, node: Option<&NodeRecord>) -> Outcome {
+    pub(crate) fn register_node(&mut self, now: i64, node: Option<&NodeRecord>) -> CommandResult {
         let Some(node) = node.filter(|n| n.id != 0) else {
             return refuse(codes::api::INVALID_ARGUMENT, "a node needs an id");
         };
@@ -113,7 +113,7 @@ impl MetaState {
         Ok(generation)
     }
 
-    pub(crate) fn change_node(&mut self, c: &ChangeNode) -> Outcome {
+    pub(crate) fn change_node(&mut self, c: &ChangeNode) -> CommandResult {
         if c.reason.chars().count() > MAX_TEXT {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
@@ -139,7 +139,7 @@ impl MetaState {
         Ok(id)
     }
 
-    pub(crate) fn remove_node(&mut self, id: u64) -> Outcome {
+    pub(crate) fn remove_node(&mut self, id: u64) -> CommandResult {
         let mut record = match self.live_node(id) {
             Ok(record) => record.clone(),
             // Asked twice.
@@ -171,7 +171,7 @@ impl MetaState {
     }
 
     /// A node that knows less than all others together would not understand what is in the log.
-    fn knows_enough(&self, node: &NodeRecord) -> Outcome {
+    fn knows_enough(&self, node: &NodeRecord) -> CommandResult {
         let (has, needs) = (
             node.feature_level.max(Feature::Base.level()),
             self.feature_level(),
@@ -185,7 +185,7 @@ impl MetaState {
         Ok(0)
     }
 
-    fn address_is_free(&self, address: &str, id: u64) -> Outcome {
+    fn address_is_free(&self, address: &str, id: u64) -> CommandResult {
         let same = |n: &&NodeRecord| {
             n.id != id && !is_removed(n) && !address.is_empty() && n.address.eq_ignore_ascii_case(address)
         };
@@ -246,7 +246,7 @@ fn said_by_itself(node: &NodeRecord, known: Option<&NodeRecord>, id: u64) -> Nod
     record
 }
 
-fn bounded(node: &NodeRecord) -> Outcome {
+fn bounded(node: &NodeRecord) -> CommandResult {
     let texts = [
         &node.address,
         &node.region,

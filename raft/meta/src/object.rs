@@ -1,4 +1,4 @@
-//! Commands on what a project's components found: schema objects, precheck items, verified tables.
+//! Commands on the results that a project's components report: schema objects, precheck items and verified tables.
 
 use oms_proto::{
     meta::{DecideObject, ProjectRecord, SetPrecheckItems, SetVerifiedTables, UpsertObjects},
@@ -8,7 +8,7 @@ use oms_types::{ComponentKind, ErrorCode, codes};
 
 use crate::{
     project::bump,
-    state::{MetaState, Outcome, refuse},
+    state::{CommandResult, MetaState, refuse},
 };
 
 type Key<'a> = (i32, &'a str, &'a str, &'a str);
@@ -42,7 +42,7 @@ impl MetaState {
         Ok(record)
     }
 
-    pub(crate) fn upsert_objects(&mut self, now: i64, c: &UpsertObjects) -> Outcome {
+    pub(crate) fn upsert_objects(&mut self, now: i64, c: &UpsertObjects) -> CommandResult {
         let record = self.owned(&c.project, ComponentKind::SchemaMigration, c.epoch)?;
         if c.replace {
             record
@@ -70,7 +70,7 @@ impl MetaState {
         bump(record, now)
     }
 
-    pub(crate) fn decide_object(&mut self, now: i64, c: &DecideObject) -> Outcome {
+    pub(crate) fn decide_object(&mut self, now: i64, c: &DecideObject) -> CommandResult {
         let Some(request) = &c.request else {
             return refuse(codes::api::INVALID_ARGUMENT, "the decision is missing");
         };
@@ -151,13 +151,13 @@ impl MetaState {
         bump(record, now)
     }
 
-    pub(crate) fn set_precheck_items(&mut self, now: i64, c: &SetPrecheckItems) -> Outcome {
+    pub(crate) fn set_precheck_items(&mut self, now: i64, c: &SetPrecheckItems) -> CommandResult {
         let record = self.owned(&c.project, ComponentKind::Precheck, c.epoch)?;
         record.precheck_items.clone_from(&c.items);
         bump(record, now)
     }
 
-    pub(crate) fn set_verified_tables(&mut self, now: i64, c: &SetVerifiedTables) -> Outcome {
+    pub(crate) fn set_verified_tables(&mut self, now: i64, c: &SetVerifiedTables) -> CommandResult {
         let record = self.owned(&c.project, ComponentKind::FullVerification, c.epoch)?;
         if c.replace {
             record.verified_tables.clear();

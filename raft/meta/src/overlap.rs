@@ -1,4 +1,4 @@
-//! Who writes where: no table of a database is written by two projects, nor by its own project's source.
+//! Detects write conflicts: no database table may be written by two projects or be replicated onto itself.
 
 use oms_proto::{
     Feature,

@@ -12,14 +12,14 @@ use oms_types::{ComponentKind, codes};
 use crate::{
     Parameter,
     changes::is_under_way,
-    state::{MetaState, Outcome, project_id, refuse},
+    state::{CommandResult, MetaState, project_id, refuse},
     steps_of, stops,
     switchover::{abandon, forward_stopped, under_way},
     verification,
 };
 
 impl MetaState {
-    pub(crate) fn create_project(&mut self, now: i64, c: &CreateProject) -> Outcome {
+    pub(crate) fn create_project(&mut self, now: i64, c: &CreateProject) -> CommandResult {
         let Some((record, spec, id)) = c.record.as_ref().and_then(|r| {
             let p = r.public.as_ref()?;
             Some((r, p.spec.as_ref()?, p.id.as_str()))
@@ -90,7 +90,7 @@ impl MetaState {
         Ok(1)
     }
 
-    pub(crate) fn change_project(&mut self, now: i64, c: &ChangeProject) -> Outcome {
+    pub(crate) fn change_project(&mut self, now: i64, c: &ChangeProject) -> CommandResult {
         let level = self.feature_level();
         // Nodes below this level would go on counting as before.
         let fences_runs = level >= Feature::VerificationFencing.level();
@@ -237,7 +237,7 @@ impl MetaState {
         }
     }
 
-    pub(crate) fn delete_project(&mut self, now: i64, id: &str) -> Outcome {
+    pub(crate) fn delete_project(&mut self, now: i64, id: &str) -> CommandResult {
         self.not_a_log(id)?;
         let Some(record) = self.projects.get(id) else {
             return refuse(codes::api::NOT_FOUND, format!("project {id} does not exist"));
@@ -268,7 +268,7 @@ impl MetaState {
         Ok(0)
     }
 
-    pub(crate) fn step_transition(&mut self, now: i64, c: &StepTransition) -> Outcome {
+    pub(crate) fn step_transition(&mut self, now: i64, c: &StepTransition) -> CommandResult {
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(
                 codes::api::NOT_FOUND,
@@ -391,7 +391,7 @@ pub(crate) fn release(record: &mut ProjectRecord, force: bool) {
 }
 
 /// Refuses what would come in the way of a switchover, or what has no meaning behind it.
-fn refuse_while_switching(project: &Project, c: &ChangeProject) -> Outcome {
+fn refuse_while_switching(project: &Project, c: &ChangeProject) -> CommandResult {
     let wrong = |words: &str| refuse(codes::api::WRONG_STATE, words);
     match c.change() {
         ProjectChange::Verify if under_way(project).is_some() => {
@@ -407,13 +407,13 @@ fn refuse_while_switching(project: &Project, c: &ChangeProject) -> Outcome {
     }
 }
 
-pub(crate) fn touch(project: &mut Project, now: i64) -> Outcome {
+pub(crate) fn touch(project: &mut Project, now: i64) -> CommandResult {
     project.version = project.version.saturating_add(1);
     project.updated_at_ms = now;
     Ok(project.version)
 }
 
-pub(crate) fn bump(record: &mut ProjectRecord, now: i64) -> Outcome {
+pub(crate) fn bump(record: &mut ProjectRecord, now: i64) -> CommandResult {
     match record.public.as_mut() {
         Some(project) => touch(project, now),
         None => refuse(

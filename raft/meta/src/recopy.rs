@@ -1,4 +1,4 @@
-//! Tables that are copied again or repaired inside their project. The argument is in `node/docs/design/recopy.md`.
+//! Commands that recopy or repair tables within their project. The design is in `node/docs/design/recopy.md`.
 
 use oms_proto::{
     Feature,
@@ -15,7 +15,7 @@ use crate::{
     changes::{is_open, listed, quoted},
     component_of,
     project::{bump, resume},
-    state::{MetaState, Outcome, project_name, refuse},
+    state::{CommandResult, MetaState, project_name, refuse},
     steps::is_passed,
     stops,
     switchover::{forward_stopped, under_way},
@@ -163,7 +163,7 @@ impl MetaState {
         })
     }
 
-    pub(crate) fn start_recopy(&mut self, now: i64, c: &StartRecopy) -> Outcome {
+    pub(crate) fn start_recopy(&mut self, now: i64, c: &StartRecopy) -> CommandResult {
         let Some(record) = self.projects.get(&c.project) else {
             return refuse(
                 codes::api::NOT_FOUND,
@@ -204,7 +204,7 @@ impl MetaState {
         version
     }
 
-    pub(crate) fn report_recopy(&mut self, now: i64, c: &ReportRecopy) -> Outcome {
+    pub(crate) fn report_recopy(&mut self, now: i64, c: &ReportRecopy) -> CommandResult {
         let record = self.owned(&c.project, ComponentKind::FullImport, c.epoch)?;
         // The first report counts: rows may have been copied since.
         let Some(recopy) = record.recopy.as_mut().filter(|r| !r.prepared) else {

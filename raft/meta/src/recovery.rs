@@ -1,4 +1,4 @@
-//! A state that outlived its cluster.
+//! Disaster recovery: turns the state of a lost cluster into that of a new single-node cluster.
 
 use std::sync::Arc;
 

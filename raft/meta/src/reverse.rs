@@ -1,4 +1,5 @@
-//! Projects that bring changes back. The argument is in `node/docs/design/reverse-and-loops.md`.
+//! Reverse replication: projects that replicate changes from the destination back to the source. The design is in
+//! `node/docs/design/reverse-and-loops.md`.
 
 use oms_proto::{
     Feature,
@@ -9,7 +10,7 @@ use oms_types::{ErrorCode, ProjectId, codes};
 
 use crate::{
     changes::is_under_way,
-    state::{MetaState, Outcome, project_name, refuse},
+    state::{CommandResult, MetaState, project_name, refuse},
     steps_of,
     switchover::{forward_stopped, makes_way_back, under_way},
 };
@@ -150,7 +151,7 @@ impl MetaState {
     }
 
     /// Refuses to add objects where a link in the other direction would not know of them.
-    pub(crate) fn has_fixed_objects(&self, project: &Project) -> Outcome {
+    pub(crate) fn has_fixed_objects(&self, project: &Project) -> CommandResult {
         if !project.reverse_of.is_empty() {
             return refuse(
                 codes::api::WRONG_STATE,

@@ -1,4 +1,4 @@
-//! Options of projects that exist: which may change when, and what a change does.
+//! Changes the options of an existing project: which options may change in which state, and with what effect.
 
 use oms_proto::{
     Feature,
@@ -13,7 +13,7 @@ use crate::{
     check_full, check_incremental,
     component::is_live,
     project::bump,
-    state::{MetaState, Outcome, refuse},
+    state::{CommandResult, MetaState, refuse},
 };
 
 /// When an option of a project may change, and what the change does.
@@ -132,7 +132,7 @@ impl MetaState {
         }
     }
 
-    pub(crate) fn set_project(&mut self, now: i64, c: &SetProject) -> Outcome {
+    pub(crate) fn set_project(&mut self, now: i64, c: &SetProject) -> CommandResult {
         let Some(spec) = &c.spec else {
             return refuse(codes::api::INVALID_ARGUMENT, "the spec is missing");
         };

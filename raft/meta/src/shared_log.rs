@@ -1,7 +1,7 @@
-//! Change logs that several projects read. The argument is in `node/docs/design/change-log.md`.
+//! Change logs shared by several projects. The design is in `node/docs/design/change-log.md`.
 //!
-//! Such a log belongs to none of its readers: a project of its own keeps it, which has a Store and nothing else. It begins when
-//! the first of them starts, and is released when the last of them is.
+//! A shared log belongs to none of its readers. It is owned by a dedicated project whose only component is a Store.
+//! That project starts with the first reader and is released with the last.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use oms_types::codes;
 
 use crate::{
     project::{bump, release, resume, running_state, touch},
-    state::{MetaState, Outcome, project_id, project_name, refuse},
+    state::{CommandResult, MetaState, project_id, project_name, refuse},
 };
 
 fn state_of(record: &ProjectRecord) -> ProjectState {
@@ -169,7 +169,7 @@ impl MetaState {
     }
 
     /// Refuses what users cannot do to a project that only keeps a log.
-    pub(crate) fn not_a_log(&self, id: &str) -> Outcome {
+    pub(crate) fn not_a_log(&self, id: &str) -> CommandResult {
         let Some(record) = self.projects.get(id).filter(|r| r.keeps_log) else {
             return Ok(0);
         };

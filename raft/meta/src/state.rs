@@ -1,4 +1,4 @@
-//! The state and its snapshots.
+//! The replicated metadata state: command dispatch, read access and snapshots.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -18,10 +18,10 @@ use crate::{
     VERSION,
     level::{FEATURE_LEVEL, level_of},
     node::is_removed,
-    operations::Operations,
+    operations::AdministrativeState,
 };
 
-/// Why bytes are not a snapshot.
+/// The error for a snapshot that cannot be restored.
 #[derive(Debug, Error)]
 pub enum StateError {
     /// Not a protobuf message of this kind.
@@ -37,16 +37,16 @@ pub enum StateError {
     },
 }
 
-/// A refusal on its way to becoming a reply.
-pub(crate) type Outcome = Result<u64, (ErrorCode, String)>;
+/// The result of applying a command, before it is encoded as a reply: a number, or a refusal's code and message.
+pub(crate) type CommandResult = Result<u64, (ErrorCode, String)>;
 
-pub(crate) fn refuse(code: ErrorCode, message: impl Into<String>) -> Outcome {
+pub(crate) fn refuse(code: ErrorCode, message: impl Into<String>) -> CommandResult {
     Err((code, message.into()))
 }
 
-/// Everything that all nodes agree on.
+/// The cluster's replicated metadata.
 ///
-/// Cloning costs a pointer for each data source and project: records are shared until one side changes them.
+/// Cloning copies one pointer per data source and project: records are shared until one of the clones changes them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetaState {
     pub(crate) data_sources: BTreeMap<String, Arc<DataSourceRecord>>,
@@ -56,7 +56,7 @@ pub struct MetaState {
     pub(crate) last_node_id: u64,
     pub(crate) preferred_regions: Arc<[String]>,
     pub(crate) templates: Arc<BTreeMap<String, Template>>,
-    pub(crate) operations: Operations,
+    pub(crate) operations: AdministrativeState,
 }
 
 impl MetaState {
@@ -192,7 +192,7 @@ impl MetaState {
             last_node_id: state.last_node_id.max(highest),
             preferred_regions: state.preferred_regions.into(),
             templates: Arc::new(state.templates.into_iter().map(|t| (t.name.clone(), t)).collect()),
-            operations: Operations::restore(state.operations.unwrap_or_default()),
+            operations: AdministrativeState::restore(state.operations.unwrap_or_default()),
         })
     }
 

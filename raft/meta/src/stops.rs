@@ -1,4 +1,4 @@
-//! What stops incremental synchronization, and the decisions that get it past that.
+//! Records blockers that stop incremental synchronization, and the user decisions that resolve them.
 
 use oms_proto::{
     meta::{ChangeProject, ProjectChange, ProjectRecord, ReportBlocker},
@@ -8,14 +8,14 @@ use oms_types::{ComponentKind, codes};
 
 use crate::{
     project::bump,
-    state::{MetaState, Outcome, refuse},
+    state::{CommandResult, MetaState, refuse},
 };
 
 /// Interventions and decisions that are kept. The log has long passed older ones.
 const KEPT: usize = 1_000;
 
 impl MetaState {
-    pub(crate) fn report_blocker(&mut self, now: i64, c: &ReportBlocker) -> Outcome {
+    pub(crate) fn report_blocker(&mut self, now: i64, c: &ReportBlocker) -> CommandResult {
         let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
         record
             .stops
@@ -42,7 +42,7 @@ pub(crate) fn note(project: &mut Project, kind: InterventionKind, description: S
 }
 
 /// Records the decision that comes with a resumption, if it has one. A refusal changes nothing.
-pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) -> Outcome {
+pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) -> CommandResult {
     let decisions = [
         !c.safe_mode_until.is_empty(),
         c.skip_transaction != 0,
@@ -137,7 +137,7 @@ pub(crate) fn forget_blocker(record: &mut ProjectRecord) {
 }
 
 /// Safe mode hides what others wrote at the destination, so it is only for a project that has met such a row.
-fn refuse_needless_safe_mode(project: &Project) -> Outcome {
+fn refuse_needless_safe_mode(project: &Project) -> CommandResult {
     let [missing, exists] = [codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS].map(|code| code.as_str());
     if project
         .error

@@ -1,4 +1,4 @@
-//! Templates: options to make projects of.
+//! Commands on project templates, which are reusable sets of options.
 
 use std::sync::Arc;
 
@@ -7,14 +7,14 @@ use oms_types::codes;
 
 use crate::{
     check_full, check_incremental,
-    state::{MetaState, Outcome, refuse},
+    state::{CommandResult, MetaState, refuse},
 };
 
 /// Templates of a cluster.
 const MOST: usize = 1_000;
 
 impl MetaState {
-    pub(crate) fn put_template(&mut self, now: i64, template: Option<&Template>) -> Outcome {
+    pub(crate) fn put_template(&mut self, now: i64, template: Option<&Template>) -> CommandResult {
         let Some((template, spec)) = template.and_then(|t| Some((t, t.spec.as_ref()?))) else {
             return refuse(codes::api::INVALID_ARGUMENT, "the template is missing");
         };
@@ -66,7 +66,7 @@ impl MetaState {
         Ok(version)
     }
 
-    pub(crate) fn delete_template(&mut self, name: &str) -> Outcome {
+    pub(crate) fn delete_template(&mut self, name: &str) -> CommandResult {
         if Arc::make_mut(&mut self.templates).remove(name).is_none() {
             return refuse(codes::api::NOT_FOUND, format!("template {name:?} does not exist"));
         }

@@ -1,4 +1,4 @@
-//! Commands on tokens that let nodes in.
+//! Commands on join tokens, which admit nodes to the cluster.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use oms_proto::{
 };
 use oms_types::codes;
 
-use crate::state::{MetaState, Outcome, refuse};
+use crate::state::{CommandResult, MetaState, refuse};
 
 /// Tokens that can still be used.
 const MAX_TOKENS: usize = 100;
@@ -20,7 +20,7 @@ const MAX_USES: u32 = 1000;
 const MAX_REMARKS: usize = 500;
 
 impl MetaState {
-    pub(crate) fn create_token(&mut self, now: i64, c: &CreateToken) -> Outcome {
+    pub(crate) fn create_token(&mut self, now: i64, c: &CreateToken) -> CommandResult {
         let Some((record, public)) = c
             .token
             .as_ref()
@@ -65,7 +65,7 @@ impl MetaState {
         Ok(1)
     }
 
-    pub(crate) fn revoke_token(&mut self, now: i64, id: &str) -> Outcome {
+    pub(crate) fn revoke_token(&mut self, now: i64, id: &str) -> CommandResult {
         if !self.tokens.contains_key(id) {
             return refuse(
                 codes::cluster::TOKEN_UNKNOWN,
@@ -78,7 +78,7 @@ impl MetaState {
     }
 
     /// Refuses a token that is unknown or expired.
-    pub(crate) fn check_token(&self, now: i64, id: &str) -> Outcome {
+    pub(crate) fn check_token(&self, now: i64, id: &str) -> CommandResult {
         let token = self.tokens.get(id).and_then(|t| t.public.as_ref());
         match token {
             None => refuse(
@@ -97,7 +97,7 @@ impl MetaState {
     }
 
     /// Takes one use from a token that [`MetaState::check_token`] let pass.
-    pub(crate) fn use_token(&mut self, now: i64, id: &str) -> Outcome {
+    pub(crate) fn use_token(&mut self, now: i64, id: &str) -> CommandResult {
         if self.check_token(now, id)? == 0 {
             return refuse(
                 codes::cluster::TOKEN_USED,

@@ -8,14 +8,14 @@ use oms_types::codes;
 
 use crate::{
     project::touch,
-    state::{MetaState, Outcome, refuse},
+    state::{CommandResult, MetaState, refuse},
 };
 
 /// Most workers of full import that one may ask for; each has a connection to both sides.
 pub const MOST_WORKERS: u32 = 64;
 
 impl MetaState {
-    pub(crate) fn tune_project(&mut self, now: i64, c: &TuneProject) -> Outcome {
+    pub(crate) fn tune_project(&mut self, now: i64, c: &TuneProject) -> CommandResult {
         let Some(record) = self.project_mut(&c.id) else {
             return refuse(codes::api::NOT_FOUND, format!("project {} does not exist", c.id));
         };

@@ -8,7 +8,7 @@ use oms_types::{ComponentKind, codes};
 
 use crate::{
     expiry::is_reverification,
-    state::{Outcome, refuse},
+    state::{CommandResult, refuse},
     steps::is_passed,
 };
 
@@ -18,7 +18,7 @@ pub fn verifies_failed(record: &ProjectRecord) -> bool {
 }
 
 /// Begins another verification. A FAILED project stays so. `fences`: the cluster raises the epoch for that.
-pub(crate) fn repeat(record: &mut ProjectRecord, scope: i32, fences: bool, now: i64) -> Outcome {
+pub(crate) fn repeat(record: &mut ProjectRecord, scope: i32, fences: bool, now: i64) -> CommandResult {
     let Some(project) = record.public.as_mut() else {
         return refuse(codes::api::INTERNAL, "the project's record is empty");
     };

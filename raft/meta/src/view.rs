@@ -1,10 +1,10 @@
-//! The cluster as its leader sees it now. Never replicated.
+//! The leader's current view of node liveness, load and Raft membership. Never replicated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_proto::{peer::Trouble, v1::NodeLoad};
 
-/// Whether a node is there, as the leader sees it.
+/// Whether a node is alive, as the leader sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Liveness {
     /// Its heartbeats arrive.
@@ -51,9 +51,9 @@ impl ClusterView {
     }
 }
 
-/// Who takes part in consensus, by the committed configuration.
+/// The Raft voters and learners, according to the committed configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Members {
+pub struct RaftMembers {
     /// Nodes with a vote. While a change is under way: those that are to vote when it is done.
     pub voters: BTreeSet<u64>,
     /// Further sets of voters of which each must agree by majority, as long as a change is under way: first the voters

@@ -1,4 +1,4 @@
-//! Who should vote.
+//! Selects the Raft voters and computes the next membership change.
 
 use std::{
     cmp::Reverse,
@@ -10,7 +10,7 @@ use oms_proto::{meta::NodeRecord, v1::NodeState};
 use crate::{
     MetaState,
     node::{is_removed, state_of},
-    view::{ClusterView, Liveness, Members},
+    view::{ClusterView, Liveness, RaftMembers},
 };
 
 /// When voters change.
@@ -26,7 +26,7 @@ impl Default for VoterPolicy {
     }
 }
 
-/// The next change of who takes part in consensus.
+/// The next Raft membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VoterChange {
     /// Exactly these nodes vote, in one step; who loses its vote stays a learner. An odd number, never none.
@@ -47,7 +47,7 @@ pub enum VoterChange {
 pub fn voter_change(
     state: &MetaState,
     view: &ClusterView,
-    members: &Members,
+    members: &RaftMembers,
     _now_ms: i64,
 ) -> Option<VoterChange> {
     VoterPolicy::default().change(state, view, members)
@@ -90,7 +90,12 @@ impl VoterPolicy {
     /// know about a voter, while the present voters have no majority, or when the new ones would have none. Of several
     /// voters none but the leader is made the only one: another leads first. At most one change must be under way at a
     /// time: call again when it is done.
-    pub fn change(&self, state: &MetaState, view: &ClusterView, members: &Members) -> Option<VoterChange> {
+    pub fn change(
+        &self,
+        state: &MetaState,
+        view: &ClusterView,
+        members: &RaftMembers,
+    ) -> Option<VoterChange> {
         let removed = |id: &&u64| state.node(**id).is_none_or(is_removed);
         let unknown = |id: &u64| view.liveness(*id) == Liveness::Unknown;
         if members.voters.is_empty() || members.voters.iter().any(unknown) {
@@ -141,7 +146,7 @@ impl VoterPolicy {
         &self,
         state: &MetaState,
         view: &ClusterView,
-        members: &Members,
+        members: &RaftMembers,
         chosen: BTreeSet<u64>,
     ) -> BTreeSet<u64> {
         if chosen.len() != 1 || members.voters.len() == 1 || chosen.contains(&view.me) {
@@ -169,7 +174,7 @@ impl VoterPolicy {
         &self,
         state: &MetaState,
         view: &ClusterView,
-        members: &Members,
+        members: &RaftMembers,
         target: usize,
     ) -> BTreeSet<u64> {
         let mut pool: Vec<&NodeRecord> = state
@@ -240,7 +245,7 @@ impl VoterPolicy {
         &self,
         state: &MetaState,
         view: &ClusterView,
-        members: &Members,
+        members: &RaftMembers,
         chosen: &BTreeSet<u64>,
     ) -> String {
         let reasons = members.voters.difference(chosen).map(|id| {

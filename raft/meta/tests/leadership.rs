@@ -5,7 +5,9 @@ use crate::made;
 use std::collections::BTreeMap;
 
 use made::{Cluster, ids, record};
-use oms_meta::{Followers, Handover, LeadershipPolicy, Members, MetaState, Tenure, successor};
+use oms_meta::{
+    FollowerProgress, HandoverTarget, LeaderTenure, LeadershipPolicy, MetaState, RaftMembers, successor,
+};
 use oms_proto::{
     meta::{ChangeNode, NodeRecord, RegisterNode, SetPreferredRegions, State, command::Body},
     v1::NodeState,
@@ -22,14 +24,14 @@ const POLICY: LeadershipPolicy = LeadershipPolicy {
 };
 
 /// Long enough for everything.
-const LONG: Tenure = Tenure {
+const LONG: LeaderTenure = LeaderTenure {
     led_ms: 1_000_000,
     failures: 0,
     tried_ms: None,
 };
 
 /// One node in each region, all of them voters; node 1 leads.
-fn cluster(regions: &[&str]) -> (Cluster, Members) {
+fn cluster(regions: &[&str]) -> (Cluster, RaftMembers) {
     let mut c = Cluster::of(regions[0], "z");
     for region in &regions[1..] {
         c.join(region, "z");
@@ -38,7 +40,7 @@ fn cluster(regions: &[&str]) -> (Cluster, Members) {
     let voters = ids(&all);
     (
         c,
-        Members {
+        RaftMembers {
             voters,
             learners: ids(&[]),
             former: Vec::new(),
@@ -62,18 +64,18 @@ fn stand(c: &mut Cluster, id: u64, state: NodeState) {
 }
 
 /// Everybody has everything and has been there for ever.
-fn followers(m: &Members) -> Followers {
+fn followers(m: &RaftMembers) -> FollowerProgress {
     let each = |value: u64| m.voters.iter().map(|id| (*id, value)).collect::<BTreeMap<_, _>>();
-    Followers {
+    FollowerProgress {
         last_log: 1_000,
         matched: each(1_000),
         steady_ms: each(1_000_000),
     }
 }
 
-fn to(c: &Cluster, m: &Members, tenure: Tenure) -> Option<u64> {
+fn to(c: &Cluster, m: &RaftMembers, tenure: LeaderTenure) -> Option<u64> {
     let told = POLICY.handover(&c.state, &c.view, m, &followers(m), tenure);
-    told.map(|Handover { to, because }| {
+    told.map(|HandoverTarget { to, because }| {
         assert!(!because.is_empty());
         to
     })
@@ -100,7 +102,7 @@ fn the_best_region_leads() {
 fn only_who_has_the_log_and_a_vote_and_the_version() {
     let (mut c, mut m) = cluster(&["a", "b", "c"]);
     prefer(&mut c, &["b"]);
-    let ask = |c: &Cluster, m: &Members, f: &Followers| {
+    let ask = |c: &Cluster, m: &RaftMembers, f: &FollowerProgress| {
         POLICY.handover(&c.state, &c.view, m, f, LONG).map(|h| h.to)
     };
     let mut late = followers(&m);
@@ -164,7 +166,7 @@ fn who_leaves_hands_over_wherever_it_is() {
 fn leaders_stay_a_while_and_failures_are_not_repeated_at_once() {
     let (mut c, m) = cluster(&["a", "b", "c"]);
     prefer(&mut c, &["b"]);
-    let led = |led_ms| Tenure { led_ms, ..LONG };
+    let led = |led_ms| LeaderTenure { led_ms, ..LONG };
     assert_eq!(to(&c, &m, led(19_999)), None);
     assert_eq!(to(&c, &m, led(20_000)), Some(2));
     stand(&mut c, 1, NodeState::Draining);
@@ -178,7 +180,7 @@ fn leaders_stay_a_while_and_failures_are_not_repeated_at_once() {
         (7, 600_000),
         (u32::MAX, 600_000),
     ] {
-        let tried = |ago| Tenure {
+        let tried = |ago| LeaderTenure {
             failures,
             tried_ms: Some(ago),
             ..LONG
@@ -213,7 +215,7 @@ fn witnesses_lead_last() {
     c.propose(Body::RegisterNode(RegisterNode { node: Some(witness) }))
         .unwrap();
     c.join("b", "z");
-    let m = Members {
+    let m = RaftMembers {
         voters: ids(&[1, 2, 3]),
         learners: ids(&[]),
         former: Vec::new(),

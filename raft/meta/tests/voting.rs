@@ -5,19 +5,19 @@ use crate::made;
 use std::collections::BTreeSet;
 
 use made::{Cluster, ids, record};
-use oms_meta::{Liveness, Members, VoterChange, voter_change};
+use oms_meta::{Liveness, RaftMembers, VoterChange, voter_change};
 use oms_proto::{meta::NodeRecord, v1::NodeState};
 use proptest::prelude::*;
 
-fn members(voters: &[u64], learners: &[u64]) -> Members {
-    Members {
+fn members(voters: &[u64], learners: &[u64]) -> RaftMembers {
+    RaftMembers {
         voters: ids(voters),
         learners: ids(learners),
         former: Vec::new(),
     }
 }
 
-fn voters(c: &Cluster, m: &Members) -> Option<Vec<u64>> {
+fn voters(c: &Cluster, m: &RaftMembers) -> Option<Vec<u64>> {
     match voter_change(&c.state, &c.view, m, c.now) {
         Some(VoterChange::Voters { voters, because }) => {
             assert!(!because.is_empty());

@@ -1,4 +1,4 @@
-//! openraft's network over [`Peers`].
+//! Implements openraft's network traits on top of [`Peers`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +18,8 @@ use openraft::{AnyError, SnapshotSegmentId};
 use prost::Message as _;
 use tokio::time::timeout;
 
-use super::peers::{CallError, Method, Peers};
-use super::transfer::Transfer;
+use super::peers::{CallError, PeerMethod, Peers};
+use super::transfer::AppendTransfer;
 use crate::codec;
 use crate::config::{NodeInfo, RaftConfig};
 use crate::types::TypeConfig;
@@ -46,18 +46,18 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     }
 }
 
-/// Calls to one target.
+/// The Raft RPC client for one target node.
 pub(crate) struct PeerNetwork {
     peers: Arc<Peers>,
     target: u64,
     node: NodeInfo,
-    transfer: Option<Transfer>,
+    transfer: Option<AppendTransfer>,
 }
 
 impl PeerNetwork {
     async fn call<Q: prost::Message, A: prost::Message + Default, E: std::error::Error>(
         &self,
-        method: Method,
+        method: PeerMethod,
         request: &Q,
         option: &RPCOption,
     ) -> RpcResult<A, E> {
@@ -69,12 +69,12 @@ impl PeerNetwork {
     }
 
     /// Sends the log's first entry alone, which is the first membership and small. openraft takes no report of progress that
-    /// names no entry, so a [`Transfer`] cannot begin before it.
+    /// names no entry, so an [`AppendTransfer`] cannot begin before it.
     async fn append_first(&self, mut request: pb::AppendRequest, option: &RPCOption) -> RpcResult<Appended> {
         request.entries.truncate(1);
         let matched = request.entries.first().and_then(|entry| entry.log_id);
         Ok(
-            match outcome(self.call(Method::Append, &request, option).await?)? {
+            match outcome(self.call(PeerMethod::Append, &request, option).await?)? {
                 Appended::Success(_) => Appended::Partial(pb::PartialSuccess { matched }),
                 other => other,
             },
@@ -83,9 +83,9 @@ impl PeerNetwork {
 
     /// Sends entries that may not arrive within openraft's deadline, which is the heartbeat interval whatever their size.
     ///
-    /// They travel in a [`Transfer`]. Until it is over, each call is a heartbeat that reports no progress, and openraft calls
-    /// again. openraft takes an answer as proof that the follower followed when the call began, so what a transfer
-    /// has stored is confirmed by a heartbeat behind its last entry.
+    /// They travel in an [`AppendTransfer`]. Until it is over, each call is a heartbeat that reports no progress, and
+    /// openraft calls again. openraft takes an answer as proof that the follower followed when the call began, so what
+    /// a transfer has stored is confirmed by a heartbeat behind its last entry.
     async fn append_large(&mut self, request: pb::AppendRequest, option: &RPCOption) -> RpcResult<Appended> {
         let mut heartbeat = pb::AppendRequest {
             ballot: request.ballot,
@@ -95,7 +95,7 @@ impl PeerNetwork {
         };
         self.transfer.take_if(|transfer| !transfer.begins(&request));
         let transfer = self.transfer.get_or_insert_with(|| {
-            Transfer::start(Arc::clone(&self.peers), self.target, self.node.clone(), request)
+            AppendTransfer::start(Arc::clone(&self.peers), self.target, self.node.clone(), request)
         });
         // The wait also keeps heartbeats on a fast link from following each other without a pause.
         if let Ok(answer) = timeout(option.hard_ttl() / 16, transfer.stored()).await {
@@ -111,7 +111,7 @@ impl PeerNetwork {
         }
         let matched = heartbeat.previous;
         let answer = self
-            .call(Method::Append, &heartbeat, option)
+            .call(PeerMethod::Append, &heartbeat, option)
             .await
             .and_then(outcome);
         match answer {
@@ -167,7 +167,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
         let appended = match request.encoded_len() > RaftConfig::SMALL_BYTES {
             true if request.previous.is_none() => self.append_first(request, &option).await?,
             true => self.append_large(request, &option).await?,
-            false => outcome(self.call(Method::Append, &request, &option).await?)?,
+            false => outcome(self.call(PeerMethod::Append, &request, &option).await?)?,
         };
         Ok(match appended {
             Appended::Success(_) => AppendEntriesResponse::Success,
@@ -191,7 +191,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
             data: rpc.data.into(),
             done: rpc.done,
         };
-        let reply: pb::SnapshotReply = self.call(Method::InstallSnapshot, &request, &option).await?;
+        let reply: pb::SnapshotReply = self.call(PeerMethod::InstallSnapshot, &request, &option).await?;
         use pb::snapshot_reply::Outcome;
         match reply.outcome {
             Some(Outcome::Ballot(ballot)) => Ok(InstallSnapshotResponse {
@@ -220,7 +220,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
             ballot: Some(codec::vote_to(&rpc.vote)),
             last: rpc.last_log_id.as_ref().map(codec::log_id_to),
         };
-        let reply: pb::VoteReply = self.call(Method::Vote, &request, &option).await?;
+        let reply: pb::VoteReply = self.call(PeerMethod::Vote, &request, &option).await?;
         let ballot = reply.ballot.ok_or_else(|| malformed("no ballot"))?;
         Ok(VoteResponse {
             vote: codec::vote_from(&ballot),

@@ -1,4 +1,4 @@
-//! How a node reaches another one.
+//! Opens gRPC channels to other nodes.
 
 use std::time::Duration;
 
@@ -9,8 +9,9 @@ use crate::config::NodeInfo;
 /// Bytes that may be on their way to a caller before it has read any.
 const STREAM_WINDOW: u32 = 8 << 20;
 
-/// Opens channels to nodes. A node brings its own, with encryption; [`TcpConnect`] has none.
-pub trait Connect: Send + Sync + 'static {
+/// Opens gRPC channels to other nodes. A node supplies its own implementation, with encryption; [`TcpConnect`] is
+/// unencrypted.
+pub trait PeerConnector: Send + Sync + 'static {
     /// A channel that connects when it is first used, and again whenever the connection was lost. An
     /// error means that the address itself is unusable; the text says why.
     fn channel(&self, node: &NodeInfo) -> Result<Channel, String>;
@@ -29,11 +30,11 @@ pub fn endpoint(address: &str) -> Result<Endpoint, String> {
         .keep_alive_timeout(Duration::from_secs(5)))
 }
 
-/// TCP in plain text.
+/// Connects over unencrypted TCP.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TcpConnect;
 
-impl Connect for TcpConnect {
+impl PeerConnector for TcpConnect {
     fn channel(&self, node: &NodeInfo) -> Result<Channel, String> {
         let endpoint = endpoint(&node.address)?.connect_timeout(Duration::from_secs(3));
         Ok(endpoint.connect_lazy())

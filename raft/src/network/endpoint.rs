@@ -1,4 +1,4 @@
-//! The called side.
+//! The gRPC server for Raft RPCs and forwarded operations.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status};
 use super::WIRE_VERSION;
 use crate::codec::{self, DecodeError};
 use crate::config::RaftConfig;
-use crate::operation::Submitter;
+use crate::operation::OperationSubmitter;
 use crate::types::Raft;
 
 /// The gRPC service other nodes call. A node adds it to its server with
@@ -22,12 +22,12 @@ use crate::types::Raft;
 #[derive(Clone)]
 pub struct RaftEndpoint {
     raft: Raft,
-    submitter: Arc<Submitter>,
+    submitter: Arc<OperationSubmitter>,
     config: RaftConfig,
 }
 
 impl RaftEndpoint {
-    pub(crate) fn new(raft: Raft, submitter: Arc<Submitter>, config: RaftConfig) -> Self {
+    pub(crate) fn new(raft: Raft, submitter: Arc<OperationSubmitter>, config: RaftConfig) -> Self {
         Self {
             raft,
             submitter,

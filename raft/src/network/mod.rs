@@ -7,9 +7,9 @@ mod peers;
 mod transfer;
 
 pub(crate) use client::NetworkFactory;
-pub use connect::{Connect, TcpConnect, endpoint};
+pub use connect::{PeerConnector, TcpConnect, endpoint};
 pub use endpoint::RaftEndpoint;
-pub(crate) use peers::{CallError, Method, Peers};
+pub(crate) use peers::{CallError, PeerMethod, Peers};
 
 /// Version of the payload encoding.
 const WIRE_VERSION: u32 = 1;

@@ -1,4 +1,5 @@
-//! The calling side: envelopes, deadlines, and what a failure proves.
+//! The gRPC client for peer nodes: request envelopes, deadlines, and classification of failures by whether the request
+//! may have taken effect.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -12,20 +13,20 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::WIRE_VERSION;
-use super::connect::Connect;
+use super::connect::PeerConnector;
 use crate::codec;
 use crate::config::{NodeInfo, RaftConfig, RaftTimings};
 
-/// Which call.
+/// The RPC to call on a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Method {
+pub(crate) enum PeerMethod {
     Append,
     Vote,
     InstallSnapshot,
     Forward,
 }
 
-/// Why a call failed, by what it says about the other side.
+/// A failed RPC, classified by whether it may have taken effect on the peer.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
     /// The request never left this node.
@@ -50,7 +51,7 @@ type LineId = (u64, bool);
 /// Channels to other nodes, two per member.
 pub(crate) struct Peers {
     config: RaftConfig,
-    connect: Arc<dyn Connect>,
+    connect: Arc<dyn PeerConnector>,
     clients: Mutex<BTreeMap<LineId, Line>>,
 }
 
@@ -62,7 +63,7 @@ struct Line {
 }
 
 impl Peers {
-    pub(crate) fn new(config: RaftConfig, connect: Arc<dyn Connect>) -> Self {
+    pub(crate) fn new(config: RaftConfig, connect: Arc<dyn PeerConnector>) -> Self {
         Self {
             config,
             connect,
@@ -121,7 +122,7 @@ impl Peers {
         &self,
         id: u64,
         node: &NodeInfo,
-        method: Method,
+        method: PeerMethod,
         request: &Q,
         deadline: Duration,
     ) -> Result<A, CallError> {
@@ -137,10 +138,10 @@ impl Peers {
         envelope.set_timeout(deadline);
         let answer = async {
             match method {
-                Method::Append => client.append(envelope).await,
-                Method::Vote => client.vote(envelope).await,
-                Method::InstallSnapshot => client.install_snapshot(envelope).await,
-                Method::Forward => client.forward(envelope).await,
+                PeerMethod::Append => client.append(envelope).await,
+                PeerMethod::Vote => client.vote(envelope).await,
+                PeerMethod::InstallSnapshot => client.install_snapshot(envelope).await,
+                PeerMethod::Forward => client.forward(envelope).await,
             }
         };
         let outcome = tokio::time::timeout(deadline, answer).await;

@@ -1,4 +1,4 @@
-//! Entries that may need longer than a heartbeat interval to arrive.
+//! Sends log entries in a background task when they may take longer than a heartbeat interval to arrive.
 
 use std::sync::Arc;
 
@@ -6,11 +6,11 @@ use oms_proto::raft as pb;
 use prost::Message as _;
 use tokio::task::JoinHandle;
 
-use super::peers::{CallError, Method, Peers};
+use super::peers::{CallError, PeerMethod, Peers};
 use crate::config::{NodeInfo, RaftTimings};
 
 /// One replication call in a task of its own, so that it outlives openraft's deadline. Dropping it ends the call.
-pub(super) struct Transfer {
+pub(super) struct AppendTransfer {
     ballot: Option<pb::Ballot>,
     previous: Option<pb::LogId>,
     last: Option<pb::LogId>,
@@ -18,7 +18,7 @@ pub(super) struct Transfer {
     stored: bool,
 }
 
-impl Transfer {
+impl AppendTransfer {
     pub(super) fn start(peers: Arc<Peers>, target: u64, node: NodeInfo, request: pb::AppendRequest) -> Self {
         let deadline = peers.timings().operation + RaftTimings::on_slowest_link(request.encoded_len());
         Self {
@@ -28,7 +28,7 @@ impl Transfer {
             stored: false,
             call: tokio::spawn(async move {
                 peers
-                    .call(target, &node, Method::Append, &request, deadline)
+                    .call(target, &node, PeerMethod::Append, &request, deadline)
                     .await
             }),
         }
@@ -57,7 +57,7 @@ impl Transfer {
     }
 }
 
-impl Drop for Transfer {
+impl Drop for AppendTransfer {
     fn drop(&mut self) {
         self.call.abort();
     }

@@ -1,4 +1,4 @@
-//! Is this directory whole, and is it ours?
+//! Checks at startup that the data directory is consistent and belongs to this node and cluster.
 
 use oms_kv::{Durability, KvEngine, ScanLimit, TypedKv, WriteBatch};
 use oms_proto::raft as pb;

@@ -10,7 +10,7 @@ use openraft::CommittedLeaderId;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 use openraft::testing::{StoreBuilder, Suite};
 
-use super::{LogStore, Machine, SnapshotStore, check_folder};
+use super::{LogStore, SnapshotStore, StateMachineAdapter, check_folder};
 use crate::config::{NodeInfo, RaftConfig};
 use crate::state_machine::{RestoreError, StateMachine};
 use crate::types::{LogId, SnapshotMeta, StorageError, StorageIOError, TypeConfig};
@@ -39,8 +39,8 @@ impl StateMachine for Counter {
     }
 }
 
-fn stores(engine: Arc<dyn KvEngine>) -> (LogStore, Machine<Counter>) {
-    let machine = Machine::open(Counter(0), SnapshotStore::new(Arc::clone(&engine))).unwrap();
+fn stores(engine: Arc<dyn KvEngine>) -> (LogStore, StateMachineAdapter<Counter>) {
+    let machine = StateMachineAdapter::open(Counter(0), SnapshotStore::new(Arc::clone(&engine))).unwrap();
     // The suite purges without taking snapshots.
     let (_, covered) = tokio::sync::watch::channel(Some(u64::MAX));
     (LogStore::new(engine, covered), machine)
@@ -48,8 +48,8 @@ fn stores(engine: Arc<dyn KvEngine>) -> (LogStore, Machine<Counter>) {
 
 struct OnMemory;
 
-impl StoreBuilder<TypeConfig, LogStore, Machine<Counter>> for OnMemory {
-    async fn build(&self) -> Result<((), LogStore, Machine<Counter>), StorageError> {
+impl StoreBuilder<TypeConfig, LogStore, StateMachineAdapter<Counter>> for OnMemory {
+    async fn build(&self) -> Result<((), LogStore, StateMachineAdapter<Counter>), StorageError> {
         let (log, machine) = stores(Arc::new(MemoryEngine::new()));
         Ok(((), log, machine))
     }
@@ -57,8 +57,10 @@ impl StoreBuilder<TypeConfig, LogStore, Machine<Counter>> for OnMemory {
 
 struct OnSled;
 
-impl StoreBuilder<TypeConfig, LogStore, Machine<Counter>, tempfile::TempDir> for OnSled {
-    async fn build(&self) -> Result<(tempfile::TempDir, LogStore, Machine<Counter>), StorageError> {
+impl StoreBuilder<TypeConfig, LogStore, StateMachineAdapter<Counter>, tempfile::TempDir> for OnSled {
+    async fn build(
+        &self,
+    ) -> Result<(tempfile::TempDir, LogStore, StateMachineAdapter<Counter>), StorageError> {
         let folder = tempfile::tempdir().unwrap();
         let engine = SledEngine::open(folder.path()).map_err(|error| StorageIOError::read(&error))?;
         let (log, machine) = stores(Arc::new(engine));
@@ -92,7 +94,7 @@ async fn a_purge_waits_until_the_installed_snapshot_is_stored() {
         };
         let snapshots = SnapshotStore::new(Arc::new(engine.clone()));
         let mut log = LogStore::new(Arc::new(engine.clone()), snapshots.covered());
-        let mut machine = Machine::open(Counter(0), snapshots).unwrap();
+        let mut machine = StateMachineAdapter::open(Counter(0), snapshots).unwrap();
         let mut purging = log.clone();
         let mut purge = pin!(purging.purge(end));
         let early = tokio::time::timeout(Duration::from_millis(200), &mut purge).await;

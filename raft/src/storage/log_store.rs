@@ -1,4 +1,4 @@
-//! Vote and log.
+//! Stores the Raft vote and log in the key-value engine.
 
 use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds};
@@ -18,14 +18,14 @@ use crate::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote}
 /// Entries that one batch of a purge removes.
 const PURGE_PART: usize = 64;
 
-/// openraft's log over an engine. Clones share the engine and serve as readers.
+/// openraft's log storage on a key-value engine. Clones share the engine and serve as readers.
 ///
-/// Votes and entries are durable before openraft hears that they are; so are truncations. The purge and
-/// committed marks are buffered: losing them costs work after a restart, never data.
+/// Votes, entries and truncations are durable before they are acknowledged to openraft. The purge and committed marks
+/// are buffered: losing them costs work after a restart, never data.
 ///
-/// A purge goes in parts, each with the mark of where it ended, so that after every part the log begins where the mark
-/// says. One batch over thousands of entries would be as right, but the engine keeps each page that the batch
-/// replaces until the batch is over: many megabytes that stay with the process.
+/// A purge runs in several batches, each of which writes the mark of where it ended, so that after every batch the log
+/// begins where the mark says. One batch over thousands of entries would be equally correct, but the engine keeps each
+/// page that a batch replaces until the batch ends: many megabytes that the process then retains.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     engine: Arc<dyn KvEngine>,

@@ -37,13 +37,13 @@ impl<S: StateMachine> SharedState<S> {
     }
 }
 
-/// openraft's view of the state machine.
-pub(crate) struct Machine<S> {
+/// Adapts a [`StateMachine`] to openraft's state machine and snapshot builder traits.
+pub(crate) struct StateMachineAdapter<S> {
     shared: Arc<SharedState<S>>,
     snapshots: SnapshotStore,
 }
 
-impl<S> Clone for Machine<S> {
+impl<S> Clone for StateMachineAdapter<S> {
     fn clone(&self) -> Self {
         Self {
             shared: Arc::clone(&self.shared),
@@ -52,7 +52,7 @@ impl<S> Clone for Machine<S> {
     }
 }
 
-impl<S: StateMachine> Machine<S> {
+impl<S: StateMachine> StateMachineAdapter<S> {
     /// Restores the state from the current snapshot, if there is one. Blocks on the disk.
     pub(crate) fn open(mut machine: S, snapshots: SnapshotStore) -> RaftResult<Self> {
         let (mut last, mut membership) = (None, StoredMembership::default());
@@ -86,7 +86,7 @@ impl<S: StateMachine> Machine<S> {
     }
 }
 
-impl<S: StateMachine> RaftSnapshotBuilder<TypeConfig> for Machine<S> {
+impl<S: StateMachine> RaftSnapshotBuilder<TypeConfig> for StateMachineAdapter<S> {
     async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
         let this = self.clone();
         blocking(move || {
@@ -116,7 +116,7 @@ impl<S: StateMachine> RaftSnapshotBuilder<TypeConfig> for Machine<S> {
     }
 }
 
-impl<S: StateMachine> RaftStateMachine<TypeConfig> for Machine<S> {
+impl<S: StateMachine> RaftStateMachine<TypeConfig> for StateMachineAdapter<S> {
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {

@@ -15,8 +15,8 @@ mod conformance;
 
 pub(crate) use check::check_folder;
 pub(crate) use log_store::{LastIndex, LogStore};
-pub(crate) use machine::{Machine, SharedState};
-pub use salvage::{Salvaged, salvage, seed};
+pub(crate) use machine::{SharedState, StateMachineAdapter};
+pub use salvage::{SalvagedState, salvage, seed};
 pub(crate) use snapshots::SnapshotStore;
 
 use crate::types::{StorageError, StorageIOError};

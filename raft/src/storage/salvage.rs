@@ -1,4 +1,4 @@
-//! What a directory knows when the cluster it belonged to is gone.
+//! Disaster recovery: reads the state from the data directory of a lost cluster, and seeds a new cluster of one voter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use crate::error::{RaftError, RaftResult};
 use crate::state_machine::StateMachine;
 use crate::types::{LogId, Membership, SnapshotMeta, StoredMembership, Vote};
 
-/// What [`salvage`] found.
+/// The state and identity that [`salvage`] recovered from a data directory.
 #[derive(Debug)]
-pub struct Salvaged<S> {
+pub struct SalvagedState<S> {
     /// The state after everything that the directory holds.
     pub machine: S,
     /// Cluster that the directory belongs to.
@@ -38,7 +38,7 @@ pub struct Salvaged<S> {
 ///
 /// # Errors
 /// [`RaftError::Damaged`] for a directory that does not hold together or was never used.
-pub fn salvage<S: StateMachine>(engine: &Arc<dyn KvEngine>, mut machine: S) -> RaftResult<Salvaged<S>> {
+pub fn salvage<S: StateMachine>(engine: &Arc<dyn KvEngine>, mut machine: S) -> RaftResult<SalvagedState<S>> {
     let Some(identity) = engine.read::<IdentitySpace>(&())? else {
         return Err(RaftError::Damaged(
             "the directory was never part of a cluster".to_owned(),
@@ -80,7 +80,7 @@ pub fn salvage<S: StateMachine>(engine: &Arc<dyn KvEngine>, mut machine: S) -> R
         }
     }
     let committed = engine.read::<MarkSpace>(&COMMITTED)?;
-    Ok(Salvaged {
+    Ok(SalvagedState {
         machine,
         cluster_id: identity.cluster_id,
         node_id: identity.node_id,

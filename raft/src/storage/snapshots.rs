@@ -1,4 +1,4 @@
-//! The current snapshot on disk.
+//! Stores the current Raft snapshot in chunks and replaces it atomically.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

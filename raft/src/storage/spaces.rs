@@ -1,4 +1,4 @@
-//! What consensus keeps in the engine. Numbers and encodings are released: they never change.
+//! The key spaces of Raft's stored data. Their numbers and encodings are released and never change.
 
 use oms_kv::{KeySpace, SpaceId};
 use oms_proto::raft as pb;

@@ -1,4 +1,4 @@
-//! From the change of a parent row to the changes of its children.
+//! Derives the changes to child rows that a cascading foreign key makes when a parent row changes.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use oms_core::{
 
 use crate::ApplyError;
 
-/// Adds to a log what foreign keys did to the direct children of changed rows. Pure.
+/// Adds to a stream of log events the foreign key actions on the direct children of changed rows. Pure.
 #[derive(Debug)]
 pub(crate) struct CascadeActions {
     graph: CascadeGraph,

@@ -1,4 +1,4 @@
-//! Which cascading keys a project can reproduce.
+//! Determines which cascading foreign keys a project can reproduce at the destination.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,14 +6,14 @@ use std::{
 };
 
 use oms_core::{Cascade, CascadeAction, Failure, TableName, TablePair, TableSchema, codes};
-use oms_transform::TableShape;
+use oms_transform::TableTransform;
 
-/// What of a project decides whether the actions of a foreign key can be known at the destination. The precheck and the
-/// components that run both ask it, so DDL and objects that leave meet the rules of the precheck.
+/// The project settings that determine whether a foreign key's actions can be reproduced at the destination. Both the
+/// precheck and the running components use it, so DDL and the removal of objects are subject to the precheck's rules.
 #[derive(Clone, Debug, Default)]
 pub struct CascadeScope {
     /// Filters and choices of columns and changes.
-    pub choices: BTreeMap<TableName, TableShape>,
+    pub choices: BTreeMap<TableName, TableTransform>,
     /// Tables that share their destination with others.
     pub merged: BTreeSet<TableName>,
     /// Why no key at all can be reproduced.
@@ -130,7 +130,7 @@ mod tests {
         TableName::new("d", table)
     }
 
-    fn judged(table: &str, choice: TableShape, on_delete: CascadeAction) -> Result<Cascade, String> {
+    fn judged(table: &str, choice: TableTransform, on_delete: CascadeAction) -> Result<Cascade, String> {
         let scope = CascadeScope {
             choices: [(name(table), choice)].into(),
             ..CascadeScope::default()
@@ -148,9 +148,9 @@ mod tests {
 
     #[test]
     fn only_choices_that_hide_an_action_refuse_a_key() {
-        let filter = |text: &str| TableShape {
+        let filter = |text: &str| TableTransform {
             filter: Some(text.into()),
-            ..TableShape::default()
+            ..TableTransform::default()
         };
         assert!(judged("child", filter("p > 1"), CascadeAction::Cascade).is_ok());
         assert!(judged("child", filter("v > 1"), CascadeAction::SetNull).is_ok());
@@ -158,9 +158,9 @@ mod tests {
         assert!(why.contains("which the key changes"), "{why}");
         let why = judged("parent", filter("id > 1"), CascadeAction::Cascade).unwrap_err();
         assert!(why.contains("is filtered"), "{why}");
-        let omitted = TableShape {
+        let omitted = TableTransform {
             omitted: vec!["p".into()],
-            ..TableShape::default()
+            ..TableTransform::default()
         };
         let why = judged("child", omitted, CascadeAction::Cascade).unwrap_err();
         assert!(why.contains("does not move"), "{why}");
@@ -168,9 +168,9 @@ mod tests {
 
     #[test]
     fn keys_follow_renamed_columns() {
-        let renamed = TableShape {
+        let renamed = TableTransform {
             renamed: vec![("ID".into(), "number".into())],
-            ..TableShape::default()
+            ..TableTransform::default()
         };
         let key = judged("parent", renamed, CascadeAction::Cascade).unwrap();
         assert_eq!(

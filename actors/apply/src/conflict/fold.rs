@@ -1,12 +1,12 @@
-//! Folding of values: values that the destination may treat as equal fold equally.
+//! Normalizes (folds) key values, so that values the destination may treat as equal get the same hash.
 
 use oms_core::{ColumnType, Value, ValueKind};
 
 use super::hash::KeyHash;
 
-/// How the values of a column are folded.
+/// The rule by which a column's values are normalized before hashing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fold {
+pub(super) enum FoldRule {
     /// By their canonical bytes.
     Exact,
     /// Floating point: the two zeros are equal.
@@ -27,9 +27,9 @@ pub(super) enum Fold {
     Constant,
 }
 
-/// What folding a value gave.
+/// The result of folding one value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Folded {
+pub(super) enum FoldOutcome {
     /// It went into the hash.
     Hashed,
     /// It is NULL.
@@ -40,7 +40,7 @@ pub(super) enum Folded {
     Absent,
 }
 
-impl Fold {
+impl FoldRule {
     /// The rule for a column of the source that is written to a column of the destination.
     pub(super) fn between(source: &ColumnType, destination: &ColumnType) -> Self {
         use ColumnType as T;
@@ -120,45 +120,45 @@ impl Fold {
         value: Value<'_>,
         prefix: Option<u32>,
         hash: &mut KeyHash,
-    ) -> Folded {
+    ) -> FoldOutcome {
         let limit = prefix.map_or(usize::MAX, |p| p as usize);
         match (self, value) {
-            (_, Value::Absent) => Folded::Absent,
-            (_, Value::Null) => Folded::Null,
-            (Self::Constant, _) => Folded::Wild,
+            (_, Value::Absent) => FoldOutcome::Absent,
+            (_, Value::Null) => FoldOutcome::Null,
+            (Self::Constant, _) => FoldOutcome::Wild,
             (Self::Float, Value::Float(v)) => {
                 hash.number(f64::from(v + 0.0).to_bits());
-                Folded::Hashed
+                FoldOutcome::Hashed
             }
             (Self::Float, Value::Double(v)) => {
                 hash.number((v + 0.0).to_bits());
-                Folded::Hashed
+                FoldOutcome::Hashed
             }
             (Self::Bytes, Value::Bytes(v) | Value::Text(v)) => {
                 let v = v.get(..limit.min(v.len())).unwrap_or(v);
                 hash.bytes(trim(v, 0));
-                Folded::Hashed
+                FoldOutcome::Hashed
             }
             (Self::Binary { utf8 }, Value::Text(v)) => {
                 if let Some(v) = first_characters(v, limit, utf8) {
                     hash.bytes(trim(v, b' '));
-                    Folded::Hashed
+                    FoldOutcome::Hashed
                 } else {
-                    Folded::Wild
+                    FoldOutcome::Wild
                 }
             }
             (Self::Caseless { utf8 }, Value::Text(v)) => match first_characters(v, limit, utf8) {
                 Some(v) => caseless(v, utf8, hash),
-                None => Folded::Wild,
+                None => FoldOutcome::Wild,
             },
             // One number has several encodings where tables of different signedness or scale meet.
             (Self::Exact, Value::Int(v)) => {
                 hash.number(v as u64);
-                Folded::Hashed
+                FoldOutcome::Hashed
             }
             (Self::Exact, Value::UInt(v)) => {
                 hash.number(v);
-                Folded::Hashed
+                FoldOutcome::Hashed
             }
             (Self::Exact, Value::Decimal(v)) => {
                 let digits = if v.contains('.') {
@@ -167,18 +167,18 @@ impl Fold {
                     v
                 };
                 hash.bytes(digits.as_bytes());
-                Folded::Hashed
+                FoldOutcome::Hashed
             }
             // Everything else by its canonical bytes.
             (Self::Exact, _) if prefix.is_none() && value.kind() != ValueKind::Json => {
                 hash.bytes(cell);
-                Folded::Hashed
+                FoldOutcome::Hashed
             }
-            _ => Folded::Wild,
+            _ => FoldOutcome::Wild,
         }
     }
 
-    /// Whether some values of the column may be [`Folded::Wild`] and others not.
+    /// Whether some values of the column may be [`FoldOutcome::Wild`] and others not.
     pub(super) fn has_wild_values(self, prefix: Option<u32>) -> bool {
         match self {
             Self::Caseless { .. } => true,
@@ -210,7 +210,7 @@ fn first_characters(bytes: &[u8], limit: usize, utf8: bool) -> Option<&[u8]> {
     bytes.get(..end)
 }
 
-fn caseless(bytes: &[u8], utf8: bool, hash: &mut KeyHash) -> Folded {
+fn caseless(bytes: &[u8], utf8: bool, hash: &mut KeyHash) -> FoldOutcome {
     // 64 bytes hold nearly every key; longer ones go to the heap.
     let mut folded: smallvec::SmallVec<[u8; 64]> = smallvec::SmallVec::new();
     if bytes.is_ascii() {
@@ -222,7 +222,7 @@ fn caseless(bytes: &[u8], utf8: bool, hash: &mut KeyHash) -> Folded {
         );
     } else {
         let Some(text) = std::str::from_utf8(bytes).ok().filter(|_| utf8) else {
-            return Folded::Wild;
+            return FoldOutcome::Wild;
         };
         let mut buffer = [0u8; 4];
         for c in text.chars() {
@@ -234,12 +234,12 @@ fn caseless(bytes: &[u8], utf8: bool, hash: &mut KeyHash) -> Folded {
                         folded.push(b.to_ascii_lowercase());
                     }
                 }
-                _ => return Folded::Wild,
+                _ => return FoldOutcome::Wild,
             }
         }
     }
     hash.bytes(trim(&folded, b' '));
-    Folded::Hashed
+    FoldOutcome::Hashed
 }
 
 /// Control characters that the Unicode collation algorithm ignores (all but TAB to CR).
@@ -318,7 +318,7 @@ mod tests {
         }
     }
 
-    fn fold(rule: Fold, value: &str, prefix: Option<u32>) -> (Folded, u64) {
+    fn fold(rule: FoldRule, value: &str, prefix: Option<u32>) -> (FoldOutcome, u64) {
         let mut hash = KeyHash::new(1);
         let folded = rule.add(value.as_bytes(), Value::Text(value.as_bytes()), prefix, &mut hash);
         (folded, hash.finish())
@@ -327,8 +327,8 @@ mod tests {
     #[test]
     fn case_padding_and_ignorable_characters_do_not_count() {
         let t = text("utf8mb4", "utf8mb4_0900_ai_ci");
-        let rule = Fold::between(&t, &t);
-        assert_eq!(rule, Fold::Caseless { utf8: true });
+        let rule = FoldRule::between(&t, &t);
+        assert_eq!(rule, FoldRule::Caseless { utf8: true });
         for same in ["ABC", "abc  ", "a\u{1}bC"] {
             assert_eq!(fold(rule, "abc", None), fold(rule, same, None));
         }
@@ -336,14 +336,14 @@ mod tests {
         assert_ne!(fold(rule, "中文", None), fold(rule, "中国", None));
         assert_eq!(fold(rule, "中文A", None), fold(rule, "中文a ", None));
         for wild in ["ä", "½", "é", "㊀", "ａ"] {
-            assert_eq!(fold(rule, wild, None).0, Folded::Wild, "{wild}");
+            assert_eq!(fold(rule, wild, None).0, FoldOutcome::Wild, "{wild}");
         }
     }
 
     #[test]
     fn prefixes_count_characters() {
         let t = text("utf8mb4", "utf8mb4_bin");
-        let rule = Fold::between(&t, &t);
+        let rule = FoldRule::between(&t, &t);
         assert_eq!(fold(rule, "äbc", Some(2)), fold(rule, "äbd", Some(2)));
         assert_ne!(fold(rule, "äbc", Some(3)), fold(rule, "äbd", Some(3)));
         assert_ne!(fold(rule, "a", None), fold(rule, "A", None));
@@ -365,16 +365,19 @@ mod tests {
             (&int, &plain),
             (&plain, &int),
         ] {
-            assert_eq!(Fold::between(a, b), Fold::Constant);
+            assert_eq!(FoldRule::between(a, b), FoldRule::Constant);
         }
         assert_eq!(
-            Fold::between(&ColumnType::Uuid, &plain),
-            Fold::Caseless { utf8: false }
+            FoldRule::between(&ColumnType::Uuid, &plain),
+            FoldRule::Caseless { utf8: false }
         );
-        assert_eq!(Fold::between(&ColumnType::Uuid, &lt), Fold::Constant);
+        assert_eq!(FoldRule::between(&ColumnType::Uuid, &lt), FoldRule::Constant);
         let latin = text("latin1", "latin1_bin");
         let bin = text("utf8mb4", "utf8mb4_bin");
-        assert_eq!(Fold::between(&latin, &bin), Fold::Caseless { utf8: false });
+        assert_eq!(
+            FoldRule::between(&latin, &bin),
+            FoldRule::Caseless { utf8: false }
+        );
     }
 
     #[test]
@@ -382,12 +385,12 @@ mod tests {
         let mut a = KeyHash::new(1);
         let mut b = KeyHash::new(1);
         assert_eq!(
-            Fold::Float.add(&[], Value::Double(-0.0), None, &mut a),
-            Folded::Hashed
+            FoldRule::Float.add(&[], Value::Double(-0.0), None, &mut a),
+            FoldOutcome::Hashed
         );
         assert_eq!(
-            Fold::Float.add(&[], Value::Float(0.0), None, &mut b),
-            Folded::Hashed
+            FoldRule::Float.add(&[], Value::Float(0.0), None, &mut b),
+            FoldOutcome::Hashed
         );
         assert_eq!(a.finish(), b.finish());
     }

@@ -1,4 +1,4 @@
-//! Who holds which lock.
+//! Tracks the key locks of in-flight transactions to decide which lane may take the next transaction.
 
 use smallvec::SmallVec;
 
@@ -7,9 +7,9 @@ use super::{
     keys::{KeyLock, TransactionKeys},
 };
 
-/// Where a transaction may go.
+/// The lanes to which a transaction may be dispatched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Placement {
+pub enum LanePlacement {
     /// It conflicts with nothing in flight: any lane.
     Anywhere,
     /// All it conflicts with is on this lane: behind it.
@@ -44,8 +44,8 @@ impl ConflictGraph {
     }
 
     /// Where a transaction with these locks may go now.
-    pub fn place(&self, keys: &TransactionKeys) -> Placement {
-        let mut found = Placement::Anywhere;
+    pub fn place(&self, keys: &TransactionKeys) -> LanePlacement {
+        let mut found = LanePlacement::Anywhere;
         for lock in keys.locks() {
             let Some(holders) = self.held.get(&lock.hash) else {
                 continue;
@@ -55,9 +55,9 @@ impl ConflictGraph {
                     continue;
                 }
                 match found {
-                    Placement::Anywhere => found = Placement::Behind(holder.lane),
-                    Placement::Behind(lane) if lane == holder.lane => {}
-                    Placement::Behind(_) | Placement::Wait => return Placement::Wait,
+                    LanePlacement::Anywhere => found = LanePlacement::Behind(holder.lane),
+                    LanePlacement::Behind(lane) if lane == holder.lane => {}
+                    LanePlacement::Behind(_) | LanePlacement::Wait => return LanePlacement::Wait,
                 }
             }
         }
@@ -143,11 +143,11 @@ mod tests {
     fn readers_do_not_exclude_each_other() {
         let mut graph = ConflictGraph::new();
         graph.enter(&keys(&[(1, true)]), 0);
-        assert_eq!(graph.place(&keys(&[(1, true)])), Placement::Anywhere);
+        assert_eq!(graph.place(&keys(&[(1, true)])), LanePlacement::Anywhere);
         graph.enter(&keys(&[(1, true)]), 1);
-        assert_eq!(graph.place(&keys(&[(1, false)])), Placement::Wait);
+        assert_eq!(graph.place(&keys(&[(1, false)])), LanePlacement::Wait);
         graph.leave(&keys(&[(1, true)]), 0);
-        assert_eq!(graph.place(&keys(&[(1, false)])), Placement::Behind(1));
+        assert_eq!(graph.place(&keys(&[(1, false)])), LanePlacement::Behind(1));
         graph.leave(&keys(&[(1, true)]), 1);
         assert!(graph.is_empty());
     }
@@ -175,9 +175,9 @@ mod tests {
                 let pick = choice.next().unwrap();
                 if next < all.len() && pick & 1 == 0 {
                     let lane = match graph.place(&all[next]) {
-                        Placement::Anywhere => Some(u32::from(pick >> 1) % lanes),
-                        Placement::Behind(lane) => Some(lane),
-                        Placement::Wait => None,
+                        LanePlacement::Anywhere => Some(u32::from(pick >> 1) % lanes),
+                        LanePlacement::Behind(lane) => Some(lane),
+                        LanePlacement::Wait => None,
                     };
                     if let Some(lane) = lane {
                         graph.enter(&all[next], lane);
@@ -195,7 +195,7 @@ mod tests {
                         graph.leave(&all[number], lane as u32);
                         ended.push(number);
                     }
-                    None => prop_assert!(next < all.len() && graph.place(&all[next]) != Placement::Wait),
+                    None => prop_assert!(next < all.len() && graph.place(&all[next]) != LanePlacement::Wait),
                 }
             }
             prop_assert!(graph.is_empty());

@@ -1,5 +1,5 @@
-//! Hashing of key values: fast, stable within a process, without protection against collisions on
-//! purpose (a collision is only one more conflict).
+//! Hashes key values. The hash is fast and stable within a process. It is deliberately not collision resistant, because
+//! a collision only causes one extra conflict.
 
 use std::hash::{BuildHasherDefault, Hasher};
 
@@ -44,11 +44,11 @@ impl KeyHash {
     }
 }
 
-/// For maps whose keys are hashes already.
+/// A pass-through hasher for maps whose keys are already hashes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Identity(u64);
+pub(super) struct IdentityHasher(u64);
 
-impl Hasher for Identity {
+impl Hasher for IdentityHasher {
     fn finish(&self) -> u64 {
         self.0
     }
@@ -62,4 +62,4 @@ impl Hasher for Identity {
     }
 }
 
-pub(super) type HashedMap<V> = std::collections::HashMap<u64, V, BuildHasherDefault<Identity>>;
+pub(super) type HashedMap<V> = std::collections::HashMap<u64, V, BuildHasherDefault<IdentityHasher>>;

@@ -1,10 +1,10 @@
-//! The locks of a transaction.
+//! Extracts the key locks of a transaction from its changed rows.
 
 use oms_core::{ApplyMode, CascadeGraph, Row, RowOp, TableName, TablePair, Value};
 use smallvec::SmallVec;
 
 use super::{
-    fold::Folded,
+    fold::FoldOutcome,
     hash::KeyHash,
     specs::{self, ForeignKeyEdge, LockSpec},
 };
@@ -19,7 +19,8 @@ pub struct KeyLock {
     pub shared: bool,
 }
 
-/// The locks of one transaction: by hash, each once, exclusive where both kinds were asked for.
+/// The locks of one transaction, ordered by hash and deduplicated. A lock requested as both shared and exclusive is
+/// exclusive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionKeys {
     locks: Vec<KeyLock>,
@@ -163,18 +164,18 @@ impl TableLocks {
                 continue;
             }
             match self.add(part, row, fallback, &mut fixed)? {
-                Folded::Null => return Ok(()),
+                FoldOutcome::Null => return Ok(()),
                 // Left out: equal keys stay equal without it.
-                Folded::Hashed | Folded::Wild | Folded::Absent => {}
+                FoldOutcome::Hashed | FoldOutcome::Wild | FoldOutcome::Absent => {}
             }
         }
         let mut exact = fixed;
         let mut wild = false;
         for part in later.iter().filter_map(|n| spec.parts.get(*n)) {
             match self.add(part, row, fallback, &mut exact)? {
-                Folded::Null => return Ok(()),
-                Folded::Hashed => {}
-                Folded::Wild | Folded::Absent => wild = true,
+                FoldOutcome::Null => return Ok(()),
+                FoldOutcome::Hashed => {}
+                FoldOutcome::Wild | FoldOutcome::Absent => wild = true,
             }
         }
         if spec.wildcard {
@@ -198,13 +199,13 @@ impl TableLocks {
 
     fn add(
         &self,
-        part: &specs::Part,
+        part: &specs::LockKeyColumn,
         row: &Row,
         fallback: Option<&Row>,
         hash: &mut KeyHash,
-    ) -> Result<Folded, ApplyError> {
+    ) -> Result<FoldOutcome, ApplyError> {
         let Some(column) = part.column else {
-            return Ok(Folded::Wild);
+            return Ok(FoldOutcome::Wild);
         };
         let mut from = row;
         if let (Value::Absent, Some(other)) = (row.get(column), fallback) {
@@ -214,10 +215,12 @@ impl TableLocks {
             .fold
             .add(from.cell(column), from.get(column), part.prefix, hash);
         match folded {
-            Folded::Absent if part.fold != super::fold::Fold::Constant => Err(ApplyError::PartialImage {
-                table: self.name.clone(),
-                column,
-            }),
+            FoldOutcome::Absent if part.fold != super::fold::FoldRule::Constant => {
+                Err(ApplyError::PartialImage {
+                    table: self.name.clone(),
+                    column,
+                })
+            }
             other => Ok(other),
         }
     }

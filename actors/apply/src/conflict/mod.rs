@@ -1,4 +1,4 @@
-//! Which transactions may run side by side.
+//! Conflict detection: determines which transactions may be applied in parallel.
 
 mod fold;
 mod graph;
@@ -6,6 +6,6 @@ mod hash;
 mod keys;
 mod specs;
 
-pub use graph::{ConflictGraph, Placement};
+pub use graph::{ConflictGraph, LanePlacement};
 pub use keys::{KeyExtractor, KeyLock, TransactionKeys};
 pub use specs::ForeignKeyEdge;

@@ -1,10 +1,10 @@
-//! What is locked for a row of each table.
+//! Derives, for each table, the keys that a row change must lock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{ColumnType, Key, TableName, TablePair};
 
-use super::{fold::Fold, hash::KeyHash};
+use super::{fold::FoldRule, hash::KeyHash};
 
 /// A foreign key between two tables of the component, by source columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,26 +19,26 @@ pub struct ForeignKeyEdge {
     pub parent_columns: Vec<usize>,
 }
 
-/// A column of a key.
+/// One column of a locked key.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Part {
+pub(super) struct LockKeyColumn {
     /// The source column; `None` where the value is not in the row at all.
     pub(super) column: Option<usize>,
     pub(super) prefix: Option<u32>,
-    pub(super) fold: Fold,
+    pub(super) fold: FoldRule,
 }
 
-impl Part {
+impl LockKeyColumn {
     pub(super) fn has_wild_values(&self) -> bool {
         self.fold.has_wild_values(self.prefix)
     }
 }
 
-/// What gives locks.
+/// Describes how to compute the locks of one key from a row.
 #[derive(Clone, Debug)]
 pub(super) struct LockSpec {
     pub(super) seed: u64,
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: Vec<LockKeyColumn>,
     /// Whether some part may hold a value that can be equal to any other.
     pub(super) wildcard: bool,
     /// Whether an update that leaves the values as they are needs the lock all the same.
@@ -48,10 +48,10 @@ pub(super) struct LockSpec {
 }
 
 impl LockSpec {
-    fn new(seed: u64, parts: Vec<Part>) -> Self {
+    fn new(seed: u64, parts: Vec<LockKeyColumn>) -> Self {
         Self {
             seed,
-            wildcard: parts.iter().any(Part::has_wild_values),
+            wildcard: parts.iter().any(LockKeyColumn::has_wild_values),
             parts,
             always: false,
             shared: false,
@@ -74,7 +74,7 @@ pub(super) fn build(tables: &[TablePair], edges: &[ForeignKeyEdge]) -> Vec<Vec<L
     specs
 }
 
-type Folds = BTreeMap<(TableName, usize), Fold>;
+type Folds = BTreeMap<(TableName, usize), FoldRule>;
 
 /// The fold of every destination column. Where several source tables go to one destination table
 /// and their rules differ, nothing is known.
@@ -87,7 +87,7 @@ fn common_folds(tables: &[TablePair]) -> Folds {
                 .entry((pair.destination.name.clone(), destination))
                 .and_modify(|known| {
                     if *known != fold {
-                        *known = Fold::Constant;
+                        *known = FoldRule::Constant;
                     }
                 })
                 .or_insert(fold);
@@ -106,12 +106,12 @@ fn source_of(pair: &TablePair, destination: usize) -> Option<usize> {
     })
 }
 
-fn fold_of(pair: &TablePair, destination: usize) -> Fold {
+fn fold_of(pair: &TablePair, destination: usize) -> FoldRule {
     let source = source_of(pair, destination).and_then(|i| pair.source.columns.get(i));
     match (source, pair.destination.columns.get(destination)) {
         // A generated column need not be in the log: MariaDB 11.8 leaves even stored ones out of updates and deletes.
-        (Some(from), Some(to)) if from.generated.is_none() => Fold::between(&from.ty, &to.ty),
-        _ => Fold::Constant,
+        (Some(from), Some(to)) if from.generated.is_none() => FoldRule::between(&from.ty, &to.ty),
+        _ => FoldRule::Constant,
     }
 }
 
@@ -192,12 +192,12 @@ fn key_spec(pair: &TablePair, folds: &Folds, parts: &[(Option<usize>, Option<u32
     }
     let parts = parts
         .iter()
-        .map(|(column, prefix)| Part {
+        .map(|(column, prefix)| LockKeyColumn {
             column: column.and_then(|c| source_of(pair, c)),
             prefix: *prefix,
             fold: column
                 .and_then(|c| folds.get(&(name.clone(), c)).copied())
-                .unwrap_or(Fold::Constant),
+                .unwrap_or(FoldRule::Constant),
         })
         .collect();
     LockSpec::new(seed.finish(), parts)
@@ -214,11 +214,13 @@ fn edge_specs(number: usize, edge: &ForeignKeyEdge, tables: &[TablePair]) -> (Lo
     let (mut child, mut parent) = (Vec::new(), Vec::new());
     for (from, to) in edge.child_columns.iter().zip(&edge.parent_columns) {
         let fold = match (ty(edge.child, *from), ty(edge.parent, *to)) {
-            (Some(a), Some(b)) if Fold::between(a, b) == Fold::between(b, a) => Fold::between(a, b),
-            _ => Fold::Constant,
+            (Some(a), Some(b)) if FoldRule::between(a, b) == FoldRule::between(b, a) => {
+                FoldRule::between(a, b)
+            }
+            _ => FoldRule::Constant,
         };
         for (list, column) in [(&mut child, *from), (&mut parent, *to)] {
-            list.push(Part {
+            list.push(LockKeyColumn {
                 column: Some(column),
                 prefix: None,
                 fold,

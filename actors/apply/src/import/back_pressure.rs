@@ -1,4 +1,4 @@
-//! Holding an import back by the destination's own signals (`node/docs/design/back-pressure.md`).
+//! Pauses an import when the destination's load signals show overload (`node/docs/design/back-pressure.md`).
 
 use std::{convert::Infallible, time::Duration};
 
@@ -27,7 +27,7 @@ enum State {
     Applied(String),
 }
 
-/// Whether chunks may begin. None does before [`BackPressure::operate`] has looked.
+/// Controls whether new chunks may start. None starts before [`BackPressure::operate`] has first checked the signals.
 #[derive(Debug, Default)]
 pub(super) struct BackPressure {
     state: watch::Sender<State>,

@@ -1,4 +1,4 @@
-//! How to import.
+//! Configuration of a full import.
 
 use std::time::Duration;
 

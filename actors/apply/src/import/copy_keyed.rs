@@ -1,4 +1,4 @@
-//! Copying a chunk of a table with a key.
+//! Copies one chunk of a table that has a key.
 
 use std::sync::atomic::Ordering;
 
@@ -12,8 +12,8 @@ use tracing::Instrument as _;
 
 use super::{
     ChunkPlan, ExistingPolicy,
-    pass::{Connections, Pass, Trouble},
-    retries::Retries,
+    pass::{CopyFailure, ImportPass, WorkerConnections},
+    retries::RetryState,
 };
 
 /// Fewest rows of a chunk, however large they are.
@@ -25,15 +25,15 @@ struct Copied {
     kept: u64,
 }
 
-impl Pass {
+impl ImportPass {
     /// Takes the next chunk of the table and copies it.
     pub(super) async fn copy_chunk(
         &self,
         table: usize,
         pair: &TablePair,
-        connections: &mut Connections,
-    ) -> Result<(), Trouble> {
-        let mut retries = Retries::new(&self.config.retry);
+        connections: &mut WorkerConnections,
+    ) -> Result<(), CopyFailure> {
+        let mut retries = RetryState::new(&self.config.retry);
         let taken = loop {
             match self.take(table, pair, connections).await {
                 Ok(taken) => break taken,
@@ -70,15 +70,15 @@ impl Pass {
     }
 
     /// Waits before a repetition, unless the failure stands or ends the pass.
-    pub(super) async fn again(&self, retries: &mut Retries, failure: Failure) -> Result<(), Trouble> {
+    pub(super) async fn again(&self, retries: &mut RetryState, failure: Failure) -> Result<(), CopyFailure> {
         if failure.is_transient() {
             self.load.troubles.fetch_add(1, Ordering::Relaxed);
         }
-        match Trouble::from(failure) {
-            Trouble::Table(failure) => retries
+        match CopyFailure::from(failure) {
+            CopyFailure::Table(failure) => retries
                 .pause(failure, &self.progress)
                 .await
-                .map_err(Trouble::Table),
+                .map_err(CopyFailure::Table),
             pass => Err(pass),
         }
     }
@@ -87,7 +87,7 @@ impl Pass {
         &self,
         table: usize,
         pair: &TablePair,
-        connections: &mut Connections,
+        connections: &mut WorkerConnections,
     ) -> Result<Option<(u64, ChunkRange)>, Failure> {
         let Some(plan) = self.work.plans.get(table) else {
             return Ok(None);
@@ -158,7 +158,7 @@ impl Pass {
         pair: &TablePair,
         number: u64,
         range: &ChunkRange,
-        connections: &mut Connections,
+        connections: &mut WorkerConnections,
     ) -> Result<Copied, Failure> {
         let existing = match self.config.existing {
             ExistingPolicy::Stop => ExistingRows::Replace,
@@ -236,7 +236,7 @@ impl Pass {
         pair: &TablePair,
         range: &ChunkRange,
         copied: &Copied,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), CopyFailure> {
         self.work.add(table, copied.rows, copied.bytes);
         self.progress.add(table, copied.rows, copied.bytes);
         self.counters.add_rows(copied.rows, copied.bytes);
@@ -260,7 +260,7 @@ impl Pass {
                 .work
                 .conflict(table, range, copied.kept, self.config.listed_conflicts);
             if total > self.config.max_conflicts {
-                return Err(Trouble::Table(Failure::new(
+                return Err(CopyFailure::Table(Failure::new(
                     codes::import::TOO_MANY_CONFLICTS,
                     format!("{}: {total} rows", pair.destination.name),
                 )));

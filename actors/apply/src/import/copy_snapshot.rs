@@ -1,4 +1,4 @@
-//! Copying whole tables in one snapshot: one without a key, or those that foreign keys change.
+//! Copies whole tables in one consistent snapshot: a table without a key, or tables changed by cascading foreign keys.
 
 use oms_core::{
     ChunkRange, ChunkReceipt, ChunkWriter, ExistingRows, Failure, Position, RowBatch, SnapshotReader,
@@ -11,20 +11,20 @@ use tracing::Instrument as _;
 use super::{
     TableState,
     groups::SnapshotGroup,
-    pass::{Connections, Pass, Trouble},
-    retries::Retries,
+    pass::{CopyFailure, ImportPass, WorkerConnections},
+    retries::RetryState,
 };
 
-impl Pass {
+impl ImportPass {
     /// Copies the tables in one snapshot, from the beginning unless all are complete. `first` stands for them among the work.
     pub(super) async fn copy_group(
         &self,
         first: usize,
         group: &SnapshotGroup,
-        connections: &mut Connections,
-    ) -> Result<(), Trouble> {
+        connections: &mut WorkerConnections,
+    ) -> Result<(), CopyFailure> {
         self.work.exhaust(first);
-        let mut retries = Retries::new(&self.config.retry);
+        let mut retries = RetryState::new(&self.config.retry);
         loop {
             match self.copy_once(group, connections).await {
                 Ok(()) => {
@@ -33,7 +33,7 @@ impl Pass {
                     }
                     return Ok(());
                 }
-                Err(Trouble::Table(failure)) => {
+                Err(CopyFailure::Table(failure)) => {
                     connections.drop_all();
                     self.again(&mut retries, failure).await?;
                 }
@@ -42,7 +42,11 @@ impl Pass {
         }
     }
 
-    async fn copy_once(&self, group: &SnapshotGroup, connections: &mut Connections) -> Result<(), Trouble> {
+    async fn copy_once(
+        &self,
+        group: &SnapshotGroup,
+        connections: &mut WorkerConnections,
+    ) -> Result<(), CopyFailure> {
         let mut members = Vec::new();
         for &table in &group.tables {
             if let Some(pair) = self.tables.get(table) {
@@ -73,9 +77,9 @@ impl Pass {
         for (at, (table, pair, _)) in members.iter().enumerate() {
             self.progress.enter(*table, TableState::Running);
             match self.copy_rows(*table, pair, &snapshot, connections).await {
-                Err(Trouble::Table(failure)) if at > 0 => {
+                Err(CopyFailure::Table(failure)) if at > 0 => {
                     let with = format!("{}, which is read in the same snapshot", pair.source.name);
-                    return Err(Trouble::Table(failure.context(with)));
+                    return Err(CopyFailure::Table(failure.context(with)));
                 }
                 copied => copied?,
             }
@@ -92,15 +96,15 @@ impl Pass {
     }
 
     /// Removes what an earlier snapshot has left of a table.
-    async fn empty(&self, table: usize, pair: &TablePair, begun: bool) -> Result<(), Trouble> {
+    async fn empty(&self, table: usize, pair: &TablePair, begun: bool) -> Result<(), CopyFailure> {
         let mut clear = begun;
         if !clear && self.sink.has_rows(&pair.destination.name).await? {
             if pair.key.is_some() {
-                return Err(Trouble::Table(self.not_empty(pair, "")));
+                return Err(CopyFailure::Table(self.not_empty(pair, "")));
             }
             if self.config.check_empty {
                 let more = " and has no key to tell them from those of the source; resuming empties it first";
-                return Err(Trouble::Table(self.not_empty(pair, more)));
+                return Err(CopyFailure::Table(self.not_empty(pair, more)));
             }
             clear = true;
         }
@@ -118,8 +122,8 @@ impl Pass {
         table: usize,
         pair: &TablePair,
         snapshot: &Position,
-        connections: &mut Connections,
-    ) -> Result<(), Trouble> {
+        connections: &mut WorkerConnections,
+    ) -> Result<(), CopyFailure> {
         let reader = connections.reader(self).await?;
         reader.read_all(pair.source.clone()).await?;
         let mut number = 0;
@@ -141,7 +145,7 @@ impl Pass {
             let receipt = receipt(pair, number, &batch, snapshot);
             self.throttle.pass(receipt.rows, receipt.bytes).await;
             // The rows are still in memory, so a failure to write them does not cost the snapshot.
-            let mut retries = Retries::new(&self.config.retry);
+            let mut retries = RetryState::new(&self.config.retry);
             loop {
                 self.back_pressure.released().await;
                 let (_, writer) = connections.both(self).await?;

@@ -1,4 +1,4 @@
-//! Which tables are read together in one snapshot, because foreign keys change their rows unlogged.
+//! Groups the tables that must be read in one snapshot because foreign keys change their rows without logging it.
 
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use oms_core::{Claim, ClaimToken, Counters, Failure, Sink, SinkOptions, Source, TablePair, codes};
+use oms_core::{Claim, ClaimToken, Failure, ProgressCounters, Sink, SinkOptions, Source, TablePair, codes};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -10,11 +10,11 @@ use super::{
     ImportConfig, ImportProgress, ImportReport, ImportTuning,
     back_pressure::BackPressure,
     groups::snapshot_groups,
-    load::Load,
-    pass::{Pass, ROOM},
-    retries::Retries,
+    load::WorkerLoad,
+    pass::{ImportPass, ROOM},
+    retries::RetryState,
     throttle::Throttle,
-    work::Work,
+    work::TableScheduler,
     worker_pool::WorkerPool,
 };
 
@@ -27,9 +27,9 @@ pub enum ImportEnd {
     Cancelled,
 }
 
-/// Copies the rows that exist, table by table and chunk by chunk. It takes no locks of its own.
+/// Copies existing rows, table by table and chunk by chunk. It takes no locks of its own.
 ///
-/// Running again, here or by a later owner, continues: chunks with a receipt are not read again.
+/// A later run, by this owner or another, resumes the import: checkpointed chunks are not read again.
 #[derive(Debug)]
 pub struct Importer {
     source: Arc<dyn Source>,
@@ -39,7 +39,7 @@ pub struct Importer {
     config: ImportConfig,
     tuning: watch::Sender<ImportTuning>,
     back_pressure: Arc<BackPressure>,
-    counters: Arc<Counters>,
+    counters: Arc<ProgressCounters>,
     progress: Arc<ImportProgress>,
     final_claim: Mutex<Option<Arc<dyn Claim>>>,
 }
@@ -68,7 +68,7 @@ impl Importer {
     }
 
     /// Rows, bytes and chunks that were written by this value.
-    pub fn counters(&self) -> Arc<Counters> {
+    pub fn counters(&self) -> Arc<ProgressCounters> {
         self.counters.clone()
     }
 
@@ -113,7 +113,7 @@ impl Importer {
     pub async fn run(&self, cancel: &CancellationToken) -> Result<ImportEnd, Failure> {
         let most = self.config.chunk_rows.max(1);
         let bytes = self.config.chunk_bytes;
-        let work = Arc::new(Work::new(&self.tables, |pair| {
+        let work = Arc::new(TableScheduler::new(&self.tables, |pair| {
             let mean = pair
                 .source
                 .estimated_bytes
@@ -123,7 +123,7 @@ impl Importer {
             (bytes / mean).clamp(1, most)
         }));
         let throttle = Arc::new(Throttle::new());
-        let mut retries = Retries::new(&self.config.retry);
+        let mut retries = RetryState::new(&self.config.retry);
         let mut seen = self.counters.read();
         loop {
             let failure = match self.pass(&work, &throttle, cancel).await {
@@ -144,7 +144,7 @@ impl Importer {
             work.reset().await;
         }
         let report = Arc::into_inner(work)
-            .map(Work::into_report)
+            .map(TableScheduler::into_report)
             .ok_or_else(|| Failure::new(codes::apply::INTERNAL, "a worker of the import outlived it"))?;
         Ok(ImportEnd::Finished(report))
     }
@@ -152,7 +152,7 @@ impl Importer {
     /// One claim. When it returns no worker is left; cancelled, it may return `Ok` early.
     async fn pass(
         &self,
-        work: &Arc<Work>,
+        work: &Arc<TableScheduler>,
         throttle: &Arc<Throttle>,
         cancel: &CancellationToken,
     ) -> Result<(), Failure> {
@@ -174,7 +174,7 @@ impl Importer {
         for group in &groups {
             work.group(&group.tables);
         }
-        let pass = Arc::new(Pass {
+        let pass = Arc::new(ImportPass {
             component: self.token.component.clone(),
             groups,
             source: self.source.clone(),
@@ -186,7 +186,7 @@ impl Importer {
             throttle: throttle.clone(),
             back_pressure: self.back_pressure.clone(),
             tuning: self.tuning.subscribe(),
-            load: Load::default(),
+            load: WorkerLoad::default(),
             room: Arc::new(Semaphore::new(ROOM as usize)),
             counters: self.counters.clone(),
             progress: self.progress.clone(),

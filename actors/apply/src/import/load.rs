@@ -1,13 +1,13 @@
-//! What the workers see of the databases, for whoever decides how many there are.
+//! Throughput, latency and error measurements that import workers report for adaptive concurrency.
 
 use std::{
     sync::atomic::{AtomicU64, AtomicUsize, Ordering},
     time::Duration,
 };
 
-/// Read and written without locks.
+/// The workers' measurements and the current concurrency level. Read and written without locks.
 #[derive(Debug, Default)]
-pub(super) struct Load {
+pub(super) struct WorkerLoad {
     /// Workers with this number and higher ones leave after their chunk.
     pub(super) level: AtomicUsize,
     /// Bytes that were written, with something for each row.
@@ -21,7 +21,7 @@ pub(super) struct Load {
 /// What a row costs beside its bytes.
 const ROW: u64 = 64;
 
-impl Load {
+impl WorkerLoad {
     pub(super) fn wrote(&self, rows: u64, bytes: u64, took: Duration) {
         self.done.fetch_add(bytes + rows * ROW, Ordering::Relaxed);
         let took = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);

@@ -1,4 +1,4 @@
-//! Full import: copying the rows that exist.
+//! Full import: copies the existing rows of the source.
 
 mod back_pressure;
 mod config;
@@ -20,7 +20,7 @@ mod worker_pool;
 pub use config::{ExistingPolicy, ImportConfig, RetryPolicy};
 pub use importer::{ImportEnd, Importer};
 pub use plan::ChunkPlan;
-pub use progress::{ImportProgress, TableProgress, TableState, Waiting};
+pub use progress::{ImportProgress, InFlightCalls, TableProgress, TableState};
 pub use report::{ConflictedChunk, ImportReport, TableReport};
 pub use throttle::TokenBucket;
-pub use tuning::{ImportTuning, Workers};
+pub use tuning::{ImportTuning, ImportWorkers};

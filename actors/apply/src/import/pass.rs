@@ -1,19 +1,20 @@
-//! One claim's worth of work.
+//! An import pass: the work done under one claim.
 
 use std::sync::{Arc, atomic::Ordering};
 
 use oms_core::{
-    ChunkWriter, Claim, ComponentId, Counters, Failure, Sink, SnapshotReader, Source, TablePair, codes,
+    ChunkWriter, Claim, ComponentId, Failure, ProgressCounters, Sink, SnapshotReader, Source, TablePair,
+    codes,
 };
 use tokio::sync::{Semaphore, watch};
 
 use super::{
     ImportConfig, ImportProgress, ImportTuning, TableState, back_pressure::BackPressure,
-    groups::SnapshotGroup, load::Load, throttle::Throttle, work::Work,
+    groups::SnapshotGroup, load::WorkerLoad, throttle::Throttle, work::TableScheduler,
 };
 
-/// What the workers of a pass share.
-pub(super) struct Pass {
+/// The state shared by the workers of one import pass.
+pub(super) struct ImportPass {
     pub(super) component: ComponentId,
     pub(super) source: Arc<dyn Source>,
     pub(super) sink: Arc<dyn Sink>,
@@ -21,29 +22,29 @@ pub(super) struct Pass {
     pub(super) tables: Arc<Vec<TablePair>>,
     pub(super) groups: Vec<SnapshotGroup>,
     pub(super) config: ImportConfig,
-    pub(super) work: Arc<Work>,
+    pub(super) work: Arc<TableScheduler>,
     pub(super) throttle: Arc<Throttle>,
     pub(super) back_pressure: Arc<BackPressure>,
     pub(super) tuning: watch::Receiver<ImportTuning>,
-    pub(super) load: Load,
+    pub(super) load: WorkerLoad,
     /// What large rows on the way may take, a permit per KiB.
     pub(super) room: Arc<Semaphore>,
-    pub(super) counters: Arc<Counters>,
+    pub(super) counters: Arc<ProgressCounters>,
     pub(super) progress: Arc<ImportProgress>,
 }
 
 /// KiB that large rows of all workers take at most, but for a row that is larger.
 pub(super) const ROOM: u32 = 64 << 10;
 
-/// Why working on a table ended early.
-pub(super) enum Trouble {
+/// A failure that ends work on a table early, classified by whether it affects the table or the whole pass.
+pub(super) enum CopyFailure {
     /// The table cannot be completed.
     Table(Failure),
     /// Nobody can go on under this claim.
     Pass(Failure),
 }
 
-impl From<Failure> for Trouble {
+impl From<Failure> for CopyFailure {
     /// A lost claim and a commit that nobody knows the outcome of end the pass.
     fn from(failure: Failure) -> Self {
         if failure.is_fenced() || failure.code() == codes::apply::COMMIT_UNKNOWN {
@@ -54,7 +55,7 @@ impl From<Failure> for Trouble {
     }
 }
 
-async fn open_reader(pass: &Pass) -> Result<Box<dyn SnapshotReader>, Failure> {
+async fn open_reader(pass: &ImportPass) -> Result<Box<dyn SnapshotReader>, Failure> {
     let mut reader = pass.source.open_snapshot().await?;
     reader.share_room(pass.room.clone(), ROOM);
     // Messages carry the text of a document and nothing else.
@@ -66,13 +67,16 @@ async fn open_reader(pass: &Pass) -> Result<Box<dyn SnapshotReader>, Failure> {
 
 /// A worker's connections. Opened when needed, dropped after any error.
 #[derive(Default)]
-pub(super) struct Connections {
+pub(super) struct WorkerConnections {
     reader: Option<Box<dyn SnapshotReader>>,
     writer: Option<Box<dyn ChunkWriter>>,
 }
 
-impl Connections {
-    pub(super) async fn reader(&mut self, pass: &Pass) -> Result<&mut Box<dyn SnapshotReader>, Failure> {
+impl WorkerConnections {
+    pub(super) async fn reader(
+        &mut self,
+        pass: &ImportPass,
+    ) -> Result<&mut Box<dyn SnapshotReader>, Failure> {
         let reader = match self.reader.take() {
             Some(reader) => reader,
             None => open_reader(pass).await?,
@@ -82,7 +86,7 @@ impl Connections {
 
     pub(super) async fn both(
         &mut self,
-        pass: &Pass,
+        pass: &ImportPass,
     ) -> Result<(&mut Box<dyn SnapshotReader>, &mut Box<dyn ChunkWriter>), Failure> {
         let reader = match self.reader.take() {
             Some(reader) => reader,
@@ -108,10 +112,10 @@ impl Connections {
     }
 }
 
-impl Pass {
+impl ImportPass {
     /// Works until nothing is left to take, or until there are to be no more workers than its number.
     pub(super) async fn worker(self: Arc<Self>, number: usize) -> Result<(), Failure> {
-        let mut connections = Connections::default();
+        let mut connections = WorkerConnections::default();
         while number < self.load.level.load(Ordering::Relaxed)
             && let Some(table) = self.work.pick()
         {
@@ -134,14 +138,14 @@ impl Pass {
             };
             match done {
                 Ok(()) => {}
-                Err(Trouble::Table(failure)) => {
+                Err(CopyFailure::Table(failure)) => {
                     connections.drop_all();
                     self.progress.enter(table, TableState::Failed);
                     let failure = failure.context(&pair.source.name);
                     tracing::warn!(code = %failure.code(), "the import of a table failed: {failure}");
                     self.work.fail(table, failure);
                 }
-                Err(Trouble::Pass(failure)) => return Err(failure),
+                Err(CopyFailure::Pass(failure)) => return Err(failure),
             }
             if self.work.leave(table) {
                 self.progress.enter(table, TableState::Finished);

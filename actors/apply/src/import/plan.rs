@@ -1,4 +1,4 @@
-//! Which chunks of a table are left.
+//! Plans the chunks of a table that remain to be copied.
 
 use std::collections::VecDeque;
 
@@ -6,10 +6,10 @@ use oms_core::{ChunkRange, ChunkReceipt, Row};
 
 use crate::ApplyError;
 
-/// The chunks of a table with a key, planned as they are taken. Pure.
+/// The chunks of a table with a key, planned on demand. Pure.
 ///
-/// Chunks are numbered in key order. Keys are never compared, only tested for being the same:
-/// a chunk begins where the one before it ends.
+/// Chunks are numbered in key order. Keys are only tested for equality, never ordered: a chunk starts where the
+/// previous one ends.
 #[derive(Debug)]
 pub struct ChunkPlan {
     gaps: VecDeque<(u64, ChunkRange)>,

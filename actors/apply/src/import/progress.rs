@@ -1,4 +1,4 @@
-//! What an import shows of itself.
+//! Progress reporting of a full import.
 
 use std::sync::{
     Mutex, PoisonError,
@@ -7,7 +7,7 @@ use std::sync::{
 
 use oms_core::{ErrorCode, Failure, TableName, TablePair};
 
-/// Where a table is.
+/// The import state of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TableState {
     /// Not begun in this run.
@@ -20,7 +20,7 @@ pub enum TableState {
     Failed,
 }
 
-/// A reading of a table's progress.
+/// A table's import progress at one time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableProgress {
     /// The source table.
@@ -41,16 +41,16 @@ pub struct ImportProgress {
     tables: Vec<Gauges>,
     retrying: Mutex<Option<(ErrorCode, String)>>,
     /// Calls that wait for the source.
-    pub reading: Waiting,
+    pub reading: InFlightCalls,
     /// Calls that wait for the destination.
-    pub writing: Waiting,
+    pub writing: InFlightCalls,
 }
 
-/// How many calls to one database are under way.
+/// Counts the calls to one database that are in flight.
 #[derive(Debug, Default)]
-pub struct Waiting(AtomicU64);
+pub struct InFlightCalls(AtomicU64);
 
-impl Waiting {
+impl InFlightCalls {
     /// How many now.
     pub fn now(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
@@ -91,8 +91,8 @@ impl ImportProgress {
         Self {
             tables: tables.iter().map(gauges).collect(),
             retrying: Mutex::default(),
-            reading: Waiting::default(),
-            writing: Waiting::default(),
+            reading: InFlightCalls::default(),
+            writing: InFlightCalls::default(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use oms_core::{ChunkRange, Failure, Position, TableName};
 
-/// A chunk in which rows were kept because their keys were taken.
+/// A chunk in which existing destination rows were kept because they had the keys of imported rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConflictedChunk {
     /// The chunk's keys.

@@ -1,17 +1,17 @@
-//! Pauses between repetitions.
+//! Retries transient import failures with back-off.
 
 use oms_core::Failure;
 use tokio::time::{Instant, sleep};
 
 use super::{ImportProgress, RetryPolicy};
 
-/// Repetitions of one thing that fails. Begins with its first failure.
-pub(super) struct Retries {
+/// The retry state of one operation. The retry window starts at its first failure.
+pub(super) struct RetryState {
     policy: RetryPolicy,
     running: Option<(Instant, u32)>,
 }
 
-impl Retries {
+impl RetryState {
     pub(super) fn new(policy: &RetryPolicy) -> Self {
         Self {
             policy: policy.clone(),

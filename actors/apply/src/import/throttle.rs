@@ -1,4 +1,4 @@
-//! Limits of rows and bytes per second.
+//! Rate limits in rows and bytes per second.
 
 use std::{
     sync::{Mutex, PoisonError},
@@ -10,8 +10,8 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// A bucket that fills at a steady rate and holds one second's worth. Takes may overdraw it; the
-/// taker then waits until the debt is paid. Pure: the caller passes the time.
+/// A token bucket that refills at a constant rate and holds one second's worth of tokens. A caller may overdraw it, and
+/// then waits until the deficit is refilled. Pure: the caller passes the time.
 #[derive(Clone, Debug)]
 pub struct TokenBucket {
     rate: f64,
@@ -43,7 +43,7 @@ impl TokenBucket {
     }
 }
 
-/// Both limits, shared by all workers.
+/// The row and byte rate limits, shared by all workers.
 #[derive(Debug)]
 pub(super) struct Throttle {
     begun: Instant,

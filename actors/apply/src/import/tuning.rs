@@ -1,10 +1,10 @@
-//! What can be changed while an import runs.
+//! The settings that can be changed while an import runs.
 
 use std::time::Duration;
 
 /// How many chunks are copied at the same time; each has a connection to both sides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Workers {
+pub enum ImportWorkers {
     /// So many; at least one.
     Fixed(usize),
     /// As many as make it faster, at most this many, and fewer when a database suffers ([`crate::AdaptiveConcurrency`]).
@@ -15,7 +15,7 @@ pub enum Workers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImportTuning {
     /// Workers.
-    pub workers: Workers,
+    pub workers: ImportWorkers,
     /// Rows per second over all workers.
     pub rows_per_second: Option<u64>,
     /// Bytes per second over all workers.
@@ -27,7 +27,7 @@ pub struct ImportTuning {
 impl Default for ImportTuning {
     fn default() -> Self {
         Self {
-            workers: Workers::Auto(16),
+            workers: ImportWorkers::Auto(16),
             rows_per_second: None,
             bytes_per_second: None,
             replica_lag: None,

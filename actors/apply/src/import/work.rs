@@ -1,4 +1,4 @@
-//! What is left to do, and who does it.
+//! Tracks the remaining work of an import and assigns tables to workers.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -6,9 +6,9 @@ use oms_core::{ChunkEnds, ChunkRange, Failure, Position, TablePair};
 
 use super::{ChunkPlan, ConflictedChunk, ImportReport, TableReport};
 
-/// The tables of an import. Lives over all passes.
+/// The scheduling state of an import's tables. Kept across passes.
 #[derive(Debug)]
-pub(super) struct Work {
+pub(super) struct TableScheduler {
     tables: Mutex<Vec<Table>>,
     /// Chunk plans and what finds the ends of chunks, by table; made when a table is first worked on in a pass.
     pub(super) plans: Vec<tokio::sync::Mutex<Option<(ChunkPlan, ChunkEnds)>>>,
@@ -26,7 +26,7 @@ struct Table {
     report: TableReport,
 }
 
-impl Work {
+impl TableScheduler {
     pub(super) fn new(tables: &[TablePair], target_rows: impl Fn(&TablePair) -> u64) -> Self {
         let table = |pair: &TablePair| Table {
             keyed: pair.key.is_some(),
@@ -94,7 +94,7 @@ impl Work {
         Some(number)
     }
 
-    /// Whether [`Work::pick`] would find a table now.
+    /// Whether [`TableScheduler::pick`] would find a table now.
     pub(super) fn has_more(&self) -> bool {
         self.tables()
             .iter()

@@ -1,4 +1,4 @@
-//! The workers of a pass: as many as the tuning wants.
+//! The worker pool of an import pass, sized by the import's tuning.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -9,17 +9,17 @@ use oms_core::{Failure, codes};
 use tokio::{sync::watch, task::JoinSet, time::MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use super::{ImportTuning, Workers, pass::Pass};
-use crate::{AdaptiveConcurrency, AdaptiveConfig, Sample, Strain};
+use super::{ImportTuning, ImportWorkers, pass::ImportPass};
+use crate::{AdaptiveConcurrency, AdaptiveConfig, OverloadLevel, ThroughputSample};
 
 /// How often throughput is looked at.
 const SAMPLE: Duration = Duration::from_secs(1);
 /// Workers to begin with where their number is found.
 const START: usize = 4;
 
-/// Starts workers and lets them go. Only used by the pass that made it.
+/// Starts and stops import workers. Used only by the pass that created it.
 pub(super) struct WorkerPool {
-    pass: Arc<Pass>,
+    pass: Arc<ImportPass>,
     tuning: watch::Receiver<ImportTuning>,
     workers: JoinSet<(usize, Result<(), Failure>)>,
     /// By number, whether a worker is there.
@@ -30,7 +30,7 @@ pub(super) struct WorkerPool {
 }
 
 impl WorkerPool {
-    pub(super) fn new(pass: Arc<Pass>, tuning: watch::Receiver<ImportTuning>) -> Self {
+    pub(super) fn new(pass: Arc<ImportPass>, tuning: watch::Receiver<ImportTuning>) -> Self {
         let mut worker_pool = Self {
             seen: (0, 0),
             pass,
@@ -86,11 +86,11 @@ impl WorkerPool {
             .throttle
             .set(tuning.rows_per_second, tuning.bytes_per_second);
         match tuning.workers {
-            Workers::Fixed(workers) => {
+            ImportWorkers::Fixed(workers) => {
                 self.controller = None;
                 self.staff(workers.max(1));
             }
-            Workers::Auto(most) => {
+            ImportWorkers::Auto(most) => {
                 let config = AdaptiveConfig {
                     start: START,
                     most: most.max(1),
@@ -121,12 +121,12 @@ impl WorkerPool {
             return;
         }
         let strain = if troubles > before.1 {
-            Strain::Ease
+            OverloadLevel::Ease
         } else {
-            Strain::of_batch(slowest)
+            OverloadLevel::of_batch(slowest)
         };
         let from = controller.level();
-        let level = controller.observe(Sample {
+        let level = controller.observe(ThroughputSample {
             throughput: done.saturating_sub(before.0) as f64,
             strain,
         });

@@ -1,14 +1,14 @@
-//! How much a lane commits at once.
+//! Adapts the size of the batches that a lane commits.
 
 use std::time::Duration;
 
 use super::SyncConfig;
-use crate::Strain;
+use crate::OverloadLevel;
 
 /// Where the time is that of the network, smaller batches only get less done.
 const LEAST: f64 = 0.125;
 
-/// The bound of a lane's batches, which follows how long they take to write.
+/// The size limit of a lane's batches, adjusted to how long they take to write.
 #[derive(Debug)]
 pub(super) struct BatchSize {
     most_rows: f64,
@@ -47,7 +47,7 @@ impl BatchSize {
     }
 
     /// A source transaction that is larger than any batch may take as much longer.
-    pub(super) fn strain(&self, rows: usize, bytes: usize, took: Duration) -> Strain {
-        Strain::of_batch(took.div_f64(self.share_of(rows, bytes).max(1.0)))
+    pub(super) fn strain(&self, rows: usize, bytes: usize, took: Duration) -> OverloadLevel {
+        OverloadLevel::of_batch(took.div_f64(self.share_of(rows, bytes).max(1.0)))
     }
 }

@@ -1,4 +1,4 @@
-//! What to apply, and how much at once.
+//! The plan and configuration of incremental apply.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

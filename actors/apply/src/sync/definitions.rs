@@ -1,9 +1,9 @@
-//! Statements of the log that define.
+//! The interface through which the apply engine hands over DDL statements from the log.
 
 use async_trait::async_trait;
 use oms_core::{Failure, LoggedDdl, Watermark};
 
-/// How a run goes on behind a statement.
+/// How a run continues after a DDL statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterDdl {
     /// With the same tables.
@@ -12,22 +12,21 @@ pub enum AfterDdl {
     Redefined,
 }
 
-/// Carries DDL statements over to the destination.
+/// Replicates DDL statements to the destination.
 #[async_trait]
 pub trait DdlHandler: Send + Sync {
-    /// Whether the statement matters at all. Those that do not cost nothing: they are passed like a heartbeat.
-    /// Called once for each statement in the order of the log; the answer must depend on the statement and on those
-    /// before it alone.
+    /// Whether the statement is relevant. An irrelevant statement costs nothing: it is treated like a heartbeat. Called
+    /// once per statement, in log order. The result must depend only on this statement and earlier ones.
     fn concerns(&self, ddl: &LoggedDdl) -> bool;
 
-    /// Carries the statement over. All that precedes it in the log is durable at the destination, nothing behind it
-    /// has been begun, and no lane has an open transaction. `behind` is the durable watermark, which the
-    /// position of the statement follows.
+    /// Replicates the statement. Everything before it in the log is durable at the destination, nothing after it has
+    /// been started, and no lane has an open transaction. `behind` is the durable watermark, which precedes the
+    /// statement's position.
     ///
-    /// The same statement comes again if the run ends before the watermark behind it was made durable.
-    /// What it did must be found again by its position then.
+    /// If the run ends before the watermark after the statement is durable, the statement is delivered again. The
+    /// handler must then recognize, by the statement's position, what it has already done.
     ///
     /// # Errors
-    /// End the run; the watermark stays in front of the statement.
+    /// An error ends the run; the watermark stays before the statement.
     async fn on_ddl(&self, ddl: &LoggedDdl, behind: &Watermark) -> Result<AfterDdl, Failure>;
 }

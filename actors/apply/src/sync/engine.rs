@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use oms_core::{
-    AppliedSet, ApplyCheckpoint, Claim, Counters, Failure, LaneState, Position, Proof, Watermark,
+    AppliedSet, ApplyCheckpoint, Claim, ContinuityProof, Failure, LaneState, Position, ProgressCounters,
+    Watermark,
 };
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
     ApplyProgress, ApplyStatistics, DdlHandler, EventSource, FailureMemory, SyncConfig, SyncPlan,
-    intake::Intake,
-    running::{Environment, Halt, Running},
-    window::Window,
+    intake::TransactionAssembler,
+    running::{RunContext, RunDispatcher, RunInterruption},
+    window::PositionBounds,
 };
 
 /// The checkpoint of a claim; where there is none, the first one, at `start`, is written.
@@ -27,13 +28,13 @@ pub async fn resume_or_initialize(claim: &dyn Claim, start: &Position) -> Result
     let state = LaneState {
         watermark,
         above: AppliedSet::default(),
-        newest: Proof::default(),
+        newest: ContinuityProof::default(),
     };
     claim.initialize(&state).await?;
     Ok(ApplyCheckpoint {
         watermark: state.watermark,
         above: state.above,
-        newest: Proof::default(),
+        newest: ContinuityProof::default(),
     })
 }
 
@@ -53,12 +54,11 @@ pub enum SyncEnd {
 
 /// Applies a log to a destination.
 ///
-/// One value may run several times, one run after the other; each run wants a fresh claim.
-/// Counters go on over all runs.
+/// One instance may run several times in sequence; each run needs a new claim. Counters accumulate across runs.
 pub struct Synchronizer {
     plan: SyncPlan,
     config: SyncConfig,
-    counters: Arc<Counters>,
+    counters: Arc<ProgressCounters>,
     statistics: Arc<ApplyStatistics>,
     progress: Arc<watch::Sender<ApplyProgress>>,
     definitions: Option<Arc<dyn DdlHandler>>,
@@ -125,7 +125,7 @@ impl Synchronizer {
     }
 
     /// Rows, bytes and transactions that were committed.
-    pub fn counters(&self) -> Arc<Counters> {
+    pub fn counters(&self) -> Arc<ProgressCounters> {
         self.counters.clone()
     }
 
@@ -155,7 +155,7 @@ impl Synchronizer {
         cancel: &CancellationToken,
     ) -> Result<SyncEnd, Failure> {
         let ApplyCheckpoint { watermark, above, .. } = checkpoint;
-        let environment = Environment {
+        let environment = RunContext {
             plan: &self.plan,
             config: &self.config,
             counters: &self.counters,
@@ -164,19 +164,19 @@ impl Synchronizer {
             cancel,
             failure_memory: &self.failure_memory,
         };
-        let mut running = Running::start(claim, environment, watermark, &above).await?;
-        let window = Window::new(&self.plan);
+        let mut running = RunDispatcher::start(claim, environment, watermark, &above).await?;
+        let window = PositionBounds::new(&self.plan);
         let tables = self.plan.tables.len();
-        let mut intake = Intake::new(source, &self.config, window, above, tables);
+        let mut intake = TransactionAssembler::new(source, &self.config, window, above, tables);
         intake.definitions = self.definitions.as_deref();
         intake.cascades = crate::cascade::CascadeActions::of(&self.plan.tables);
-        intake.generated = super::generated::WrittenGenerated::of(&self.plan.tables);
+        intake.generated = super::generated::GeneratedColumnCheck::of(&self.plan.tables);
         let ended = Box::pin(intake.run(&mut running)).await;
         running.shut_down().await;
         match ended {
             Ok(end) => Ok(end),
-            Err(Halt::Cancelled) => Ok(SyncEnd::Cancelled),
-            Err(Halt::Failed(failure)) => Err(failure),
+            Err(RunInterruption::Cancelled) => Ok(SyncEnd::Cancelled),
+            Err(RunInterruption::Failed(failure)) => Err(failure),
         }
     }
 }

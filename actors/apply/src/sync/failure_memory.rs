@@ -1,4 +1,4 @@
-//! What a run that failed leaves to the next one.
+//! Remembers a failed run's lane count, so that the next run starts with fewer lanes.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -10,8 +10,8 @@ use tokio::time::Instant;
 /// For how long a failure counts.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
-/// The destination's last transient failure. For a minute behind it a run that finds its number of lanes out
-/// begins with a quarter fewer than had failed. Clones share it.
+/// The destination's last transient failure. For one minute after it, a run with adaptive concurrency starts with a
+/// quarter fewer lanes than the failed run had. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct FailureMemory(Arc<Mutex<Option<(Instant, usize)>>>);
 

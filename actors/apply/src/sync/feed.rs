@@ -1,4 +1,4 @@
-//! Where log events come from.
+//! The traits that supply decoded log events to the apply engine.
 
 use async_trait::async_trait;
 use oms_core::{Failure, LogEvent, Position};
@@ -6,18 +6,18 @@ use oms_core::{Failure, LogEvent, Position};
 /// Opens feeds of one source's decoded log.
 #[async_trait]
 pub trait EventSource: Send + Sync {
-    /// A feed of the events behind a position, which lies between transactions. Opening twice at
-    /// one position gives the same transactions in the same order.
+    /// Opens a feed of the events after a position, which is a transaction boundary. Opening twice at the same position
+    /// gives the same transactions in the same order.
     async fn open(&self, from: &Position) -> Result<Box<dyn EventFeed>, Failure>;
 }
 
-/// A running feed.
+/// An open stream of decoded log events.
 #[async_trait]
 pub trait EventFeed: Send {
-    /// The next events in the order of the log: at least one, rows of about `max_bytes` at most
-    /// (one row may be larger). Waits while there are none. `None`: the feed has ended for good,
-    /// which only feeds with an end do. A [`LogEvent::Ddl`] is the last of those given at once: what follows it is decoded
-    /// only when it was dealt with, by which the tables may have become others.
+    /// Waits for the next events and returns them in log order: at least one event, with at most about `max_bytes` of
+    /// rows (a single row may be larger). `None` means that the feed has ended permanently, which only finite feeds do.
+    /// A [`LogEvent::Ddl`] is always the last event of its batch: later events are decoded only after it has been
+    /// handled, because it may change the tables.
     ///
     /// Need not be cancel safe: a feed is dropped after a cancelled call.
     async fn next(&mut self, max_bytes: usize) -> Result<Option<Vec<LogEvent>>, Failure>;

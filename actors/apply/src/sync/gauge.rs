@@ -1,10 +1,10 @@
-//! How many bytes of rows are alive in the engine.
+//! Tracks the memory used by rows in the apply engine.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
-/// Bytes of rows that were taken from the feed and are not written yet, and the most there ever were.
+/// The current and peak bytes of rows that were read from the feed and are not yet written.
 #[derive(Debug, Default)]
 pub(super) struct MemoryGauge {
     now: AtomicUsize,

@@ -1,4 +1,4 @@
-//! Generated columns of the source that the destination does not compute.
+//! Checks that the log carries the source's generated columns that the destination does not compute.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ use oms_core::{LogEvent, TablePair};
 
 use crate::ApplyError;
 
-/// Finds changes that lack the new value of such a column: after an update it would keep its old one. Pure.
-pub(super) struct WrittenGenerated(Arc<Vec<TablePair>>);
+/// Detects changes that lack the new value of such a column, which would keep its old value after an update. Pure.
+pub(super) struct GeneratedColumnCheck(Arc<Vec<TablePair>>);
 
-impl WrittenGenerated {
+impl GeneratedColumnCheck {
     /// `None` where no table has such a column.
     pub(super) fn of(tables: &Arc<Vec<TablePair>>) -> Option<Self> {
         let any = tables.iter().any(|pair| written(pair).next().is_some());

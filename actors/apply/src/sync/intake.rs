@@ -1,19 +1,19 @@
-//! From events to transactions.
+//! Assembles log events into transactions and dispatches them.
 
 use std::{collections::VecDeque, pin::Pin, sync::Arc};
 
 use oms_core::{
-    AppliedSet, ApplyMode, Failure, Gtid, LogEvent, LoggedDdl, Origin, Position, RowChange, RowOp,
+    AppliedSet, ApplyMode, Failure, Gtid, LogEvent, LoggedDdl, Position, RowChange, RowOp, TransactionOrigin,
 };
 
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     AfterDdl, DdlHandler, EventFeed, EventSource, SyncConfig, SyncEnd,
-    lane::Transaction,
-    running::{Halt, Running},
-    stream::Streaming,
-    window::{Stop, Window},
+    lane::QueuedTransaction,
+    running::{RunDispatcher, RunInterruption},
+    stream::StreamedTransaction,
+    window::{PositionBounds, StopOrdering},
 };
 use crate::{ApplyError, cascade::CascadeActions};
 
@@ -47,7 +47,7 @@ struct Open {
     /// The source's name of it.
     id: Option<Gtid>,
     /// What its rows say of it once they are streamed.
-    origin: Option<Arc<Origin>>,
+    origin: Option<Arc<TransactionOrigin>>,
     rows: usize,
     bytes: usize,
     stage: Stage,
@@ -61,14 +61,14 @@ enum Stage {
     /// Only its end is looked for: it is large, and how it is treated depends on its end.
     Measure,
     /// Its rows go to the destination as they come.
-    Stream(Streaming),
+    Stream(StreamedTransaction),
 }
 
-/// Reads events and makes transactions of them.
-pub(super) struct Intake<'a> {
+/// Reads events from the feed and assembles them into transactions.
+pub(super) struct TransactionAssembler<'a> {
     source: &'a dyn EventSource,
     config: &'a SyncConfig,
-    window: Window,
+    window: PositionBounds,
     /// Transactions behind the first watermark that are at the destination already.
     above: AppliedSet,
     tables: usize,
@@ -82,16 +82,16 @@ pub(super) struct Intake<'a> {
     measured: Option<(u64, u32, Position)>,
     /// The feed, while a DDL statement is dealt with: what follows it is not read ahead.
     held: Option<Box<dyn EventFeed>>,
-    pub(super) generated: Option<super::generated::WrittenGenerated>,
+    pub(super) generated: Option<super::generated::GeneratedColumnCheck>,
     pub(super) definitions: Option<&'a dyn DdlHandler>,
     pub(super) cascades: Option<CascadeActions>,
 }
 
-impl<'a> Intake<'a> {
+impl<'a> TransactionAssembler<'a> {
     pub(super) fn new(
         source: &'a dyn EventSource,
         config: &'a SyncConfig,
-        window: Window,
+        window: PositionBounds,
         above: AppliedSet,
         tables: usize,
     ) -> Self {
@@ -114,8 +114,8 @@ impl<'a> Intake<'a> {
     }
 
     /// Reads until the run ends.
-    pub(super) async fn run(&mut self, running: &mut Running<'_>) -> Result<SyncEnd, Halt> {
-        if self.window.stop(&running.tracker.watermark().position)? != Stop::Before {
+    pub(super) async fn run(&mut self, running: &mut RunDispatcher<'_>) -> Result<SyncEnd, RunInterruption> {
+        if self.window.stop(&running.tracker.watermark().position)? != StopOrdering::Before {
             return self.reached(running).await;
         }
         loop {
@@ -156,13 +156,13 @@ impl<'a> Intake<'a> {
         }
     }
 
-    async fn reached(&mut self, running: &mut Running<'_>) -> Result<SyncEnd, Halt> {
+    async fn reached(&mut self, running: &mut RunDispatcher<'_>) -> Result<SyncEnd, RunInterruption> {
         running.settle().await?;
         Ok(SyncEnd::Reached(running.tracker.watermark().clone()))
     }
 
     /// Waits for further events. There are none afterwards only when the feed has ended.
-    async fn read_on(&mut self, running: &mut Running<'_>) -> Result<(), Halt> {
+    async fn read_on(&mut self, running: &mut RunDispatcher<'_>) -> Result<(), RunInterruption> {
         while self.events.is_empty() {
             running.wait_for_memory().await?;
             let mut fetching = match (self.fetching.take(), self.held.take()) {
@@ -208,7 +208,7 @@ impl<'a> Intake<'a> {
         }
     }
 
-    fn on_begin(&mut self, running: &Running<'_>, id: Option<Gtid>) -> Result<bool, Halt> {
+    fn on_begin(&mut self, running: &RunDispatcher<'_>, id: Option<Gtid>) -> Result<bool, RunInterruption> {
         self.outside("a transaction begins")?;
         let number = running.tracker.next_number();
         let stage = if self.above.contains(number) {
@@ -227,7 +227,8 @@ impl<'a> Intake<'a> {
         Ok(false)
     }
 
-    /// Takes the rows in front that only have to be collected, as nearly all do. Others are left to [`Intake::on_row`].
+    /// Takes the leading rows that only have to be collected, as nearly all do. Others are left to
+    /// [`TransactionAssembler::on_row`].
     fn collect_rows(&mut self) {
         let Some(Open {
             stage: Stage::Collect(ops),
@@ -259,7 +260,11 @@ impl<'a> Intake<'a> {
         }
     }
 
-    async fn on_row(&mut self, running: &mut Running<'_>, change: RowChange) -> Result<bool, Halt> {
+    async fn on_row(
+        &mut self,
+        running: &mut RunDispatcher<'_>,
+        change: RowChange,
+    ) -> Result<bool, RunInterruption> {
         let bytes = change_bytes(change.before.as_ref(), change.after.as_ref());
         if change.table as usize >= self.tables {
             return Err(ApplyError::Protocol(format!("a change of table number {}", change.table)).into());
@@ -294,7 +299,7 @@ impl<'a> Intake<'a> {
     }
 
     /// The open transaction has become too large to collect.
-    async fn escalate(&mut self, running: &mut Running<'_>) -> Result<(), Halt> {
+    async fn escalate(&mut self, running: &mut RunDispatcher<'_>) -> Result<(), RunInterruption> {
         let Some(open) = &mut self.open else {
             return Ok(());
         };
@@ -318,7 +323,7 @@ impl<'a> Intake<'a> {
         };
         let number = open.number;
         open.origin = self.config.origins.then(|| {
-            Arc::new(Origin {
+            Arc::new(TransactionOrigin {
                 number,
                 id: open.id.take(),
                 source_time_us: None,
@@ -326,7 +331,8 @@ impl<'a> Intake<'a> {
             })
         });
         let origin = open.origin.clone();
-        let mut streaming = Streaming::begin(running, number, treatment, self.config.feed_bytes).await?;
+        let mut streaming =
+            StreamedTransaction::begin(running, number, treatment, self.config.feed_bytes).await?;
         for op in ops {
             let bytes = change_bytes(op.before.as_ref(), op.after.as_ref());
             let origin = origin.clone();
@@ -344,7 +350,7 @@ impl<'a> Intake<'a> {
         Ok(())
     }
 
-    async fn on_abort(&mut self, running: &mut Running<'_>) -> Result<bool, Halt> {
+    async fn on_abort(&mut self, running: &mut RunDispatcher<'_>) -> Result<bool, RunInterruption> {
         let Some(open) = self.open.take() else {
             return Err(ApplyError::Protocol("an abort outside a transaction".into()).into());
         };
@@ -359,15 +365,15 @@ impl<'a> Intake<'a> {
 
     async fn on_commit(
         &mut self,
-        running: &mut Running<'_>,
+        running: &mut RunDispatcher<'_>,
         position: Position,
         time_us: i64,
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, RunInterruption> {
         let Some(open) = self.open.take() else {
             return Err(ApplyError::Protocol("a commit outside a transaction".into()).into());
         };
         let stop = self.window.stop(&position)?;
-        if stop == Stop::Behind {
+        if stop == StopOrdering::Behind {
             if let Stage::Stream(streaming) = open.stage {
                 streaming.abort(running).await?;
             }
@@ -393,7 +399,7 @@ impl<'a> Intake<'a> {
                 let treatment = self.window.treatment(&position)?;
                 let mut bytes = open.bytes;
                 let origin = (self.config.origins && !ops.is_empty()).then(|| {
-                    Arc::new(Origin {
+                    Arc::new(TransactionOrigin {
                         number: open.number,
                         id: open.id,
                         source_time_us: Some(time_us),
@@ -418,7 +424,7 @@ impl<'a> Intake<'a> {
                 if ops.is_empty() {
                     running.pass(number);
                 } else {
-                    let transaction = Transaction {
+                    let transaction = QueuedTransaction {
                         number,
                         previous: 0,
                         ops,
@@ -429,11 +435,11 @@ impl<'a> Intake<'a> {
                 }
             }
         }
-        Ok(stop == Stop::At)
+        Ok(stop == StopOrdering::At)
     }
 
     /// Reads the last transaction again from its beginning.
-    async fn reopen(&mut self, running: &mut Running<'_>) -> Result<(), Halt> {
+    async fn reopen(&mut self, running: &mut RunDispatcher<'_>) -> Result<(), RunInterruption> {
         running.drain().await?;
         let unread: Vec<LogEvent> = std::mem::take(&mut self.events).into();
         running.gauge.remove(rows_bytes(&unread));
@@ -444,25 +450,29 @@ impl<'a> Intake<'a> {
 
     fn on_heartbeat(
         &mut self,
-        running: &mut Running<'_>,
+        running: &mut RunDispatcher<'_>,
         position: Position,
         time_us: i64,
-    ) -> Result<bool, Halt> {
+    ) -> Result<bool, RunInterruption> {
         self.outside("a heartbeat")?;
         match self.window.stop(&position)? {
-            Stop::Behind => Ok(true),
+            StopOrdering::Behind => Ok(true),
             stop => {
                 self.aborts = 0;
                 running.heartbeat(position, time_us);
-                Ok(stop == Stop::At)
+                Ok(stop == StopOrdering::At)
             }
         }
     }
 
-    async fn on_ddl(&mut self, running: &mut Running<'_>, ddl: LoggedDdl) -> Result<Behind, Halt> {
+    async fn on_ddl(
+        &mut self,
+        running: &mut RunDispatcher<'_>,
+        ddl: LoggedDdl,
+    ) -> Result<Behind, RunInterruption> {
         self.outside("a statement")?;
         let stop = self.window.stop(&ddl.position)?;
-        if stop == Stop::Behind {
+        if stop == StopOrdering::Behind {
             return Ok(Behind::Stop);
         }
         let mut after = AfterDdl::Continue;
@@ -491,8 +501,8 @@ impl<'a> Intake<'a> {
             return Ok(Behind::Redefined);
         }
         Ok(match stop {
-            Stop::At => Behind::Stop,
-            Stop::Before | Stop::Behind => Behind::Go,
+            StopOrdering::At => Behind::Stop,
+            StopOrdering::Before | StopOrdering::Behind => Behind::Go,
         })
     }
 }

@@ -1,8 +1,10 @@
-//! A lane: the worker that owns one connection to the destination.
+//! A lane: an apply worker that owns one connection to the destination.
 
 use std::{sync::Arc, time::Duration};
 
-use oms_core::{AppliedSet, Applier, Failure, LaneState, Position, Proof, RowOp, TRACES, Watermark};
+use oms_core::{
+    AppliedSet, Applier, ContinuityProof, Failure, LaneState, Position, RowOp, TRACES, Watermark,
+};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, timeout},
@@ -11,16 +13,16 @@ use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, Span, field::Empty};
 
 use super::{
-    MemoryGauge, SyncConfig, batch_size::BatchSize, pace::Effort, permits::Permits, reason::Reason,
-    statistics::Tally,
+    MemoryGauge, SyncConfig, batch_size::BatchSize, pace::BatchCost, permits::WritePermits,
+    reason::FirstFailure, statistics::UncommittedCounts,
 };
 
 /// Up to so many rows a batch is offered to the destination as a whole.
 const AT_ONCE_ROWS: usize = 64;
 
-/// A whole source transaction on its way to the destination.
+/// A complete source transaction, queued for a lane.
 #[derive(Debug)]
-pub(super) struct Transaction {
+pub(super) struct QueuedTransaction {
     pub(super) number: u64,
     /// The one that was given to some lane before it; 0: none in this run.
     pub(super) previous: u64,
@@ -29,11 +31,11 @@ pub(super) struct Transaction {
     pub(super) end: Position,
 }
 
-/// What a lane is given.
+/// A work item sent to a lane.
 #[derive(Debug)]
 pub(super) enum LaneWork {
     /// Apply it, alone or together with those that follow.
-    Apply(Transaction),
+    Apply(QueuedTransaction),
     /// Write the watermark without rows.
     Mark {
         /// Tell the destination of the time there, too.
@@ -46,9 +48,9 @@ pub(super) enum LaneWork {
     },
 }
 
-/// Up to where everything is committed.
+/// The watermark up to which everything is committed, with its source time.
 #[derive(Clone, Debug)]
-pub(super) struct Mark {
+pub(super) struct TimedWatermark {
     pub(super) watermark: Watermark,
     /// The source's time there, once it is known.
     pub(super) time_us: Option<i64>,
@@ -65,7 +67,7 @@ pub(super) enum StreamPart {
     Abort,
 }
 
-/// What a lane reports.
+/// The outcome of a work item, sent by a lane to the engine.
 #[derive(Debug)]
 pub(super) enum LaneReport {
     /// Committed: these transactions, and the state that was written with them.
@@ -76,7 +78,7 @@ pub(super) enum LaneReport {
         bytes: u64,
         watermark: Watermark,
         /// If it was a batch.
-        effort: Option<Effort>,
+        effort: Option<BatchCost>,
     },
     /// A streamed transaction was given up as the log asked.
     Aborted,
@@ -111,7 +113,7 @@ pub(super) struct Lane {
     pub(super) work: mpsc::Receiver<LaneWork>,
     pub(super) reports: mpsc::Sender<LaneReport>,
     /// The watermark; everything up to it is committed.
-    pub(super) mark: watch::Receiver<Mark>,
+    pub(super) mark: watch::Receiver<TimedWatermark>,
     /// What the lane's row of the fence table must go on naming.
     pub(super) above: AppliedSet,
     /// Number and end of the latest transaction that the lane has taken.
@@ -119,12 +121,12 @@ pub(super) struct Lane {
     /// Closed by the first failure and when the run ends: nothing new is begun behind it.
     pub(super) halt: CancellationToken,
     /// Where the first failure is kept.
-    pub(super) reason: Arc<Reason>,
+    pub(super) reason: Arc<FirstFailure>,
     pub(super) gauge: Arc<MemoryGauge>,
     pub(super) config: SyncConfig,
     pub(super) size: BatchSize,
-    pub(super) permits: Arc<Permits>,
-    pub(super) tally: Tally,
+    pub(super) permits: Arc<WritePermits>,
+    pub(super) tally: UncommittedCounts,
     /// In strict order: the last transaction that any lane has committed.
     pub(super) turn: Option<Arc<watch::Sender<u64>>>,
 }
@@ -199,7 +201,7 @@ impl Lane {
 
     /// One destination transaction of one or more source transactions. Gives back the work it took
     /// from the queue and did not do.
-    async fn apply(&mut self, first: Transaction) -> Result<Option<LaneWork>, Leave> {
+    async fn apply(&mut self, first: QueuedTransaction) -> Result<Option<LaneWork>, Leave> {
         let taken_up = Instant::now();
         let permits = self.permits.clone();
         let permit = permits.take(self.number).await;
@@ -280,7 +282,7 @@ impl Lane {
             Some(watermark) => watermark,
             None => self.commit(&numbers).await?,
         };
-        let effort = Effort {
+        let effort = BatchCost {
             took: taken_up.elapsed(),
             strain: self.size.strain(rows, bytes, writing + committing.elapsed()),
         };
@@ -511,7 +513,7 @@ impl Lane {
             above.insert(*number);
         }
         above.remove_through(watermark.applied);
-        let newest = Proof(self.newest.clone().filter(|(number, _)| above.contains(*number)));
+        let newest = ContinuityProof(self.newest.clone().filter(|(number, _)| above.contains(*number)));
         LaneState {
             watermark,
             above,
@@ -525,7 +527,7 @@ impl Lane {
         numbers: Vec<u64>,
         rows: u64,
         bytes: u64,
-        effort: Option<Effort>,
+        effort: Option<BatchCost>,
     ) {
         self.tally.commit();
         Span::current().record("rows", rows).record("bytes", bytes);

@@ -1,4 +1,4 @@
-//! Incremental synchronization: from log events to destination transactions.
+//! Incremental synchronization: applies log events as destination transactions.
 
 mod batch_size;
 mod config;
@@ -28,6 +28,6 @@ pub use failure_memory::FailureMemory;
 pub use feed::{EventFeed, EventSource};
 use gauge::MemoryGauge;
 pub use progress::ApplyProgress;
-pub use row_by_row::RowByRow;
+pub use row_by_row::RowByRowClaim;
 pub use statistics::{ApplyStatistics, ChangeCounts};
-pub use tracker::Tracker;
+pub use tracker::WatermarkTracker;

@@ -1,4 +1,4 @@
-//! How many lanes work.
+//! Adapts the number of active lanes to the destination's throughput and load.
 
 use std::time::Duration;
 
@@ -6,22 +6,22 @@ use oms_core::Failure;
 use tokio::time::Instant;
 
 use super::{FailureMemory, SyncConfig};
-use crate::{AdaptiveConcurrency, AdaptiveConfig, Sample, Strain};
+use crate::{AdaptiveConcurrency, AdaptiveConfig, OverloadLevel, ThroughputSample};
 
 /// A batch that takes no longer than this is mostly its round trips and its sync.
 const BRISK: Duration = Duration::from_millis(5);
 
-/// What a committed batch cost the destination.
+/// The duration of a committed batch and the load that it indicates.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Effort {
+pub(super) struct BatchCost {
     /// From when the lane took it up, with all waits for other lanes.
     pub(super) took: Duration,
-    pub(super) strain: Strain,
+    pub(super) strain: OverloadLevel,
 }
 
-/// Follows what the destination does with batches. Nothing here bears on what is written.
+/// Chooses the number of active lanes from how the destination handles batches. It never affects what is written.
 #[derive(Debug)]
-pub(super) struct Pace<'a> {
+pub(super) struct LaneScaler<'a> {
     config: &'a SyncConfig,
     failure_memory: &'a FailureMemory,
     controller: Option<AdaptiveConcurrency>,
@@ -43,10 +43,10 @@ struct Stretch {
     /// Of the batches that were committed.
     rows: u64,
     took: f64,
-    strain: Strain,
+    strain: OverloadLevel,
 }
 
-impl<'a> Pace<'a> {
+impl<'a> LaneScaler<'a> {
     pub(super) fn new(config: &'a SyncConfig, failure_memory: &'a FailureMemory) -> Self {
         let controller = config.adaptive.as_ref().map(|adaptive| {
             let failed = failure_memory.lanes();
@@ -106,7 +106,7 @@ impl<'a> Pace<'a> {
         self.stretch.worked += passed * self.busy.0 as f64;
     }
 
-    pub(super) fn committed(&mut self, rows: u64, effort: Effort) {
+    pub(super) fn committed(&mut self, rows: u64, effort: BatchCost) {
         self.stretch.strain = self.stretch.strain.max(effort.strain);
         self.stretch.rows += rows;
         self.brisk = (effort.took <= BRISK).then(Instant::now);
@@ -120,7 +120,7 @@ impl<'a> Pace<'a> {
             return;
         };
         let seen = &self.stretch;
-        if seen.strain == Strain::Ease {
+        if seen.strain == OverloadLevel::Ease {
             controller.ease();
         } else if seen.saturated && saturated {
             // A batch may take longer than an interval. So the stretch goes on until most of its work is committed, and
@@ -128,7 +128,7 @@ impl<'a> Pace<'a> {
             if seen.took <= seen.worked * 0.75 {
                 return;
             }
-            controller.observe(Sample {
+            controller.observe(ThroughputSample {
                 throughput: seen.rows as f64 / seen.took * seen.worked / seen.length,
                 strain: seen.strain,
             });

@@ -1,19 +1,19 @@
-//! How many lanes write at a time.
+//! Limits how many lanes write concurrently.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{Mutex, MutexGuard};
 
-/// A lane that is given up may have work for minutes. It takes turns with one that stays, so that the destination is
-/// relieved from its next batch on.
+/// Write permits for lanes. A deactivated lane may still have minutes of queued work. It shares a permit with an active
+/// lane, so that the destination's load drops from its next batch on.
 #[derive(Debug)]
-pub(super) struct Permits {
+pub(super) struct WritePermits {
     all: Vec<Mutex<()>>,
     /// From 1 to all.
     open: AtomicUsize,
 }
 
-impl Permits {
+impl WritePermits {
     pub(super) fn new(lanes: usize) -> Self {
         let lanes = lanes.max(1);
         Self {

@@ -1,8 +1,8 @@
-//! What a run shows of itself.
+//! Progress reporting of incremental apply.
 
-use oms_core::{AppliedSet, ApplyCheckpoint, Proof, Watermark};
+use oms_core::{AppliedSet, ApplyCheckpoint, ContinuityProof, Watermark};
 
-/// How far a run is.
+/// The progress of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ApplyProgress {
     /// Everything up to here is at the destination. `None` before the run began.
@@ -41,7 +41,7 @@ impl ApplyProgress {
         Some(ApplyCheckpoint {
             watermark,
             above,
-            newest: Proof::default(),
+            newest: ContinuityProof::default(),
         })
     }
 }

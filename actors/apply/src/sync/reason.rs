@@ -1,4 +1,4 @@
-//! Why a run halts.
+//! Records the failure that halts a run.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -6,12 +6,12 @@ use oms_core::Failure;
 
 /// The first failure of any lane.
 ///
-/// It is kept before the gate closes: lanes that leave because the gate is closed may be noticed
-/// before the lane that failed has reported, and must not hide the reason.
+/// It is stored before the halt is signalled. Lanes that exit because of the signal may be noticed before the failed
+/// lane has reported, and must not hide the cause.
 #[derive(Debug, Default)]
-pub(super) struct Reason(Mutex<Option<Failure>>);
+pub(super) struct FirstFailure(Mutex<Option<Failure>>);
 
-impl Reason {
+impl FirstFailure {
     /// Keeps the failure, unless there is one already.
     pub(super) fn keep(&self, failure: Failure) {
         self.0

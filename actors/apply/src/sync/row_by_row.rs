@@ -1,4 +1,5 @@
-//! Finding the change that a destination refuses. A statement holds the rows of many transactions, so its error does not tell.
+//! Identifies the change that a destination rejects by applying changes one at a time. A normal statement holds the
+//! rows of many transactions, so its error does not identify the change.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,14 +13,15 @@ use super::{CommitOrder, SyncConfig};
 
 type Refused = Arc<Mutex<Option<RowOp>>>;
 
-/// A claim whose appliers write one change at a time and keep the one that fails. For a run with [`RowByRow::config`].
+/// A claim whose appliers write one change at a time and keep the one that fails. For a run with
+/// [`RowByRowClaim::config`].
 #[derive(Debug)]
-pub struct RowByRow {
+pub struct RowByRowClaim {
     claim: Arc<dyn Claim>,
     refused: Refused,
 }
 
-impl RowByRow {
+impl RowByRowClaim {
     /// Over a claim.
     pub fn new(claim: Arc<dyn Claim>) -> Self {
         Self {
@@ -47,7 +49,7 @@ impl RowByRow {
 }
 
 #[async_trait]
-impl Claim for RowByRow {
+impl Claim for RowByRowClaim {
     fn number(&self) -> ClaimNumber {
         self.claim.number()
     }

@@ -1,8 +1,8 @@
-//! The moving parts of a run: lanes, locks, the watermark.
+//! The dispatcher of a run: manages its lanes, key locks and watermark.
 
 use std::{collections::VecDeque, future::Future, sync::Arc, time::Duration};
 
-use oms_core::{AppliedSet, Applier, Claim, Counters, Failure, LaneId, RowOp, TablePair, Watermark};
+use oms_core::{AppliedSet, Applier, Claim, Failure, LaneId, ProgressCounters, RowOp, TablePair, Watermark};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
@@ -11,33 +11,33 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ApplyProgress, CommitOrder, FailureMemory, MemoryGauge, SyncConfig, SyncPlan, Tracker,
+    ApplyProgress, CommitOrder, FailureMemory, MemoryGauge, SyncConfig, SyncPlan, WatermarkTracker,
     batch_size::BatchSize,
-    lane::{Lane, LaneReport, LaneWork, Mark, Transaction},
-    pace::Pace,
-    permits::Permits,
-    reason::Reason,
-    statistics::{ApplyStatistics, Tally},
+    lane::{Lane, LaneReport, LaneWork, QueuedTransaction, TimedWatermark},
+    pace::LaneScaler,
+    permits::WritePermits,
+    reason::FirstFailure,
+    statistics::{ApplyStatistics, UncommittedCounts},
 };
-use crate::{ApplyError, ConflictGraph, KeyExtractor, Placement, TransactionKeys};
+use crate::{ApplyError, ConflictGraph, KeyExtractor, LanePlacement, TransactionKeys};
 
 /// So many rows stay on one lane beside idle ones, at a destination that answers at once.
 const FEW_ROWS: usize = 32;
 
 /// Why a run leaves its loop early.
 #[derive(Debug)]
-pub(super) enum Halt {
+pub(super) enum RunInterruption {
     Cancelled,
     Failed(Failure),
 }
 
-impl From<Failure> for Halt {
+impl From<Failure> for RunInterruption {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
     }
 }
 
-impl From<ApplyError> for Halt {
+impl From<ApplyError> for RunInterruption {
     fn from(error: ApplyError) -> Self {
         Self::Failed(error.into())
     }
@@ -56,12 +56,12 @@ struct InFlight {
     rows: usize,
 }
 
-/// The state of a run. Only the engine's own future touches it.
-pub(super) struct Running<'a> {
-    pub(super) tracker: Tracker,
+/// Holds the state of a run and dispatches transactions to its lanes. Only the engine's own future accesses it.
+pub(super) struct RunDispatcher<'a> {
+    pub(super) tracker: WatermarkTracker,
     pub(super) gauge: Arc<MemoryGauge>,
     config: &'a SyncConfig,
-    counters: &'a Counters,
+    counters: &'a ProgressCounters,
     statistics: &'a Arc<ApplyStatistics>,
     tables: &'a Arc<Vec<TablePair>>,
     progress: &'a watch::Sender<ApplyProgress>,
@@ -71,8 +71,8 @@ pub(super) struct Running<'a> {
     graph: ConflictGraph,
     lanes: Vec<LaneHandle>,
     /// How many lanes are given work; those behind them finish what they have.
-    pace: Pace<'a>,
-    permits: Arc<Permits>,
+    pace: LaneScaler<'a>,
+    permits: Arc<WritePermits>,
     /// When the pace is looked at; `None`: it is fixed.
     looks: Option<Interval>,
     /// The lane that was given the last transaction, and that transaction.
@@ -84,8 +84,8 @@ pub(super) struct Running<'a> {
     tasks: JoinSet<()>,
     reports: mpsc::Receiver<LaneReport>,
     halt: CancellationToken,
-    reason: Arc<Reason>,
-    mark: watch::Sender<Mark>,
+    reason: Arc<FirstFailure>,
+    mark: watch::Sender<TimedWatermark>,
     /// When the destination was last told how far the source was read.
     told: Instant,
     /// The highest watermark that some lane has written.
@@ -98,26 +98,26 @@ pub(super) struct Running<'a> {
     pub(super) streaming: bool,
 }
 
-/// What a run lends to its parts.
-pub(super) struct Environment<'a> {
+/// The plan, configuration and shared handles that a run borrows.
+pub(super) struct RunContext<'a> {
     pub(super) plan: &'a SyncPlan,
     pub(super) config: &'a SyncConfig,
-    pub(super) counters: &'a Counters,
+    pub(super) counters: &'a ProgressCounters,
     pub(super) statistics: &'a Arc<ApplyStatistics>,
     pub(super) progress: &'a watch::Sender<ApplyProgress>,
     pub(super) cancel: &'a CancellationToken,
     pub(super) failure_memory: &'a FailureMemory,
 }
 
-impl<'a> Running<'a> {
+impl<'a> RunDispatcher<'a> {
     /// Starts the lanes.
     pub(super) async fn start(
         claim: &'a dyn Claim,
-        environment: Environment<'a>,
+        environment: RunContext<'a>,
         watermark: Watermark,
         above: &AppliedSet,
     ) -> Result<Self, Failure> {
-        let Environment {
+        let RunContext {
             plan,
             config,
             counters,
@@ -129,15 +129,15 @@ impl<'a> Running<'a> {
         let count = config.lanes.max(1);
         let gauge = Arc::new(MemoryGauge::default());
         let halt = CancellationToken::new();
-        let reason = Arc::new(Reason::default());
-        let mark = watch::Sender::new(Mark {
+        let reason = Arc::new(FirstFailure::default());
+        let mark = watch::Sender::new(TimedWatermark {
             watermark: watermark.clone(),
             time_us: None,
         });
         let (report, reports) = mpsc::channel(count as usize * 4);
         let turn = (config.commit_order == CommitOrder::Strict).then(|| Arc::new(watch::Sender::new(0)));
         let mut running = Self {
-            tracker: Tracker::new(watermark.clone()),
+            tracker: WatermarkTracker::new(watermark.clone()),
             gauge,
             config,
             counters,
@@ -149,8 +149,8 @@ impl<'a> Running<'a> {
             graph: ConflictGraph::new(),
             claim,
             lanes: Vec::new(),
-            pace: Pace::new(config, failure_memory),
-            permits: Arc::new(Permits::new(count as usize)),
+            pace: LaneScaler::new(config, failure_memory),
+            permits: Arc::new(WritePermits::new(count as usize)),
             looks: config.adaptive.as_ref().map(|_| every(config.adapt_interval)),
             latest: (0, 0),
             turn,
@@ -182,7 +182,7 @@ impl<'a> Running<'a> {
     ///
     /// A destination that cannot be reached lets nobody in for long, and the lanes that there are learn of it sooner: what
     /// happens to them counts meanwhile, and so does a cancellation.
-    async fn open_lanes(&mut self) -> Result<(), Halt> {
+    async fn open_lanes(&mut self) -> Result<(), RunInterruption> {
         while self.lanes.len() < self.pace.lanes() {
             let claim = self.claim;
             let mut opening = claim.applier(self.next_lane());
@@ -217,7 +217,7 @@ impl<'a> Running<'a> {
             config: self.config.clone(),
             size: BatchSize::new(self.config),
             permits: self.permits.clone(),
-            tally: Tally::new(self.statistics.clone(), self.tables.clone()),
+            tally: UncommittedCounts::new(self.statistics.clone(), self.tables.clone()),
             turn: self.turn.clone(),
         };
         self.tasks.spawn(lane.run());
@@ -250,10 +250,10 @@ impl<'a> Running<'a> {
     pub(super) async fn step_or<T>(
         &mut self,
         other: &mut (impl Future<Output = T> + Unpin),
-    ) -> Result<Option<T>, Halt> {
+    ) -> Result<Option<T>, RunInterruption> {
         tokio::select! {
             biased;
-            () = self.cancel.cancelled() => Err(Halt::Cancelled),
+            () = self.cancel.cancelled() => Err(RunInterruption::Cancelled),
             report = self.reports.recv() => {
                 self.on_report(report)?;
                 Ok(None)
@@ -272,11 +272,11 @@ impl<'a> Running<'a> {
     }
 
     /// Waits until something happens to the lanes.
-    pub(super) async fn step(&mut self) -> Result<(), Halt> {
+    pub(super) async fn step(&mut self) -> Result<(), RunInterruption> {
         self.step_or(&mut std::future::pending::<()>()).await.map(|_| ())
     }
 
-    fn on_report(&mut self, report: Option<LaneReport>) -> Result<(), Halt> {
+    fn on_report(&mut self, report: Option<LaneReport>) -> Result<(), RunInterruption> {
         match report {
             Some(LaneReport::Committed {
                 lane,
@@ -320,10 +320,10 @@ impl<'a> Running<'a> {
         }
     }
 
-    fn on_lane_ended(&mut self, ended: Option<Result<(), tokio::task::JoinError>>) -> Halt {
+    fn on_lane_ended(&mut self, ended: Option<Result<(), tokio::task::JoinError>>) -> RunInterruption {
         self.halt.cancel();
         if let Some(failure) = self.reason.take() {
-            return Halt::Failed(self.pace.failed(failure));
+            return RunInterruption::Failed(self.pace.failed(failure));
         }
         match ended {
             Some(Err(error)) => ApplyError::Protocol(format!("a lane broke off: {error}")).into(),
@@ -331,7 +331,7 @@ impl<'a> Running<'a> {
         }
     }
 
-    fn on_tick(&mut self) -> Result<(), Halt> {
+    fn on_tick(&mut self) -> Result<(), RunInterruption> {
         let idle = self.lanes.first().is_some_and(|lane| lane.in_flight.is_empty());
         let moved = idle && self.durable != *self.tracker.watermark();
         // Not only where nothing happens: one table may be idle while others change.
@@ -371,7 +371,7 @@ impl<'a> Running<'a> {
 
     /// Tells the lanes the watermark.
     fn publish(&self) {
-        self.mark.send_replace(Mark {
+        self.mark.send_replace(TimedWatermark {
             watermark: self.tracker.watermark().clone(),
             time_us: self.tracker.time_us(),
         });
@@ -392,7 +392,7 @@ impl<'a> Running<'a> {
         });
     }
 
-    pub(super) fn send(&mut self, lane: u32, work: LaneWork) -> Result<(), Halt> {
+    pub(super) fn send(&mut self, lane: u32, work: LaneWork) -> Result<(), RunInterruption> {
         let Some(handle) = self.lanes.get_mut(lane as usize) else {
             return Err(ApplyError::Protocol(format!("there is no lane {lane}")).into());
         };
@@ -428,7 +428,7 @@ impl<'a> Running<'a> {
     }
 
     /// Waits until another transaction may be begun.
-    pub(super) async fn make_room(&mut self) -> Result<(), Halt> {
+    pub(super) async fn make_room(&mut self) -> Result<(), RunInterruption> {
         while self.tracker.span() >= self.config.window.max(1) {
             self.step().await?;
         }
@@ -436,15 +436,18 @@ impl<'a> Running<'a> {
     }
 
     /// Gives a transaction to a lane; waits while it conflicts with several.
-    pub(super) async fn dispatch(&mut self, mut transaction: Transaction) -> Result<(), Halt> {
+    pub(super) async fn dispatch(
+        &mut self,
+        mut transaction: QueuedTransaction,
+    ) -> Result<(), RunInterruption> {
         let keys = self.locks_of(&transaction)?;
         self.open_lanes().await?;
         let lane = loop {
             match self.graph.place(&keys) {
-                Placement::Anywhere => break self.free_lane(),
+                LanePlacement::Anywhere => break self.free_lane(),
                 // A lane that is given up must come to its end.
-                Placement::Behind(lane) if (lane as usize) < self.pace.lanes() => break lane,
-                Placement::Behind(_) | Placement::Wait => self.step().await?,
+                LanePlacement::Behind(lane) if (lane as usize) < self.pace.lanes() => break lane,
+                LanePlacement::Behind(_) | LanePlacement::Wait => self.step().await?,
             }
         };
         transaction.previous = std::mem::replace(&mut self.latest, (lane, transaction.number)).1;
@@ -455,7 +458,7 @@ impl<'a> Running<'a> {
     }
 
     /// A single lane keeps the order by itself and needs no locks. Images that lack a key are refused all the same.
-    fn locks_of(&self, transaction: &Transaction) -> Result<TransactionKeys, Failure> {
+    fn locks_of(&self, transaction: &QueuedTransaction) -> Result<TransactionKeys, Failure> {
         let whole = |op: &RowOp| match (&op.before, &op.after) {
             (Some(before), Some(after)) => !before.is_partial() && !after.is_partial(),
             (Some(row), None) | (None, Some(row)) => !row.is_partial(),
@@ -518,7 +521,7 @@ impl<'a> Running<'a> {
     }
 
     /// Waits until nothing is in flight.
-    pub(super) async fn drain(&mut self) -> Result<(), Halt> {
+    pub(super) async fn drain(&mut self) -> Result<(), RunInterruption> {
         while self.in_flight() > 0 || self.marking {
             self.step().await?;
         }
@@ -526,7 +529,7 @@ impl<'a> Running<'a> {
     }
 
     /// Waits until a streamed transaction is rolled back.
-    pub(super) async fn wait_aborted(&mut self) -> Result<(), Halt> {
+    pub(super) async fn wait_aborted(&mut self) -> Result<(), RunInterruption> {
         self.aborting = true;
         while self.aborting {
             self.step().await?;
@@ -535,7 +538,7 @@ impl<'a> Running<'a> {
     }
 
     /// Drains and makes the watermark durable.
-    pub(super) async fn settle(&mut self) -> Result<(), Halt> {
+    pub(super) async fn settle(&mut self) -> Result<(), RunInterruption> {
         self.drain().await?;
         while self.durable != *self.tracker.watermark() {
             if !self.marking {
@@ -548,7 +551,7 @@ impl<'a> Running<'a> {
     }
 
     /// Waits until reading may go on.
-    pub(super) async fn wait_for_memory(&mut self) -> Result<(), Halt> {
+    pub(super) async fn wait_for_memory(&mut self) -> Result<(), RunInterruption> {
         while self.is_over_budget() {
             let gauge = self.gauge.clone();
             self.step_or(&mut std::pin::pin!(gauge.released())).await?;
@@ -578,6 +581,6 @@ async fn looked(looks: &mut Option<Interval>) {
     }
 }
 
-fn lost_lane() -> Halt {
+fn lost_lane() -> RunInterruption {
     ApplyError::Protocol("a lane ended without a reason".into()).into()
 }

@@ -1,4 +1,4 @@
-//! Changes that were committed, by table.
+//! Per-table counts of committed changes.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ pub struct ChangeCounts {
     pub deletes: u64,
 }
 
-/// What the engines of one component have committed. Read at any time.
+/// Counts of the changes that one component's engines have committed. May be read at any time.
 #[derive(Debug, Default)]
 pub struct ApplyStatistics {
     /// Names the component in traces.
@@ -56,14 +56,14 @@ impl ApplyStatistics {
     }
 }
 
-/// The changes of a lane's open transaction.
-pub(super) struct Tally {
+/// Counts of the changes in a lane's open transaction.
+pub(super) struct UncommittedCounts {
     pub(super) statistics: Arc<ApplyStatistics>,
     tables: Arc<Vec<TablePair>>,
     open: BTreeMap<u32, ChangeCounts>,
 }
 
-impl Tally {
+impl UncommittedCounts {
     pub(super) fn new(statistics: Arc<ApplyStatistics>, tables: Arc<Vec<TablePair>>) -> Self {
         Self {
             statistics,

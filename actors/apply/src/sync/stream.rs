@@ -1,34 +1,34 @@
-//! A transaction that does not fit into memory.
+//! Streams a transaction that does not fit into memory to the destination in parts.
 
 use oms_core::RowOp;
 use tokio::sync::mpsc;
 
 use super::{
     lane::{LaneWork, StreamPart},
-    running::{Halt, Running},
-    window::Treatment,
+    running::{RunDispatcher, RunInterruption},
+    window::TransactionTreatment,
 };
 
 /// Parts that may wait in front of the lane.
 const QUEUED_PARTS: usize = 2;
 
-/// A transaction on its way through lane 0, alone.
-pub(super) struct Streaming {
+/// A transaction being streamed through lane 0 while nothing else runs.
+pub(super) struct StreamedTransaction {
     parts: mpsc::Sender<StreamPart>,
-    pub(super) treatment: Treatment,
+    pub(super) treatment: TransactionTreatment,
     buffer: Vec<RowOp>,
     bytes: usize,
     part_bytes: usize,
 }
 
-impl Streaming {
+impl StreamedTransaction {
     /// Waits until nothing else runs and begins.
     pub(super) async fn begin(
-        running: &mut Running<'_>,
+        running: &mut RunDispatcher<'_>,
         number: u64,
-        treatment: Treatment,
+        treatment: TransactionTreatment,
         part_bytes: usize,
-    ) -> Result<Self, Halt> {
+    ) -> Result<Self, RunInterruption> {
         running.drain().await?;
         running.streaming = true;
         let (parts, queue) = mpsc::channel(QUEUED_PARTS);
@@ -45,10 +45,10 @@ impl Streaming {
     /// Adds a row whose bytes the gauge counts already.
     pub(super) async fn push(
         &mut self,
-        running: &mut Running<'_>,
+        running: &mut RunDispatcher<'_>,
         op: RowOp,
         bytes: usize,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), RunInterruption> {
         self.buffer.push(op);
         self.bytes += bytes;
         if self.bytes >= self.part_bytes {
@@ -57,7 +57,7 @@ impl Streaming {
         Ok(())
     }
 
-    async fn flush(&mut self, running: &mut Running<'_>) -> Result<(), Halt> {
+    async fn flush(&mut self, running: &mut RunDispatcher<'_>) -> Result<(), RunInterruption> {
         if self.buffer.is_empty() {
             return Ok(());
         }
@@ -65,7 +65,7 @@ impl Streaming {
         self.send(running, part).await
     }
 
-    async fn send(&self, running: &mut Running<'_>, part: StreamPart) -> Result<(), Halt> {
+    async fn send(&self, running: &mut RunDispatcher<'_>, part: StreamPart) -> Result<(), RunInterruption> {
         let mut room = Box::pin(self.parts.reserve());
         loop {
             match running.step_or(&mut room).await? {
@@ -83,7 +83,11 @@ impl Streaming {
     }
 
     /// Commits it as the transaction of this number, which the tracker knows.
-    pub(super) async fn commit(mut self, running: &mut Running<'_>, number: u64) -> Result<(), Halt> {
+    pub(super) async fn commit(
+        mut self,
+        running: &mut RunDispatcher<'_>,
+        number: u64,
+    ) -> Result<(), RunInterruption> {
         self.flush(running).await?;
         running.note_streamed(number);
         let end = running.tracker.last_position().clone();
@@ -94,7 +98,7 @@ impl Streaming {
     }
 
     /// Rolls it back: it did not happen.
-    pub(super) async fn abort(mut self, running: &mut Running<'_>) -> Result<(), Halt> {
+    pub(super) async fn abort(mut self, running: &mut RunDispatcher<'_>) -> Result<(), RunInterruption> {
         self.buffer.clear();
         running.gauge.remove(std::mem::take(&mut self.bytes));
         self.send(running, StreamPart::Abort).await?;

@@ -1,12 +1,12 @@
-//! The low watermark.
+//! Tracks the low watermark of applied transactions.
 
 use std::collections::VecDeque;
 
 use oms_core::{Position, Watermark};
 
-/// Numbers transactions and tells up to where all of them are applied. Pure.
+/// Numbers transactions and tracks the watermark up to which all of them are applied. Pure.
 #[derive(Debug)]
-pub struct Tracker {
+pub struct WatermarkTracker {
     mark: Watermark,
     time_us: Option<i64>,
     /// The transactions behind the watermark, in order.
@@ -20,7 +20,7 @@ struct Slot {
     done: bool,
 }
 
-impl Tracker {
+impl WatermarkTracker {
     /// Behind a watermark.
     pub fn new(mark: Watermark) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! Which transactions are skipped, applied in safe mode, or no longer wanted.
+//! Decides from a transaction's position whether it is skipped, applied in safe mode, or past the stop position.
 
 use std::{
     cmp::Ordering,
@@ -10,9 +10,9 @@ use oms_core::{ApplyMode, Position, TablePair};
 use super::SyncPlan;
 use crate::ApplyError;
 
-/// The bounds of the plan that the log has not passed yet.
+/// The plan's skip, safe-mode and stop positions that the log has not passed yet.
 #[derive(Debug)]
-pub(super) struct Window {
+pub(super) struct PositionBounds {
     keyless: Vec<bool>,
     always_safe: BTreeSet<u32>,
     skip: BTreeMap<u32, Position>,
@@ -20,16 +20,16 @@ pub(super) struct Window {
     stop: Option<Position>,
 }
 
-/// What to do with the rows of one transaction.
+/// Which tables of one transaction are skipped, and whether it is applied in safe mode.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Treatment {
+pub(super) struct TransactionTreatment {
     skipped: Vec<u32>,
     safe: bool,
 }
 
-/// Where a position lies.
+/// The order of a position relative to the stop position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stop {
+pub(super) enum StopOrdering {
     /// Before the stop position, or there is none.
     Before,
     /// At it.
@@ -52,7 +52,7 @@ const SAFE: &str = "the end of full import";
 const SKIP: &str = "the snapshot of a table";
 const STOP: &str = "the stop position";
 
-impl Window {
+impl PositionBounds {
     pub(super) fn new(plan: &SyncPlan) -> Self {
         Self {
             keyless: plan
@@ -67,21 +67,21 @@ impl Window {
         }
     }
 
-    pub(super) fn stop(&self, reached: &Position) -> Result<Stop, ApplyError> {
+    pub(super) fn stop(&self, reached: &Position) -> Result<StopOrdering, ApplyError> {
         let Some(bound) = &self.stop else {
-            return Ok(Stop::Before);
+            return Ok(StopOrdering::Before);
         };
         Ok(match compare(reached, STOP, bound)? {
-            Ordering::Less => Stop::Before,
-            Ordering::Equal => Stop::At,
-            Ordering::Greater => Stop::Behind,
+            Ordering::Less => StopOrdering::Before,
+            Ordering::Equal => StopOrdering::At,
+            Ordering::Greater => StopOrdering::Behind,
         })
     }
 
     /// How the rows of a transaction are treated that ends at the position. Positions come in log
     /// order; bounds that were passed are forgotten and never compared again.
-    pub(super) fn treatment(&mut self, end: &Position) -> Result<Treatment, ApplyError> {
-        let mut treatment = Treatment::default();
+    pub(super) fn treatment(&mut self, end: &Position) -> Result<TransactionTreatment, ApplyError> {
+        let mut treatment = TransactionTreatment::default();
         if let Some(bound) = &self.safe {
             if compare(end, SAFE, bound)? == Ordering::Greater {
                 self.safe = None;
@@ -107,7 +107,10 @@ impl Window {
 
     /// How the rows of a transaction are treated whose end is not known yet and that begins at the
     /// position. `None`: its end must be known first.
-    pub(super) fn treatment_before_end(&mut self, begin: &Position) -> Result<Option<Treatment>, ApplyError> {
+    pub(super) fn treatment_before_end(
+        &mut self,
+        begin: &Position,
+    ) -> Result<Option<TransactionTreatment>, ApplyError> {
         if let Some(bound) = &self.stop
             && compare(begin, STOP, bound)? == Ordering::Less
         {
@@ -123,14 +126,14 @@ impl Window {
             Some(bound) => compare(begin, SAFE, bound)? == Ordering::Less,
             None => false,
         };
-        Ok(Some(Treatment {
+        Ok(Some(TransactionTreatment {
             skipped: Vec::new(),
             safe,
         }))
     }
 
     /// The mode for a row of a table under a treatment; `None`: it is skipped.
-    pub(super) fn mode(&self, treatment: &Treatment, table: u32) -> Option<ApplyMode> {
+    pub(super) fn mode(&self, treatment: &TransactionTreatment, table: u32) -> Option<ApplyMode> {
         if treatment.skipped.contains(&table) {
             return None;
         }

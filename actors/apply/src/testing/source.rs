@@ -9,8 +9,9 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{
-    BinlogPosition, Capture, CapturedRecord, Failure, GtidState, LogDecoder, LogEvent, LoggedDdl, Position,
-    Proof, RecordFlags, RowChange, SnapshotReader, Source, TableMap, TableName, TableSchema, codes,
+    BinlogPosition, Capture, CapturedRecord, ContinuityProof, Failure, GtidState, LogDecoder, LogEvent,
+    LoggedDdl, Position, RecordFlags, RowChange, SnapshotReader, Source, TableMap, TableName, TableSchema,
+    codes,
 };
 use tokio::sync::Notify;
 
@@ -59,7 +60,7 @@ fn position(entries: usize) -> Position {
         file: "log.000001".into(),
         offset: entries as u64,
         gtid: GtidState::None,
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     })
 }
 

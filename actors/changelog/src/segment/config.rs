@@ -1,3 +1,5 @@
+//! Configuration and identity of a segment log.
+
 use std::fmt;
 use std::path::PathBuf;
 

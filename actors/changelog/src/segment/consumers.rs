@@ -1,15 +1,17 @@
+//! Loads and saves the consumers' low watermarks.
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 
 use crate::{ChangeLogError, LogSeq, Result};
 
-use super::disk::Disk;
+use super::disk::LogDirectory;
 
 const NAME: &str = "consumers.json";
 
 /// Reads the remembered marks. They may be older than what a consumer last said, never newer.
-pub(crate) fn load(disk: &Disk) -> Result<BTreeMap<String, LogSeq>> {
+pub(crate) fn load(disk: &LogDirectory) -> Result<BTreeMap<String, LogSeq>> {
     let path = disk.dir().join(NAME);
     let bytes = match fs::read(&path) {
         Ok(bytes) => bytes,
@@ -25,7 +27,7 @@ pub(crate) fn load(disk: &Disk) -> Result<BTreeMap<String, LogSeq>> {
 }
 
 /// Keeps the marks; durable when this returns.
-pub(crate) fn save(disk: &Disk, consumers: &BTreeMap<String, LogSeq>) -> Result<()> {
+pub(crate) fn save(disk: &LogDirectory, consumers: &BTreeMap<String, LogSeq>) -> Result<()> {
     let io = |error| ChangeLogError::io(disk.dir().join(NAME), error);
     let bytes = serde_json::to_vec_pretty(consumers).map_err(|error| io(error.into()))?;
     disk.replace(NAME, &bytes).map_err(io)

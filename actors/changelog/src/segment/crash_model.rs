@@ -14,8 +14,8 @@ use crate::{
     ChangeLog, LogConfig, LogId, LogOrigin, LogRecord, LogSeq, NewRecord, RetentionPolicy, SegmentLog,
 };
 
-use super::cursor::{Amount, Cursor};
-use super::disk::Disk;
+use super::cursor::{ReadLimit, SegmentCursor};
+use super::disk::LogDirectory;
 use super::header::segment_name;
 use super::open::open;
 
@@ -104,7 +104,7 @@ fn origin() -> LogOrigin {
 async fn workload(rng: &mut TestRng) -> (Vec<Op>, BTreeMap<LogSeq, u64>) {
     let folder = tempfile::tempdir().unwrap();
     let journal = Arc::new(Journal::default());
-    let mut disk = Disk::new(folder.path().to_owned());
+    let mut disk = LogDirectory::new(folder.path().to_owned());
     disk.journal = Some(journal.clone());
     let (log, _) = SegmentLog::open_on(config(folder.path()), origin(), disk)
         .await
@@ -199,15 +199,15 @@ fn recover(files: &BTreeMap<LogSeq, Image>, mut keep: impl FnMut() -> bool) -> V
     let (engine, _) = open(
         config(folder.path()),
         &origin(),
-        Disk::new(folder.path().to_owned()),
+        LogDirectory::new(folder.path().to_owned()),
     )
     .unwrap();
     let first = engine.state().oldest();
     let last = engine.state().chain.last;
-    let mut cursor = Cursor::new(first);
+    let mut cursor = SegmentCursor::new(first);
     let mut records: Vec<LogRecord> = Vec::new();
     while records.last().map_or(LogSeq(first.0 - 1), |record| record.seq) < last {
-        records.extend(cursor.read(&engine, Amount::AtLeastOne).unwrap());
+        records.extend(cursor.read(&engine, ReadLimit::AtLeastOne).unwrap());
     }
     records
 }

@@ -1,3 +1,5 @@
+//! Blocking sequential reads of durable records from segment files.
+
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::ops::Range;
@@ -6,15 +8,15 @@ use bytes::Bytes;
 
 use crate::{ChangeLogError, EncodedPosition, LogRecord, LogSeq, Result};
 
-use super::engine::{Engine, Readable};
+use super::engine::{ReadableSegment, SegmentEngine};
 use super::frame::{FrameHead, HEAD, checksum};
 
 /// Bytes up to which a cursor is near the end.
 const NEAR: u64 = 32 << 10;
 
-/// A place in the durable part of the log. Blocking; makes no change to anything but itself.
+/// A read position in the durable part of the log. Blocking; modifies nothing but itself.
 #[derive(Debug)]
-pub(crate) struct Cursor {
+pub(crate) struct SegmentCursor {
     next: LogSeq,
     open: Option<Open>,
     /// How many records to make room for.
@@ -24,22 +26,22 @@ pub(crate) struct Cursor {
 #[derive(Debug)]
 struct Open {
     file: File,
-    segment: Readable,
+    segment: ReadableSegment,
     offset: u64,
     /// The number of the frame at `offset`; behind `next` while a reader that began in the middle skips.
     seq: LogSeq,
 }
 
-/// How much one read may bring.
+/// The limit on how much one read returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Amount {
+pub(crate) enum ReadLimit {
     /// At most one buffer; nothing when the next record is larger.
     Buffer,
     /// One buffer, or one record when that is larger.
     AtLeastOne,
 }
 
-impl Cursor {
+impl SegmentCursor {
     pub(crate) fn new(next: LogSeq) -> Self {
         Self {
             next,
@@ -49,7 +51,7 @@ impl Cursor {
     }
 
     /// Whether what is left to read is a little, at the end of the file that is open. No I/O.
-    pub(crate) fn is_near_end(&self, engine: &Engine) -> bool {
+    pub(crate) fn is_near_end(&self, engine: &SegmentEngine) -> bool {
         let state = engine.state();
         let (Some(open), Some(last)) = (&self.open, state.segments.back()) else {
             return false;
@@ -58,7 +60,7 @@ impl Cursor {
     }
 
     /// Reads on. Nothing comes back at the durable end, and where `amount` says so.
-    pub(crate) fn read(&mut self, engine: &Engine, amount: Amount) -> Result<Vec<LogRecord>> {
+    pub(crate) fn read(&mut self, engine: &SegmentEngine, amount: ReadLimit) -> Result<Vec<LogRecord>> {
         let mut records = Vec::with_capacity(self.usual);
         while records.is_empty() {
             let Some(segment) = engine.readable(self.next)? else {
@@ -73,7 +75,7 @@ impl Cursor {
             };
             let buffer = engine.config.read_ahead.max(HEAD) as u64;
             let next = open.read(engine.seed, buffer, amount, self.next, &mut records)?;
-            if next == self.next && amount == Amount::Buffer && records.is_empty() {
+            if next == self.next && amount == ReadLimit::Buffer && records.is_empty() {
                 break;
             }
             self.next = next;
@@ -85,7 +87,7 @@ impl Cursor {
 }
 
 impl Open {
-    fn new(segment: Readable) -> Result<Self> {
+    fn new(segment: ReadableSegment) -> Result<Self> {
         let file = File::open(&segment.path).map_err(|error| ChangeLogError::io(&segment.path, error))?;
         let (offset, seq) = (segment.header_len, segment.first);
         Ok(Self {
@@ -101,7 +103,7 @@ impl Open {
         &mut self,
         seed: u32,
         buffer: u64,
-        amount: Amount,
+        amount: ReadLimit,
         wanted: LogSeq,
         out: &mut Vec<LogRecord>,
     ) -> Result<LogSeq> {
@@ -130,7 +132,7 @@ impl Open {
             let Some(head) = self.head(&bytes, 0)? else {
                 return Err(self.damaged("the record is incomplete"));
             };
-            if amount == Amount::Buffer && self.seq >= wanted {
+            if amount == ReadLimit::Buffer && self.seq >= wanted {
                 return Ok(next);
             }
             bytes = self.fetch(head.frame_len())?;

@@ -1,3 +1,5 @@
+//! File operations on the log's directory, with the syncs that make them durable.
+
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -7,15 +9,15 @@ use crate::LogSeq;
 
 use super::header::segment_name;
 
-/// Every change the log makes to its directory goes through here.
+/// The log's directory. Every change that the log makes to it goes through this type.
 #[derive(Debug)]
-pub(crate) struct Disk {
+pub(crate) struct LogDirectory {
     dir: PathBuf,
     #[cfg(test)]
     pub(crate) journal: Option<std::sync::Arc<super::crash_model::Journal>>,
 }
 
-impl Disk {
+impl LogDirectory {
     pub(crate) fn new(dir: PathBuf) -> Self {
         Self {
             dir,

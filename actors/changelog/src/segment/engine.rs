@@ -1,3 +1,5 @@
+//! The state shared by the writer, readers and retention of an open segment log.
+
 use std::collections::VecDeque;
 use std::fs::File;
 use std::path::PathBuf;
@@ -6,26 +8,26 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
-use crate::chain::Chain;
-use crate::pins::Pins;
+use crate::chain::SequenceState;
+use crate::pins::RetentionPins;
 use crate::{ChangeLogError, LogSeq, Result};
 
 use super::config::LogConfig;
-use super::disk::Disk;
+use super::disk::LogDirectory;
 use super::header::SegmentHeader;
-use super::mark::Mark;
-use super::tail::Tail;
+use super::mark::CommitMarkFile;
+use super::tail::LogTail;
 
-/// What writer, readers and retention of one open log share.
+/// The state shared by the writer, readers and retention of one open log.
 #[derive(Debug)]
-pub(crate) struct Engine {
+pub(crate) struct SegmentEngine {
     pub(crate) config: LogConfig,
     pub(crate) seed: u32,
-    pub(crate) disk: Disk,
-    pub(crate) mark: Mark,
-    state: Mutex<State>,
-    tail: Mutex<Tail>,
-    pub(crate) published: watch::Sender<Published>,
+    pub(crate) disk: LogDirectory,
+    pub(crate) mark: CommitMarkFile,
+    state: Mutex<DurableState>,
+    tail: Mutex<LogTail>,
+    pub(crate) published: watch::Sender<PublishedEnd>,
     pub(crate) writer_taken: AtomicBool,
     /// Held while consumers are remembered or segments removed: one of these at a time.
     housekeeping: Mutex<()>,
@@ -33,20 +35,20 @@ pub(crate) struct Engine {
     lock: Mutex<Option<File>>,
 }
 
-/// What readers wait for.
+/// The last durable record and whether the log is closed. Readers wait for it to change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Published {
+pub(crate) struct PublishedEnd {
     pub(crate) last: LogSeq,
     pub(crate) closed: bool,
 }
 
-/// What is durable. Locked for moments only, never during I/O.
+/// The durable state of the log. Locked only briefly, never during I/O.
 #[derive(Debug)]
-pub(crate) struct State {
+pub(crate) struct DurableState {
     /// Oldest first, never empty.
     pub(crate) segments: VecDeque<SegmentInfo>,
-    pub(crate) chain: Chain,
-    pub(crate) pins: Pins,
+    pub(crate) chain: SequenceState,
+    pub(crate) pins: RetentionPins,
 }
 
 /// One segment, as far as it is durable.
@@ -66,24 +68,24 @@ impl SegmentInfo {
 
 /// The durable part of a segment, for reading.
 #[derive(Clone, Debug)]
-pub(crate) struct Readable {
+pub(crate) struct ReadableSegment {
     pub(crate) path: PathBuf,
     pub(crate) first: LogSeq,
     pub(crate) header_len: u64,
     pub(crate) len: u64,
 }
 
-impl Engine {
+impl SegmentEngine {
     pub(crate) fn new(
         config: LogConfig,
         seed: u32,
-        disk: Disk,
-        mark: Mark,
+        disk: LogDirectory,
+        mark: CommitMarkFile,
         lock: File,
-        state: State,
-        tail: Tail,
+        state: DurableState,
+        tail: LogTail,
     ) -> Self {
-        let published = Published {
+        let published = PublishedEnd {
             last: state.chain.last,
             closed: false,
         };
@@ -101,7 +103,7 @@ impl Engine {
         }
     }
 
-    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, DurableState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -113,7 +115,7 @@ impl Engine {
     }
 
     /// The appending end; held during writes and syncs, so only from blocking threads.
-    pub(crate) fn tail(&self) -> MutexGuard<'_, Tail> {
+    pub(crate) fn tail(&self) -> MutexGuard<'_, LogTail> {
         self.tail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -139,7 +141,7 @@ impl Engine {
     }
 
     /// The segment that holds a record, if it is durable.
-    pub(crate) fn readable(&self, seq: LogSeq) -> Result<Option<Readable>> {
+    pub(crate) fn readable(&self, seq: LogSeq) -> Result<Option<ReadableSegment>> {
         let state = self.state();
         if seq > state.chain.last {
             return Ok(None);
@@ -155,8 +157,8 @@ impl Engine {
         }
     }
 
-    pub(crate) fn describe(&self, segment: &SegmentInfo) -> Readable {
-        Readable {
+    pub(crate) fn describe(&self, segment: &SegmentInfo) -> ReadableSegment {
+        ReadableSegment {
             path: self.disk.path(segment.first()),
             first: segment.first(),
             header_len: segment.header.len(),
@@ -165,7 +167,7 @@ impl Engine {
     }
 }
 
-impl State {
+impl DurableState {
     /// The oldest record there is, or the one that will be.
     pub(crate) fn oldest(&self) -> LogSeq {
         self.segments.front().map_or(LogSeq::FIRST, SegmentInfo::first)

@@ -1,3 +1,5 @@
+//! The on-disk format of one record (a frame).
+
 use crate::position::MAX_POSITION;
 use crate::{LogSeq, MAX_PAYLOAD, RecordFlags};
 

@@ -1,10 +1,12 @@
+//! The on-disk format of a segment's header, and the names of segment files.
+
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
 use bytes::Bytes;
 
-use crate::chain::Chain;
+use crate::chain::SequenceState;
 use crate::position::MAX_POSITION;
 use crate::{ChangeLogError, EncodedPosition, LogSeq, Result};
 
@@ -16,7 +18,7 @@ const VERSION: u16 = 1;
 /// Bytes before the start position.
 const FIXED: usize = 84;
 
-/// What a segment says about itself and about the one before it.
+/// The header of a segment, which describes the segment and its predecessor.
 ///
 /// ```text
 ///  0 magic, 8 bytes            52 i64 source time of the record before
@@ -34,7 +36,7 @@ const FIXED: usize = 84;
 pub(crate) struct SegmentHeader {
     pub(crate) log_id: LogId,
     /// The point at which the segment begins.
-    pub(crate) start: Chain,
+    pub(crate) start: SequenceState,
     pub(crate) prev_first: LogSeq,
     pub(crate) prev_len: u64,
 }
@@ -123,7 +125,7 @@ impl SegmentHeader {
         let open_txn = Some(LogSeq(number(44)?)).filter(|seq| *seq != LogSeq::NONE);
         Some(Self {
             log_id: LogId(array(bytes, 20)?),
-            start: Chain {
+            start: SequenceState {
                 last: LogSeq(number(36)?.checked_sub(1)?),
                 open_txn,
                 resume: EncodedPosition::from_bytes(Bytes::copy_from_slice(position)),

@@ -1,3 +1,5 @@
+//! Finds the record that follows a source position.
+
 use std::cmp::Ordering;
 use std::fs::File;
 
@@ -5,12 +7,12 @@ use oms_core::Position;
 
 use crate::{ChangeLogError, EncodedPosition, LogSeq, Result};
 
-use super::engine::{Engine, Readable};
-use super::scan::{Scanner, Stop};
+use super::engine::{ReadableSegment, SegmentEngine};
+use super::scan::{FrameScanner, ScanError};
 
-/// Which positions lead to a record.
+/// Whether a lookup requires a record with exactly the given position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Match {
+pub(crate) enum PositionMatch {
     /// Only those that a record carries.
     Exact,
     /// Also those between two that records carry.
@@ -18,7 +20,7 @@ pub(crate) enum Match {
 }
 
 /// Finds the record to read after a position. Blocking; the caller holds a pin on the log's start.
-pub(crate) fn find(engine: &Engine, wanted: &Position, matching: Match) -> Result<LogSeq> {
+pub(crate) fn find(engine: &SegmentEngine, wanted: &Position, matching: PositionMatch) -> Result<LogSeq> {
     let (seq, border) = find_border(engine, wanted, matching)?;
     if wanted.contradicts(&border) {
         return Err(ChangeLogError::PositionDiverged {
@@ -31,7 +33,7 @@ pub(crate) fn find(engine: &Engine, wanted: &Position, matching: Match) -> Resul
 /// The number of the record after a transaction border, and the border's position.
 type Border = (LogSeq, Position);
 
-fn find_border(engine: &Engine, wanted: &Position, matching: Match) -> Result<Border> {
+fn find_border(engine: &SegmentEngine, wanted: &Position, matching: PositionMatch) -> Result<Border> {
     let (segments, newest, newest_seq) = {
         let state = engine.state();
         let segments: Vec<_> = state
@@ -99,15 +101,15 @@ fn find_border(engine: &Engine, wanted: &Position, matching: Match) -> Result<Bo
 
 /// `behind` is the last border before the segment, when that lies before the position.
 fn find_in(
-    engine: &Engine,
-    segment: &Readable,
+    engine: &SegmentEngine,
+    segment: &ReadableSegment,
     mut behind: Option<Border>,
     wanted: &Position,
-    matching: Match,
+    matching: PositionMatch,
 ) -> Result<Option<Border>> {
     let io = |error| ChangeLogError::io(&segment.path, error);
     let file = File::open(&segment.path).map_err(io)?;
-    let mut scanner = Scanner::new(&file, engine.seed, segment.header_len, segment.len).map_err(io)?;
+    let mut scanner = FrameScanner::new(&file, engine.seed, segment.header_len, segment.len).map_err(io)?;
     let mut expected = segment.first;
     loop {
         let damaged = |offset, reason| ChangeLogError::Corrupt {
@@ -120,8 +122,8 @@ fn find_in(
         let frame = match scanner.next() {
             Ok(Some(frame)) => frame,
             Ok(None) => return Ok(None),
-            Err(Stop::Bad(reason)) => return Err(damaged(before, reason)),
-            Err(Stop::Io(error)) => return Err(io(error)),
+            Err(ScanError::Bad(reason)) => return Err(damaged(before, reason)),
+            Err(ScanError::Io(error)) => return Err(io(error)),
         };
         if frame.head.seq != expected {
             return Err(damaged(before, "another record is in its place"));
@@ -132,7 +134,7 @@ fn find_in(
         };
         match wanted.partial_cmp(&found) {
             Some(Ordering::Equal) => return Ok(Some((expected, found))),
-            Some(Ordering::Less) => return Ok(behind.filter(|_| matching == Match::Between)),
+            Some(Ordering::Less) => return Ok(behind.filter(|_| matching == PositionMatch::Between)),
             Some(Ordering::Greater) => behind = Some((expected, found)),
             // The log has taken another way than the position's: a promoted replica lacks some of its transactions.
             None => behind = None,

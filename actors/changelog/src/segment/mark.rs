@@ -1,3 +1,5 @@
+//! The file that records the last acknowledged record, so that recovery can detect lost records.
+
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
@@ -11,18 +13,18 @@ use super::frame::array;
 const NAME: &str = "acknowledged";
 const LEN: usize = 28;
 
-/// A note of the last acknowledged record beside the segments: log id, number, checksum.
+/// A file next to the segments that identifies the last acknowledged record: log id, number, checksum.
 ///
-/// It is rewritten in place after each commit without a sync of its own. After a killed process it is
-/// exact, after a power cut it may be older; it is never ahead of the log. So it can only prove that
-/// acknowledged records are missing, never cause a loss.
+/// It is rewritten in place after each commit, without its own sync. It is exact after the process is killed and may be
+/// stale after a power failure, but it is never ahead of the log. It can therefore only prove that acknowledged records
+/// are missing, and never causes a loss.
 #[derive(Debug)]
-pub(crate) struct Mark {
+pub(crate) struct CommitMarkFile {
     file: File,
     log_id: LogId,
 }
 
-impl Mark {
+impl CommitMarkFile {
     /// Opens or creates the note; returns what it says, if it is readable and about this log.
     pub(crate) fn open(dir: &Path, log_id: LogId) -> io::Result<(Self, Option<LogSeq>)> {
         let mut file = OpenOptions::new()

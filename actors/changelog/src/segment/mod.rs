@@ -1,6 +1,7 @@
-//! The change log in segment files.
+//! The change log stored in segment files.
 //!
-//! `tail` appends, `cursor` reads, `open` recovers, `retain` removes; all four agree through `engine`.
+//! `tail` appends, `cursor` reads, `open` recovers and `retain` removes segments; all four share state through
+//! `engine`.
 
 mod config;
 mod consumers;
@@ -24,5 +25,5 @@ mod writer;
 
 pub use config::{LogConfig, LogId, LogOrigin};
 pub(crate) use frame::HEAD as FRAME_HEAD;
-pub use open::Recovery;
+pub use open::RecoveryReport;
 pub use segment_log::SegmentLog;

@@ -1,26 +1,28 @@
+//! Opens or creates a segment log and recovers it after a crash.
+
 use std::collections::VecDeque;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::chain::Chain;
-use crate::pins::Pins;
+use crate::chain::SequenceState;
+use crate::pins::RetentionPins;
 use crate::{ChangeLogError, EncodedPosition, LogSeq, Result};
 
 use super::config::{LogConfig, LogId, LogOrigin};
 use super::consumers;
-use super::disk::Disk;
-use super::engine::{Engine, SegmentInfo, State};
+use super::disk::LogDirectory;
+use super::engine::{DurableState, SegmentEngine, SegmentInfo};
 use super::frame::{FrameHead, HEAD, seed};
 use super::header::{SegmentHeader, name_to_seq};
-use super::mark::Mark;
-use super::scan::{Scanner, Stop, find_proof, is_zeros};
-use super::tail::Tail;
+use super::mark::CommitMarkFile;
+use super::scan::{FrameScanner, ScanError, find_proof, is_zeros};
+use super::tail::LogTail;
 
-/// What opening found.
+/// The result of crash recovery when a log is opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Recovery {
+pub struct RecoveryReport {
     /// The log was created.
     pub created: bool,
     /// Bytes of a torn, never acknowledged end that were cut off. An end of nothing but zeros is not torn.
@@ -30,12 +32,16 @@ pub struct Recovery {
 }
 
 /// Opens a log directory for good: locked, checked, its end whole and durable. Blocking.
-pub(crate) fn open(config: LogConfig, origin: &LogOrigin, disk: Disk) -> Result<(Engine, Recovery)> {
+pub(crate) fn open(
+    config: LogConfig,
+    origin: &LogOrigin,
+    disk: LogDirectory,
+) -> Result<(SegmentEngine, RecoveryReport)> {
     let dir = config.dir.clone();
     create_dir(&dir)?;
     let lock = lock(&dir)?;
     let seed = seed(origin.log_id);
-    let mut recovery = Recovery::default();
+    let mut recovery = RecoveryReport::default();
     let mut names = list(&dir)?;
     if names.is_empty() {
         create_first(&disk, origin)?;
@@ -49,32 +55,35 @@ pub(crate) fn open(config: LogConfig, origin: &LogOrigin, disk: Disk) -> Result<
     }
     finish_retention(&disk, &mut segments)?;
     let (mark, acknowledged) =
-        Mark::open(&dir, origin.log_id).map_err(|error| ChangeLogError::io(&dir, error))?;
+        CommitMarkFile::open(&dir, origin.log_id).map_err(|error| ChangeLogError::io(&dir, error))?;
     let Some(last) = segments.back_mut() else {
         return Err(ChangeLogError::Closed);
     };
     let (file, chain) = recover_last(&disk, seed, last, acknowledged, &mut recovery)?;
     recovery.open_transaction = chain.open_txn;
 
-    let mut pins = Pins::default();
+    let mut pins = RetentionPins::default();
     pins.consumers = consumers::load(&disk)?;
     let oldest = segments.front().map_or(LogSeq::FIRST, SegmentInfo::first);
     for mark in pins.consumers.values_mut() {
         *mark = (*mark).clamp(oldest, chain.last.next());
     }
     let last = last_info(&segments)?;
-    let tail = Tail::new(file, last, chain.clone());
-    let state = State {
+    let tail = LogTail::new(file, last, chain.clone());
+    let state = DurableState {
         segments,
         chain,
         pins,
     };
-    Ok((Engine::new(config, seed, disk, mark, lock, state, tail), recovery))
+    Ok((
+        SegmentEngine::new(config, seed, disk, mark, lock, state, tail),
+        recovery,
+    ))
 }
 
 /// Completes a retention that a crash interrupted between two segments of one transaction: the log must
 /// begin at a transaction border, and what lies before the first one can no longer be read from its start.
-fn finish_retention(disk: &Disk, segments: &mut VecDeque<SegmentInfo>) -> Result<()> {
+fn finish_retention(disk: &LogDirectory, segments: &mut VecDeque<SegmentInfo>) -> Result<()> {
     let Some(border) = segments
         .iter()
         .position(|segment| segment.header.start.open_txn.is_none())
@@ -185,10 +194,10 @@ fn list(dir: &Path) -> Result<Vec<LogSeq>> {
     Ok(names)
 }
 
-fn create_first(disk: &Disk, origin: &LogOrigin) -> Result<()> {
+fn create_first(disk: &LogDirectory, origin: &LogOrigin) -> Result<()> {
     let header = SegmentHeader {
         log_id: origin.log_id,
-        start: Chain::start(EncodedPosition::encode(&origin.start_position)?),
+        start: SequenceState::start(EncodedPosition::encode(&origin.start_position)?),
         prev_first: LogSeq::NONE,
         prev_len: 0,
     };
@@ -205,7 +214,12 @@ fn create_first(disk: &Disk, origin: &LogOrigin) -> Result<()> {
 }
 
 /// Reads a segment's header and checks that it continues the one before.
-fn describe(disk: &Disk, first: LogSeq, log_id: LogId, before: Option<&SegmentInfo>) -> Result<SegmentInfo> {
+fn describe(
+    disk: &LogDirectory,
+    first: LogSeq,
+    log_id: LogId,
+    before: Option<&SegmentInfo>,
+) -> Result<SegmentInfo> {
     let path = disk.path(first);
     let io = |error| ChangeLogError::io(&path, error);
     let mut file = File::open(&path).map_err(io)?;
@@ -248,12 +262,12 @@ fn describe(disk: &Disk, first: LogSeq, log_id: LogId, before: Option<&SegmentIn
 
 /// Walks the last segment, cuts off a torn end and makes the rest durable.
 fn recover_last(
-    disk: &Disk,
+    disk: &LogDirectory,
     seed: u32,
     last: &mut SegmentInfo,
     acknowledged: Option<LogSeq>,
-    recovery: &mut Recovery,
-) -> Result<(File, Chain)> {
+    recovery: &mut RecoveryReport,
+) -> Result<(File, SequenceState)> {
     let path = disk.path(last.first());
     let io = |error| ChangeLogError::io(&path, error);
     let file = OpenOptions::new()
@@ -262,7 +276,7 @@ fn recover_last(
         .open(&path)
         .map_err(io)?;
     let mut chain = last.header.start.clone();
-    let mut scanner = Scanner::new(&file, seed, last.header.len(), last.len).map_err(io)?;
+    let mut scanner = FrameScanner::new(&file, seed, last.header.len(), last.len).map_err(io)?;
     let bad = loop {
         let before = scanner.offset();
         let expected = chain.last.next();
@@ -290,8 +304,8 @@ fn recover_last(
                     )
                     .map_err(wrong)?;
             }
-            Err(Stop::Bad(reason)) => break Some(reason),
-            Err(Stop::Io(error)) => return Err(io(error)),
+            Err(ScanError::Bad(reason)) => break Some(reason),
+            Err(ScanError::Io(error)) => return Err(io(error)),
         }
     };
     let end = scanner.offset();

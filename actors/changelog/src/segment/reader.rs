@@ -1,3 +1,5 @@
+//! The asynchronous reader of a segment log, with read-ahead.
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -5,28 +7,28 @@ use async_trait::async_trait;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::pins::Pin;
+use crate::pins::ReaderPin;
 use crate::{ChangeLogError, LogReader, LogRecord, LogSeq, Result};
 
-use super::cursor::{Amount, Cursor};
-use super::engine::{Engine, Published, interrupted};
+use super::cursor::{ReadLimit, SegmentCursor};
+use super::engine::{PublishedEnd, SegmentEngine, interrupted};
 
 /// A reader of a [`SegmentLog`](crate::SegmentLog): hands out one buffer while the next is being read.
 pub(crate) struct SegmentReader {
-    engine: Arc<Engine>,
-    published: watch::Receiver<Published>,
-    pin: Pin,
+    engine: Arc<SegmentEngine>,
+    published: watch::Receiver<PublishedEnd>,
+    pin: ReaderPin,
     ready: VecDeque<LogRecord>,
     ready_bytes: usize,
     /// The next record that is not in `ready`.
     fetch_next: LogSeq,
-    cursor: Option<Cursor>,
+    cursor: Option<SegmentCursor>,
     /// The read under way. Kept here so that a dropped call loses nothing.
-    running: Option<JoinHandle<(Cursor, Result<Vec<LogRecord>>)>>,
+    running: Option<JoinHandle<(SegmentCursor, Result<Vec<LogRecord>>)>>,
 }
 
 impl SegmentReader {
-    pub(crate) fn new(engine: Arc<Engine>, from: LogSeq, pin: Pin) -> Self {
+    pub(crate) fn new(engine: Arc<SegmentEngine>, from: LogSeq, pin: ReaderPin) -> Self {
         let published = engine.published.subscribe();
         Self {
             engine,
@@ -40,8 +42,11 @@ impl SegmentReader {
         }
     }
 
-    fn start(&mut self, amount: Amount) {
-        let mut cursor = self.cursor.take().unwrap_or_else(|| Cursor::new(self.fetch_next));
+    fn start(&mut self, amount: ReadLimit) {
+        let mut cursor = self
+            .cursor
+            .take()
+            .unwrap_or_else(|| SegmentCursor::new(self.fetch_next));
         let engine = self.engine.clone();
         self.running = Some(tokio::task::spawn_blocking(move || {
             let records = cursor.read(&engine, amount);
@@ -59,7 +64,7 @@ impl SegmentReader {
         self.accept(cursor, records)
     }
 
-    fn accept(&mut self, cursor: Cursor, records: Result<Vec<LogRecord>>) -> Result<()> {
+    fn accept(&mut self, cursor: SegmentCursor, records: Result<Vec<LogRecord>>) -> Result<()> {
         // After an error the next attempt begins with a fresh cursor at the same record.
         let records = records?;
         self.cursor = Some(cursor);
@@ -104,13 +109,13 @@ impl LogReader for SegmentReader {
                 }
                 // What was just written is in the system's cache: another thread would take longer to wake than this to read.
                 if let Some(mut cursor) = self.cursor.take_if(|cursor| cursor.is_near_end(&self.engine)) {
-                    let records = cursor.read(&self.engine, Amount::Buffer);
+                    let records = cursor.read(&self.engine, ReadLimit::Buffer);
                     self.accept(cursor, records)?;
                     if !self.ready.is_empty() {
                         break;
                     }
                 }
-                self.start(Amount::AtLeastOne);
+                self.start(ReadLimit::AtLeastOne);
             }
             self.settle().await?;
         }
@@ -123,7 +128,7 @@ impl LogReader for SegmentReader {
         let ahead =
             self.ready.is_empty() && self.running.is_none() && buffered <= self.engine.config.read_ahead;
         if ahead && self.published.borrow().last >= self.fetch_next {
-            self.start(Amount::Buffer);
+            self.start(ReadLimit::Buffer);
         }
         Ok(batch)
     }

@@ -5,9 +5,9 @@ use std::io;
 
 use oms_core::Position;
 
-use crate::{ChangeLogError, LogSeq, Result, Retained};
+use crate::{ChangeLogError, LogSeq, Result, RetentionOutcome};
 
-use super::engine::{Engine, State};
+use super::engine::{DurableState, SegmentEngine};
 use super::retain::remove_oldest;
 
 /// Room above the reserve that applied records leave to new ones; at most half the disk.
@@ -16,10 +16,13 @@ const HEADROOM: u64 = 2 << 30;
 const SEAL_BYTES: u64 = 1 << 20;
 
 /// See [`crate::ChangeLog::reclaim`]. Blocking; the caller keeps house alone.
-pub(crate) fn reclaim(engine: &Engine, applied: &BTreeMap<String, Position>) -> Result<Retained> {
+pub(crate) fn reclaim(
+    engine: &SegmentEngine,
+    applied: &BTreeMap<String, Position>,
+) -> Result<RetentionOutcome> {
     let lacking = shortfall(engine).map_err(|error| ChangeLogError::io(engine.disk.dir(), error))?;
     if lacking == 0 {
-        return Ok(Retained::default());
+        return Ok(RetentionOutcome::default());
     }
     let needed = raise_watermarks(&mut engine.state(), applied)?;
     let removed = remove_oldest(engine, |state| removable(state, needed, lacking))?;
@@ -30,7 +33,7 @@ pub(crate) fn reclaim(engine: &Engine, applied: &BTreeMap<String, Position>) -> 
     Ok(removed)
 }
 
-fn shortfall(engine: &Engine) -> io::Result<u64> {
+fn shortfall(engine: &SegmentEngine) -> io::Result<u64> {
     let headroom = HEADROOM.min(engine.disk.capacity()? / 2);
     let wanted = engine.config.reserve_bytes.saturating_add(headroom);
     Ok(wanted.saturating_sub(engine.disk.free()?))
@@ -38,7 +41,7 @@ fn shortfall(engine: &Engine) -> io::Result<u64> {
 
 /// Returns the first record that the positions need. Watermarks alone would not do: they stand still while a full disk keeps
 /// the log closed.
-fn raise_watermarks(state: &mut State, applied: &BTreeMap<String, Position>) -> Result<LogSeq> {
+fn raise_watermarks(state: &mut DurableState, applied: &BTreeMap<String, Position>) -> Result<LogSeq> {
     let oldest = state.oldest();
     if applied.is_empty() || !state.pins.consumers.keys().all(|name| applied.contains_key(name)) {
         return Ok(oldest);
@@ -65,7 +68,7 @@ fn raise_watermarks(state: &mut State, applied: &BTreeMap<String, Position>) -> 
 }
 
 /// The fewest segments that free so many bytes and end at a transaction border, or as many as may go.
-fn removable(state: &State, needed: LogSeq, bytes: u64) -> usize {
+fn removable(state: &DurableState, needed: LogSeq, bytes: u64) -> usize {
     let needed = state.pins.lowest().map_or(needed, |pinned| pinned.min(needed));
     let following = state
         .segments

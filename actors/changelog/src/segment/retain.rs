@@ -1,17 +1,26 @@
+//! Retention: removes old segments that no consumer or reader needs.
+
 use std::collections::VecDeque;
 
-use crate::{ChangeLogError, Result, Retained, RetentionPolicy};
+use crate::{ChangeLogError, Result, RetentionOutcome, RetentionPolicy};
 
-use super::engine::{Engine, State};
+use super::engine::{DurableState, SegmentEngine};
 
 /// Removes old segments. Blocking; the caller keeps house alone.
-pub(crate) fn retain(engine: &Engine, now_us: i64, policy: RetentionPolicy) -> Result<Retained> {
+pub(crate) fn retain(
+    engine: &SegmentEngine,
+    now_us: i64,
+    policy: RetentionPolicy,
+) -> Result<RetentionOutcome> {
     remove_oldest(engine, |state| removable(state, now_us, policy))
 }
 
 /// Removes as many segments as `count` says. Blocking; the caller keeps house alone.
-pub(crate) fn remove_oldest(engine: &Engine, count: impl FnOnce(&State) -> usize) -> Result<Retained> {
-    let mut retained = Retained::default();
+pub(crate) fn remove_oldest(
+    engine: &SegmentEngine,
+    count: impl FnOnce(&DurableState) -> usize,
+) -> Result<RetentionOutcome> {
+    let mut retained = RetentionOutcome::default();
     // A segment leaves the list before its file goes, so that no new reader begins in it.
     let mut leaving = {
         let mut state = engine.state();
@@ -37,7 +46,7 @@ pub(crate) fn remove_oldest(engine: &Engine, count: impl FnOnce(&State) -> usize
 }
 
 /// How many segments may and should go.
-fn removable(state: &State, now_us: i64, policy: RetentionPolicy) -> usize {
+fn removable(state: &DurableState, now_us: i64, policy: RetentionPolicy) -> usize {
     let mut bytes: u64 = state.segments.iter().map(|segment| segment.len).sum();
     let lowest = state.pins.lowest();
     let mut count = 0;

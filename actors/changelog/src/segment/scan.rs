@@ -1,3 +1,5 @@
+//! Scans and validates the frames of a segment.
+
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
@@ -11,7 +13,7 @@ use super::frame::{FrameHead, HEAD};
 const BUFFER: usize = 1 << 20;
 
 /// Walks the frames of a segment with bounded memory, checking each, without keeping payloads.
-pub(crate) struct Scanner<'a> {
+pub(crate) struct FrameScanner<'a> {
     input: BufReader<&'a File>,
     seed: u32,
     offset: u64,
@@ -19,20 +21,20 @@ pub(crate) struct Scanner<'a> {
 }
 
 /// A frame that passed its check.
-pub(crate) struct Scanned {
+pub(crate) struct ScannedFrame {
     pub(crate) head: FrameHead,
     pub(crate) position: Option<EncodedPosition>,
 }
 
-/// How a walk stopped.
-pub(crate) enum Stop {
+/// The reason why a scan stopped before the end.
+pub(crate) enum ScanError {
     /// The bytes at the current offset are not a whole, sound frame.
     Bad(&'static str),
     /// The file cannot be read.
     Io(io::Error),
 }
 
-impl<'a> Scanner<'a> {
+impl<'a> FrameScanner<'a> {
     pub(crate) fn new(file: &'a File, seed: u32, offset: u64, end: u64) -> io::Result<Self> {
         let mut input = BufReader::with_capacity(buffer_for(offset, end), file);
         input.seek(SeekFrom::Start(offset))?;
@@ -50,30 +52,30 @@ impl<'a> Scanner<'a> {
     }
 
     /// The next frame; `None` at the end.
-    pub(crate) fn next(&mut self) -> Result<Option<Scanned>, Stop> {
+    pub(crate) fn next(&mut self) -> Result<Option<ScannedFrame>, ScanError> {
         let left = self.end.saturating_sub(self.offset);
         if left == 0 {
             return Ok(None);
         }
         if left < HEAD as u64 {
-            return Err(Stop::Bad("the record's head is incomplete"));
+            return Err(ScanError::Bad("the record's head is incomplete"));
         }
         let mut bytes = [0u8; HEAD];
-        self.input.read_exact(&mut bytes).map_err(Stop::Io)?;
-        let head = FrameHead::decode(&bytes).map_err(Stop::Bad)?;
+        self.input.read_exact(&mut bytes).map_err(ScanError::Io)?;
+        let head = FrameHead::decode(&bytes).map_err(ScanError::Bad)?;
         if head.frame_len() > left {
-            return Err(Stop::Bad("the record is incomplete"));
+            return Err(ScanError::Bad("the record is incomplete"));
         }
         let mut hasher = crc32fast::Hasher::new_with_initial(self.seed);
         hasher.update(&bytes[4..]);
         let mut position = vec![0u8; head.position_len as usize];
-        self.input.read_exact(&mut position).map_err(Stop::Io)?;
+        self.input.read_exact(&mut position).map_err(ScanError::Io)?;
         hasher.update(&position);
         let mut payload = (head.body_len - head.position_len) as usize;
         while payload > 0 {
-            let available = self.input.fill_buf().map_err(Stop::Io)?;
+            let available = self.input.fill_buf().map_err(ScanError::Io)?;
             if available.is_empty() {
-                return Err(Stop::Bad("the record is incomplete"));
+                return Err(ScanError::Bad("the record is incomplete"));
             }
             let piece = available.get(..payload).unwrap_or(available);
             hasher.update(piece);
@@ -82,11 +84,11 @@ impl<'a> Scanner<'a> {
             payload -= len;
         }
         if hasher.finalize() != head.crc {
-            return Err(Stop::Bad("the record does not pass its check"));
+            return Err(ScanError::Bad("the record does not pass its check"));
         }
         self.offset += head.frame_len();
         let position = (!position.is_empty()).then(|| EncodedPosition::from_bytes(Bytes::from(position)));
-        Ok(Some(Scanned { head, position }))
+        Ok(Some(ScannedFrame { head, position }))
     }
 }
 
@@ -132,7 +134,7 @@ pub(crate) fn find_proof(
             };
             let likely =
                 head.durable >= missing && head.seq > head.durable && head.frame_len() <= end - offset;
-            if likely && matches!(Scanner::new(file, seed, offset, end)?.next(), Ok(Some(_))) {
+            if likely && matches!(FrameScanner::new(file, seed, offset, end)?.next(), Ok(Some(_))) {
                 return Ok(Some(offset));
             }
         }

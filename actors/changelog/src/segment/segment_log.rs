@@ -1,3 +1,5 @@
+//! The implementation of the change log on segment files.
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -6,16 +8,16 @@ use async_trait::async_trait;
 use oms_core::Position;
 
 use crate::{
-    ChangeLog, ChangeLogError, LogReader, LogSeq, LogStats, LogWriter, ReadFrom, Result, Retained,
+    ChangeLog, ChangeLogError, LogReader, LogSeq, LogStats, LogWriter, ReadFrom, Result, RetentionOutcome,
     RetentionPolicy,
 };
 
 use super::config::{LogConfig, LogId, LogOrigin};
 use super::consumers;
-use super::disk::Disk;
-use super::engine::{Engine, blocking};
-use super::lookup::{self, Match};
-use super::open::{Recovery, identity, open};
+use super::disk::LogDirectory;
+use super::engine::{SegmentEngine, blocking};
+use super::lookup::{self, PositionMatch};
+use super::open::{RecoveryReport, identity, open};
 use super::reader::SegmentReader;
 use super::reclaim::reclaim;
 use super::retain::retain;
@@ -27,7 +29,7 @@ use super::writer::SegmentWriter;
 /// writer and the last write are gone. After `close` the directory is free at once.
 #[derive(Debug)]
 pub struct SegmentLog {
-    engine: Arc<Engine>,
+    engine: Arc<SegmentEngine>,
 }
 
 impl SegmentLog {
@@ -36,8 +38,8 @@ impl SegmentLog {
     /// Checks the headers of all segments and every record of the last one. A torn end that was never
     /// acknowledged is cut off; anything else that does not fit is `Corrupt`, and the files are left as they
     /// are. Fails with `InUse` while somebody else has the directory open.
-    pub async fn open(config: LogConfig, origin: LogOrigin) -> Result<(Self, Recovery)> {
-        let disk = Disk::new(config.dir.clone());
+    pub async fn open(config: LogConfig, origin: LogOrigin) -> Result<(Self, RecoveryReport)> {
+        let disk = LogDirectory::new(config.dir.clone());
         Self::open_on(config, origin, disk).await
     }
 
@@ -51,8 +53,8 @@ impl SegmentLog {
     pub(crate) async fn open_on(
         config: LogConfig,
         origin: LogOrigin,
-        disk: Disk,
-    ) -> Result<(Self, Recovery)> {
+        disk: LogDirectory,
+    ) -> Result<(Self, RecoveryReport)> {
         let (engine, recovery) = blocking(move || open(config, &origin, disk)).await?;
         Ok((
             Self {
@@ -126,8 +128,8 @@ impl ChangeLog for SegmentLog {
                 let (_, pin) = pinned(None)?;
                 let shared = engine.clone();
                 let find = move || match from {
-                    ReadFrom::Behind(p) => lookup::find(&shared, &p, Match::Between),
-                    ReadFrom::Position(p) => lookup::find(&shared, &p, Match::Exact),
+                    ReadFrom::Behind(p) => lookup::find(&shared, &p, PositionMatch::Between),
+                    ReadFrom::Position(p) => lookup::find(&shared, &p, PositionMatch::Exact),
                     ReadFrom::Seq(seq) => Ok(seq),
                     ReadFrom::Start => Ok(LogSeq::FIRST),
                 };
@@ -172,7 +174,7 @@ impl ChangeLog for SegmentLog {
         self.remember(Consumer::Remove(consumer.to_owned())).await
     }
 
-    async fn retain(&self, now_us: i64, policy: RetentionPolicy) -> Result<Retained> {
+    async fn retain(&self, now_us: i64, policy: RetentionPolicy) -> Result<RetentionOutcome> {
         self.engine.check_open()?;
         let engine = self.engine.clone();
         blocking(move || {
@@ -188,7 +190,7 @@ impl ChangeLog for SegmentLog {
         .await
     }
 
-    async fn reclaim(&self, applied: BTreeMap<String, Position>) -> Result<Retained> {
+    async fn reclaim(&self, applied: BTreeMap<String, Position>) -> Result<RetentionOutcome> {
         let engine = self.engine.clone();
         blocking(move || {
             let _alone = engine.keep_house()?;

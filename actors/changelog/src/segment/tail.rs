@@ -1,3 +1,5 @@
+//! Blocking appends to the end of a segment log.
+
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
@@ -5,11 +7,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::chain::Chain;
+use crate::chain::SequenceState;
 use crate::{ChangeLogError, EncodedPosition, LogSeq, NewRecord, RecordFlags, Result};
 
 use super::disk::is_full;
-use super::engine::{Engine, SegmentInfo};
+use super::engine::{SegmentEngine, SegmentInfo};
 use super::frame::{FrameHead, HEAD};
 use super::header::SegmentHeader;
 
@@ -20,14 +22,14 @@ const GATHER: usize = 256 << 10;
 
 /// A record whose order and position were checked.
 #[derive(Debug)]
-pub(crate) struct Staged {
+pub(crate) struct StagedRecord {
     flags: RecordFlags,
     source_time_us: i64,
     position: Option<EncodedPosition>,
     payload: Bytes,
 }
 
-impl Staged {
+impl StagedRecord {
     pub(crate) fn new(record: NewRecord, position: Option<EncodedPosition>) -> Self {
         let NewRecord {
             flags,
@@ -52,15 +54,15 @@ impl Staged {
     }
 }
 
-/// The appending end of the log: what is written, durable or not. Blocking.
+/// The end of the log that is appended to, including records that are written but not yet durable. Blocking.
 #[derive(Debug)]
-pub(crate) struct Tail {
+pub(crate) struct LogTail {
     /// The last segment.
     file: File,
     /// The last durable segment and those begun since, as far as written.
     segments: Vec<SegmentInfo>,
     /// The point after what is written.
-    chain: Chain,
+    chain: SequenceState,
     gather: Vec<u8>,
     /// Up to here the last segment may have been filled with zeros.
     filled: u64,
@@ -77,9 +79,9 @@ struct Failed {
     source: io::Error,
 }
 
-impl Tail {
+impl LogTail {
     /// The end of a log whose every byte is durable.
-    pub(crate) fn new(file: File, last: SegmentInfo, chain: Chain) -> Self {
+    pub(crate) fn new(file: File, last: SegmentInfo, chain: SequenceState) -> Self {
         Self {
             file,
             segments: vec![last],
@@ -93,7 +95,7 @@ impl Tail {
     }
 
     /// Begins a new writer: earlier writers are shut out and what they left uncommitted is cut off.
-    pub(crate) fn take_over(&mut self, engine: &Engine) -> Result<(u64, Chain)> {
+    pub(crate) fn take_over(&mut self, engine: &SegmentEngine) -> Result<(u64, SequenceState)> {
         engine.check_open()?;
         self.generation += 1;
         if self.chain != engine.state().chain {
@@ -104,7 +106,7 @@ impl Tail {
     }
 
     /// Shuts out every writer for good.
-    pub(crate) fn shut(&mut self, engine: &Engine) {
+    pub(crate) fn shut(&mut self, engine: &SegmentEngine) {
         self.generation += 1;
         // Zeros that stay are cut off when the log is opened.
         if !self.dirty
@@ -115,14 +117,24 @@ impl Tail {
     }
 
     /// Writes records without making them durable. On an error the log is cut back to its durable end.
-    pub(crate) fn write(&mut self, engine: &Engine, generation: u64, records: &[Staged]) -> Result<()> {
+    pub(crate) fn write(
+        &mut self,
+        engine: &SegmentEngine,
+        generation: u64,
+        records: &[StagedRecord],
+    ) -> Result<()> {
         self.check(engine, generation)?;
         let written = self.write_all(engine, records);
         self.conclude(engine, written)
     }
 
     /// Writes records, makes all that is written durable and shows it to the readers.
-    pub(crate) fn commit(&mut self, engine: &Engine, generation: u64, records: &[Staged]) -> Result<()> {
+    pub(crate) fn commit(
+        &mut self,
+        engine: &SegmentEngine,
+        generation: u64,
+        records: &[StagedRecord],
+    ) -> Result<()> {
         self.check(engine, generation)?;
         let synced = self.write_all(engine, records).and_then(|()| {
             self.fill_ahead(engine);
@@ -134,7 +146,7 @@ impl Tail {
     }
 
     /// Finishes the last segment if it has at least so many bytes, all durable, and ends at a transaction border.
-    pub(crate) fn seal(&mut self, engine: &Engine, least_bytes: u64) -> Result<()> {
+    pub(crate) fn seal(&mut self, engine: &SegmentEngine, least_bytes: u64) -> Result<()> {
         let at_rest = !self.dirty && self.chain.open_txn.is_none() && self.chain == engine.state().chain;
         if !at_rest || self.current().is_none_or(|now| now.len < least_bytes) {
             return Ok(());
@@ -146,14 +158,14 @@ impl Tail {
         Ok(())
     }
 
-    fn check(&mut self, engine: &Engine, generation: u64) -> Result<()> {
+    fn check(&mut self, engine: &SegmentEngine, generation: u64) -> Result<()> {
         if generation != self.generation {
             return Err(ChangeLogError::Closed);
         }
         self.ensure_clean(engine)
     }
 
-    fn write_all(&mut self, engine: &Engine, records: &[Staged]) -> Result<(), Failed> {
+    fn write_all(&mut self, engine: &SegmentEngine, records: &[StagedRecord]) -> Result<(), Failed> {
         // Until this ends well, so that not even a panic leaves half a batch behind.
         self.dirty = true;
         self.gather.clear();
@@ -164,7 +176,12 @@ impl Tail {
         self.flush(engine)
     }
 
-    fn write_one(&mut self, engine: &Engine, durable: LogSeq, record: &Staged) -> Result<(), Failed> {
+    fn write_one(
+        &mut self,
+        engine: &SegmentEngine,
+        durable: LogSeq,
+        record: &StagedRecord,
+    ) -> Result<(), Failed> {
         let (len, begun) = self
             .current()
             .map_or((0, false), |now| (now.len, now.len > now.header.len()));
@@ -215,7 +232,7 @@ impl Tail {
         Ok(())
     }
 
-    fn flush(&mut self, engine: &Engine) -> Result<(), Failed> {
+    fn flush(&mut self, engine: &SegmentEngine) -> Result<(), Failed> {
         let gather = std::mem::take(&mut self.gather);
         let written = if gather.is_empty() {
             Ok(())
@@ -227,7 +244,7 @@ impl Tail {
         written
     }
 
-    fn put(&mut self, engine: &Engine, bytes: &[u8]) -> Result<(), Failed> {
+    fn put(&mut self, engine: &SegmentEngine, bytes: &[u8]) -> Result<(), Failed> {
         let Some(now) = self.segments.last_mut() else {
             return Ok(());
         };
@@ -241,7 +258,7 @@ impl Tail {
 
     /// The sync of a file that grew waits for the file system's journal, too, which is most of what a small commit takes.
     /// Behind a large one zeros would only double what is written.
-    fn fill_ahead(&mut self, engine: &Engine) {
+    fn fill_ahead(&mut self, engine: &SegmentEngine) {
         let config = &engine.config;
         let Some(now) = self.segments.last() else { return };
         if now.len <= self.filled || self.unsynced > config.fill_ahead / 16 {
@@ -257,7 +274,7 @@ impl Tail {
     }
 
     /// Makes the last segment end with its last record.
-    fn cut_zeros(&mut self, engine: &Engine) -> Result<(), Failed> {
+    fn cut_zeros(&mut self, engine: &SegmentEngine) -> Result<(), Failed> {
         let filled = std::mem::take(&mut self.filled);
         let Some(now) = self.current().filter(|now| now.len < filled) else {
             return Ok(());
@@ -269,7 +286,7 @@ impl Tail {
     }
 
     /// Begins a new segment. The finished one is durable first, and so is its length: only the last can ever be torn.
-    fn rotate(&mut self, engine: &Engine) -> Result<(), Failed> {
+    fn rotate(&mut self, engine: &SegmentEngine) -> Result<(), Failed> {
         self.cut_zeros(engine)?;
         self.sync(engine)?;
         let Some(finished) = self.current() else {
@@ -295,7 +312,7 @@ impl Tail {
         Ok(())
     }
 
-    fn sync(&mut self, engine: &Engine) -> Result<(), Failed> {
+    fn sync(&mut self, engine: &SegmentEngine) -> Result<(), Failed> {
         self.unsynced = 0;
         let Some(now) = self.current() else { return Ok(()) };
         engine
@@ -304,7 +321,7 @@ impl Tail {
             .map_err(|error| self.failed(engine, error))
     }
 
-    fn publish(&mut self, engine: &Engine) {
+    fn publish(&mut self, engine: &SegmentEngine) {
         let Some(now) = self.current().cloned() else {
             return;
         };
@@ -325,7 +342,7 @@ impl Tail {
     }
 
     /// Turns a failure into the caller's error and cuts back what was written.
-    fn conclude(&mut self, engine: &Engine, result: Result<(), Failed>) -> Result<()> {
+    fn conclude(&mut self, engine: &SegmentEngine, result: Result<(), Failed>) -> Result<()> {
         let Err(Failed { path, source }) = result else {
             self.dirty = false;
             return Ok(());
@@ -351,7 +368,7 @@ impl Tail {
     }
 
     /// Cuts the files back to the durable end, if they may be longer.
-    fn ensure_clean(&mut self, engine: &Engine) -> Result<()> {
+    fn ensure_clean(&mut self, engine: &SegmentEngine) -> Result<()> {
         if !self.dirty {
             return Ok(());
         }
@@ -382,7 +399,7 @@ impl Tail {
         self.segments.last()
     }
 
-    fn failed(&self, engine: &Engine, source: io::Error) -> Failed {
+    fn failed(&self, engine: &SegmentEngine, source: io::Error) -> Failed {
         let path = self.current().map_or_else(
             || engine.disk.dir().to_owned(),
             |now| engine.disk.path(now.first()),

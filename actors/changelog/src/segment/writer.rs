@@ -1,19 +1,21 @@
+//! The asynchronous writer of a segment log.
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
 use tokio::task::JoinHandle;
 
-use crate::chain::Chain;
+use crate::chain::SequenceState;
 use crate::position::MAX_POSITION;
 use crate::{ChangeLogError, EncodedPosition, LogSeq, LogWriter, MAX_PAYLOAD, NewRecord, Result};
 
-use super::engine::{Engine, blocking, interrupted};
+use super::engine::{SegmentEngine, blocking, interrupted};
 use super::frame::HEAD;
-use super::tail::Staged;
+use super::tail::StagedRecord;
 
 /// Gives the right to write back when dropped.
-struct Taken(Arc<Engine>);
+struct Taken(Arc<SegmentEngine>);
 
 impl Drop for Taken {
     fn drop(&mut self) {
@@ -23,11 +25,11 @@ impl Drop for Taken {
 
 /// The writer of a [`SegmentLog`](crate::SegmentLog).
 pub(crate) struct SegmentWriter {
-    engine: Arc<Engine>,
+    engine: Arc<SegmentEngine>,
     generation: u64,
     /// The point after everything that was taken.
-    chain: Chain,
-    staged: Vec<Staged>,
+    chain: SequenceState,
+    staged: Vec<StagedRecord>,
     staged_bytes: usize,
     /// The write under way. Kept here so that a dropped call loses nothing.
     running: Option<JoinHandle<Result<()>>>,
@@ -37,7 +39,7 @@ pub(crate) struct SegmentWriter {
 }
 
 impl SegmentWriter {
-    pub(crate) async fn open(engine: Arc<Engine>) -> Result<Self> {
+    pub(crate) async fn open(engine: Arc<SegmentEngine>) -> Result<Self> {
         engine.check_open()?;
         if engine.writer_taken.swap(true, Ordering::AcqRel) {
             return Err(ChangeLogError::WriterTaken);
@@ -157,9 +159,9 @@ impl LogWriter for SegmentWriter {
                     record.payload.len(),
                 )
                 .map_err(refuse)?;
-            batch.push(Staged::new(record, position));
+            batch.push(StagedRecord::new(record, position));
         }
-        let bytes = batch.iter().map(Staged::frame_len).sum::<usize>();
+        let bytes = batch.iter().map(StagedRecord::frame_len).sum::<usize>();
         self.check_room(bytes as u64)?;
         self.chain = chain;
         self.staged_bytes += bytes;

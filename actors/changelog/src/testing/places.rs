@@ -3,7 +3,7 @@
 use super::*;
 
 /// The resume position follows complete transactions and heartbeats, and only when they are durable.
-pub async fn resume_position_follows(subject: &dyn Subject) {
+pub async fn resume_position_follows(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let resume = || log.resume_position().expect("a position");
     assert_eq!(resume(), position(0));
@@ -29,7 +29,7 @@ pub async fn resume_position_follows(subject: &dyn Subject) {
 }
 
 /// Every position in the log leads exactly behind the record that carries it; any other is an error.
-pub async fn positions_are_found_or_refused(subject: &dyn Subject) {
+pub async fn positions_are_found_or_refused(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut writer = log.writer().await.expect("a writer");
     for n in 1..=100 {
@@ -87,7 +87,7 @@ pub async fn positions_are_found_or_refused(subject: &dyn Subject) {
 }
 
 /// A border of the source that another log noted leads to the transaction that ends behind it.
-pub async fn positions_between_are_found(subject: &dyn Subject) {
+pub async fn positions_between_are_found(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut writer = log.writer().await.expect("a writer");
     for n in 1..=100 {
@@ -146,7 +146,7 @@ pub async fn positions_between_are_found(subject: &dyn Subject) {
 }
 
 /// A reader may begin at any record and at the one that is written next.
-pub async fn numbers_are_found_or_refused(subject: &dyn Subject) {
+pub async fn numbers_are_found_or_refused(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut writer = log.writer().await.expect("a writer");
     singles(&mut *writer, 1..101, 700).await;

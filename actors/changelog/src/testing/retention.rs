@@ -3,7 +3,7 @@
 use super::*;
 
 /// Retention leaves what a consumer or an open reader may still need, and removes the rest.
-pub async fn retention_respects_everybody(subject: &dyn Subject) {
+pub async fn retention_respects_everybody(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut writer = log.writer().await.expect("a writer");
     let last = singles(&mut *writer, 1..1_001, 500).await;
@@ -100,7 +100,7 @@ pub async fn retention_respects_everybody(subject: &dyn Subject) {
 }
 
 /// Age is measured on the source's time.
-pub async fn retention_by_age(subject: &dyn Subject) {
+pub async fn retention_by_age(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut writer = log.writer().await.expect("a writer");
     singles(&mut *writer, 1..1_001, 500).await;
@@ -115,7 +115,7 @@ pub async fn retention_by_age(subject: &dyn Subject) {
 }
 
 /// Retention never cuts a transaction.
-pub async fn retention_keeps_transactions_whole(subject: &dyn Subject) {
+pub async fn retention_keeps_transactions_whole(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut writer = log.writer().await.expect("a writer");
     singles(&mut *writer, 1..3, 20).await;

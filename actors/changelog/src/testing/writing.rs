@@ -3,7 +3,7 @@
 use super::*;
 
 /// Records come back as they were appended, densely numbered from 1, at every batch size.
-pub async fn order_and_content(subject: &dyn Subject) {
+pub async fn order_and_content(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut writer = log.writer().await.expect("a writer");
     let mut expected = Vec::new();
@@ -56,7 +56,7 @@ pub async fn order_and_content(subject: &dyn Subject) {
 }
 
 /// What was not committed is neither seen by a reader nor there for the next writer.
-pub async fn uncommitted_is_invisible(subject: &dyn Subject) {
+pub async fn uncommitted_is_invisible(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut reader = log.open_reader(ReadFrom::Start).await.expect("a reader");
     let mut writer = log.writer().await.expect("a writer");
@@ -76,7 +76,7 @@ pub async fn uncommitted_is_invisible(subject: &dyn Subject) {
 }
 
 /// A reader that waits is woken by a commit, and gets nothing from an append alone.
-pub async fn commit_wakes_reader(subject: &dyn Subject) {
+pub async fn commit_wakes_reader(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut writer = log.writer().await.expect("a writer");
     let mut reader = log.open_reader(ReadFrom::Start).await.expect("a reader");
@@ -102,7 +102,7 @@ pub async fn commit_wakes_reader(subject: &dyn Subject) {
 }
 
 /// Dropped calls of a reader and of a commit lose and repeat nothing.
-pub async fn dropped_calls_lose_nothing(subject: &dyn Subject) {
+pub async fn dropped_calls_lose_nothing(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut writer = log.writer().await.expect("a writer");
     let mut reader = log.open_reader(ReadFrom::Start).await.expect("a reader");
@@ -133,7 +133,7 @@ pub async fn dropped_calls_lose_nothing(subject: &dyn Subject) {
 }
 
 /// There is one writer at a time.
-pub async fn one_writer(subject: &dyn Subject) {
+pub async fn one_writer(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let writer = log.writer().await.expect("a writer");
     assert!(matches!(log.writer().await, Err(ChangeLogError::WriterTaken)));
@@ -147,7 +147,7 @@ pub async fn one_writer(subject: &dyn Subject) {
 }
 
 /// A batch that breaks the record order is refused as a whole.
-pub async fn bad_order_is_refused(subject: &dyn Subject) {
+pub async fn bad_order_is_refused(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut writer = log.writer().await.expect("a writer");
     let batch = vec![
@@ -182,7 +182,7 @@ pub async fn bad_order_is_refused(subject: &dyn Subject) {
 }
 
 /// A new writer voids the transaction that its predecessor left open.
-pub async fn open_transaction_is_voided(subject: &dyn Subject) {
+pub async fn open_transaction_is_voided(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut reader = log.open_reader(ReadFrom::Start).await.expect("a reader");
     let mut writer = log.writer().await.expect("a writer");
@@ -227,7 +227,7 @@ pub async fn open_transaction_is_voided(subject: &dyn Subject) {
 }
 
 /// Closing ends the writer at once and readers after all that is durable.
-pub async fn close_ends_everything(subject: &dyn Subject) {
+pub async fn close_ends_everything(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut writer = log.writer().await.expect("a writer");
     let mut waiting = log.open_reader(ReadFrom::Start).await.expect("a reader");
@@ -261,7 +261,7 @@ pub async fn close_ends_everything(subject: &dyn Subject) {
 }
 
 /// Many readers follow a writer at the same time, each at its own pace.
-pub async fn many_readers(subject: &dyn Subject) {
+pub async fn many_readers(subject: &dyn ChangeLogFixture) {
     const LAST: u64 = 3_000;
     let log = subject.fresh().await;
     let mut readers = tokio::task::JoinSet::new();
@@ -288,7 +288,7 @@ pub async fn many_readers(subject: &dyn Subject) {
 }
 
 /// The figures are those of the durable records.
-pub async fn stats_tell_what_is_durable(subject: &dyn Subject) {
+pub async fn stats_tell_what_is_durable(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let empty = log.stats();
     assert_eq!((empty.first_seq, empty.last_seq), (LogSeq::FIRST, LogSeq::NONE));

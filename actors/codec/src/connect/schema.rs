@@ -7,7 +7,7 @@ use crate::json;
 /// A schema of Kafka Connect.
 #[derive(Clone, Debug)]
 pub(crate) struct Schema {
-    pub(crate) kind: Kind,
+    pub(crate) kind: SchemaKind,
     optional: bool,
     /// What the values mean, and the version of that meaning.
     name: Option<(String, Option<u32>)>,
@@ -16,9 +16,9 @@ pub(crate) struct Schema {
     default: Option<&'static str>,
 }
 
-/// What values are made of.
+/// The type of a Kafka Connect schema.
 #[derive(Clone, Debug)]
-pub(crate) enum Kind {
+pub(crate) enum SchemaKind {
     Boolean,
     Int16,
     Int32,
@@ -31,7 +31,7 @@ pub(crate) enum Kind {
 }
 
 impl Schema {
-    pub(crate) fn new(kind: Kind) -> Self {
+    pub(crate) fn new(kind: SchemaKind) -> Self {
         Self {
             kind,
             optional: false,
@@ -43,7 +43,7 @@ impl Schema {
     }
 
     /// Of a meaning that is known by name.
-    pub(crate) fn named(kind: Kind, name: impl Into<String>, version: Option<u32>) -> Self {
+    pub(crate) fn named(kind: SchemaKind, name: impl Into<String>, version: Option<u32>) -> Self {
         Self {
             name: Some((name.into(), version)),
             ..Self::new(kind)
@@ -78,7 +78,7 @@ impl Schema {
         json::raw("{\"type\":\"", out);
         json::raw(self.kind.name(), out);
         out.push(b'"');
-        if let Kind::Struct(fields) = &self.kind {
+        if let SchemaKind::Struct(fields) = &self.kind {
             json::raw(",\"fields\":[", out);
             for (i, (name, schema)) in fields.iter().enumerate() {
                 if i > 0 {
@@ -149,11 +149,11 @@ impl Schema {
     }
 
     fn avro_type(&self, known: &mut BTreeSet<String>, out: &mut Vec<u8>) {
-        if let Kind::Struct(fields) = &self.kind {
+        if let SchemaKind::Struct(fields) = &self.kind {
             return self.avro_record(fields, known, out);
         }
         let plain = self.name.is_none() && self.parameters.is_empty();
-        if plain && !matches!(self.kind, Kind::Int16) {
+        if plain && !matches!(self.kind, SchemaKind::Int16) {
             out.push(b'"');
             json::raw(self.kind.avro(), out);
             out.push(b'"');
@@ -162,7 +162,7 @@ impl Schema {
         json::raw("{\"type\":\"", out);
         json::raw(self.kind.avro(), out);
         out.push(b'"');
-        if matches!(self.kind, Kind::Int16) {
+        if matches!(self.kind, SchemaKind::Int16) {
             json::raw(",\"connect.type\":\"int16\"", out);
         }
         let decimal = self.name.as_ref().is_some_and(|(name, _)| name == DECIMAL);
@@ -235,7 +235,7 @@ impl Schema {
     }
 }
 
-impl Kind {
+impl SchemaKind {
     fn name(&self) -> &'static str {
         match self {
             Self::Boolean => "boolean",

@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 
 use oms_core::{Column, ColumnType, TableName};
 
-use super::schema::{DECIMAL, Kind, SCALE, Schema};
+use super::schema::{DECIMAL, SCALE, Schema, SchemaKind};
 
-/// The schemas of a table's messages, as text.
+/// The serialized key and value schemas of a table's messages.
 #[derive(Debug, Default)]
-pub(crate) struct Schemas {
+pub(crate) struct MessageSchemas {
     /// Of keys; empty if the table has none.
     pub(crate) key: String,
     /// Of contents.
     pub(crate) value: String,
 }
 
-impl Schemas {
+impl MessageSchemas {
     /// For the `schema` beside a payload in JSON.
     pub(crate) fn json(key: Option<&Schema>, value: &Schema) -> Self {
         Self::written(key, value, |schema, out| schema.json(None, out))
@@ -45,7 +45,7 @@ impl Schemas {
         columns: impl Iterator<Item = &'a Column>,
     ) -> Schema {
         let name = format!("{server}.{}.{}.Key", table.database, table.table);
-        Schema::named(Kind::Struct(fields(columns)), name, None)
+        Schema::named(SchemaKind::Struct(fields(columns)), name, None)
     }
 
     /// What contents of a table's messages are made of, by the connector of this name.
@@ -55,41 +55,45 @@ impl Schemas {
         columns: impl Iterator<Item = &'a Column>,
     ) -> Schema {
         let prefix = format!("{server}.{}.{}", table.database, table.table);
-        let row =
-            Schema::named(Kind::Struct(fields(columns)), format!("{prefix}.Value"), None).optional(true);
+        let row = Schema::named(
+            SchemaKind::Struct(fields(columns)),
+            format!("{prefix}.Value"),
+            None,
+        )
+        .optional(true);
         let plain = |kind| Schema::new(kind);
         let maybe = |kind| Schema::new(kind).optional(true);
         let field = |name: &str, schema| (name.to_owned(), schema);
         let marks = "true,first,first_in_data_collection,last_in_data_collection,last,false,incremental";
         let source = vec![
-            field("version", plain(Kind::Text)),
-            field("connector", plain(Kind::Text)),
-            field("name", plain(Kind::Text)),
-            field("ts_ms", plain(Kind::Int64)),
+            field("version", plain(SchemaKind::Text)),
+            field("connector", plain(SchemaKind::Text)),
+            field("name", plain(SchemaKind::Text)),
+            field("ts_ms", plain(SchemaKind::Int64)),
             field(
                 "snapshot",
-                Schema::named(Kind::Text, "io.debezium.data.Enum", Some(1))
+                Schema::named(SchemaKind::Text, "io.debezium.data.Enum", Some(1))
                     .optional(true)
                     .with("allowed", marks)
                     .or_else("false"),
             ),
-            field("db", plain(Kind::Text)),
-            field("sequence", maybe(Kind::Text)),
-            field("ts_us", maybe(Kind::Int64)),
-            field("ts_ns", maybe(Kind::Int64)),
-            field("table", maybe(Kind::Text)),
-            field("server_id", plain(Kind::Int64)),
-            field("gtid", maybe(Kind::Text)),
-            field("file", plain(Kind::Text)),
-            field("pos", plain(Kind::Int64)),
-            field("row", plain(Kind::Int32)),
-            field("thread", maybe(Kind::Int64)),
-            field("query", maybe(Kind::Text)),
+            field("db", plain(SchemaKind::Text)),
+            field("sequence", maybe(SchemaKind::Text)),
+            field("ts_us", maybe(SchemaKind::Int64)),
+            field("ts_ns", maybe(SchemaKind::Int64)),
+            field("table", maybe(SchemaKind::Text)),
+            field("server_id", plain(SchemaKind::Int64)),
+            field("gtid", maybe(SchemaKind::Text)),
+            field("file", plain(SchemaKind::Text)),
+            field("pos", plain(SchemaKind::Int64)),
+            field("row", plain(SchemaKind::Int32)),
+            field("thread", maybe(SchemaKind::Int64)),
+            field("query", maybe(SchemaKind::Text)),
         ];
         let transaction = vec![
-            field("id", plain(Kind::Text)),
-            field("total_order", plain(Kind::Int64)),
-            field("data_collection_order", plain(Kind::Int64)),
+            field("id", plain(SchemaKind::Text)),
+            field("total_order", plain(SchemaKind::Int64)),
+            field("data_collection_order", plain(SchemaKind::Int64)),
         ];
         let envelope = vec![
             field("before", row.clone()),
@@ -97,21 +101,25 @@ impl Schemas {
             field(
                 "source",
                 Schema::named(
-                    Kind::Struct(source),
+                    SchemaKind::Struct(source),
                     format!("io.debezium.connector.{connector}.Source"),
                     Some(1),
                 ),
             ),
             field(
                 "transaction",
-                Schema::named(Kind::Struct(transaction), "event.block", Some(1)).optional(true),
+                Schema::named(SchemaKind::Struct(transaction), "event.block", Some(1)).optional(true),
             ),
-            field("op", plain(Kind::Text)),
-            field("ts_ms", maybe(Kind::Int64)),
-            field("ts_us", maybe(Kind::Int64)),
-            field("ts_ns", maybe(Kind::Int64)),
+            field("op", plain(SchemaKind::Text)),
+            field("ts_ms", maybe(SchemaKind::Int64)),
+            field("ts_us", maybe(SchemaKind::Int64)),
+            field("ts_ns", maybe(SchemaKind::Int64)),
         ];
-        Schema::named(Kind::Struct(envelope), format!("{prefix}.Envelope"), Some(2))
+        Schema::named(
+            SchemaKind::Struct(envelope),
+            format!("{prefix}.Envelope"),
+            Some(2),
+        )
     }
 }
 
@@ -130,57 +138,60 @@ fn column_schema(ty: &ColumnType) -> Schema {
         | ColumnType::Integer {
             bytes: 2,
             unsigned: false,
-        } => of(Kind::Int16),
+        } => of(SchemaKind::Int16),
         ColumnType::Integer { bytes: 2 | 3, .. }
         | ColumnType::Integer {
             bytes: 4,
             unsigned: false,
-        } => of(Kind::Int32),
-        ColumnType::Integer { .. } => of(Kind::Int64),
-        ColumnType::Year => meaning(Kind::Int32, "io.debezium.time.Year"),
-        ColumnType::Float => of(Kind::Float),
-        ColumnType::Double => of(Kind::Double),
-        ColumnType::Decimal { precision, scale, .. } => meaning(Kind::Bytes, DECIMAL)
+        } => of(SchemaKind::Int32),
+        ColumnType::Integer { .. } => of(SchemaKind::Int64),
+        ColumnType::Year => meaning(SchemaKind::Int32, "io.debezium.time.Year"),
+        ColumnType::Float => of(SchemaKind::Float),
+        ColumnType::Double => of(SchemaKind::Double),
+        ColumnType::Decimal { precision, scale, .. } => meaning(SchemaKind::Bytes, DECIMAL)
             .with(SCALE, scale.to_string())
             .with("connect.decimal.precision", precision.to_string()),
-        ColumnType::Bit { bits: 1 } => of(Kind::Boolean),
+        ColumnType::Bit { bits: 1 } => of(SchemaKind::Boolean),
         ColumnType::Bit { bits } => {
-            meaning(Kind::Bytes, "io.debezium.data.Bits").with("length", bits.to_string())
+            meaning(SchemaKind::Bytes, "io.debezium.data.Bits").with("length", bits.to_string())
         }
         ColumnType::Char { .. }
         | ColumnType::VarChar { .. }
         | ColumnType::Text { .. }
         | ColumnType::Inet4
-        | ColumnType::Inet6 => of(Kind::Text),
-        ColumnType::Binary { .. } | ColumnType::VarBinary { .. } | ColumnType::Blob { .. } => of(Kind::Bytes),
+        | ColumnType::Inet6 => of(SchemaKind::Text),
+        ColumnType::Binary { .. } | ColumnType::VarBinary { .. } | ColumnType::Blob { .. } => {
+            of(SchemaKind::Bytes)
+        }
         ColumnType::Enum { members, .. } => {
-            meaning(Kind::Text, "io.debezium.data.Enum").with("allowed", allowed(members))
+            meaning(SchemaKind::Text, "io.debezium.data.Enum").with("allowed", allowed(members))
         }
         ColumnType::Set { members, .. } => {
-            meaning(Kind::Text, "io.debezium.data.EnumSet").with("allowed", allowed(members))
+            meaning(SchemaKind::Text, "io.debezium.data.EnumSet").with("allowed", allowed(members))
         }
-        ColumnType::Date => meaning(Kind::Int32, "io.debezium.time.Date"),
-        ColumnType::Time { .. } => meaning(Kind::Int64, "io.debezium.time.MicroTime"),
-        ColumnType::DateTime { fraction: 0..=3 } => meaning(Kind::Int64, "io.debezium.time.Timestamp"),
-        ColumnType::DateTime { .. } => meaning(Kind::Int64, "io.debezium.time.MicroTimestamp"),
-        ColumnType::Timestamp { .. } => meaning(Kind::Text, "io.debezium.time.ZonedTimestamp"),
-        ColumnType::Json => meaning(Kind::Text, "io.debezium.data.Json"),
-        ColumnType::Uuid => meaning(Kind::Text, "io.debezium.data.Uuid"),
+        ColumnType::Date => meaning(SchemaKind::Int32, "io.debezium.time.Date"),
+        ColumnType::Time { .. } => meaning(SchemaKind::Int64, "io.debezium.time.MicroTime"),
+        ColumnType::DateTime { fraction: 0..=3 } => meaning(SchemaKind::Int64, "io.debezium.time.Timestamp"),
+        ColumnType::DateTime { .. } => meaning(SchemaKind::Int64, "io.debezium.time.MicroTimestamp"),
+        ColumnType::Timestamp { .. } => meaning(SchemaKind::Text, "io.debezium.time.ZonedTimestamp"),
+        ColumnType::Json => meaning(SchemaKind::Text, "io.debezium.data.Json"),
+        ColumnType::Uuid => meaning(SchemaKind::Text, "io.debezium.data.Uuid"),
         ColumnType::Geometry { kind } if is_point(kind) => {
             let fields = vec![
-                ("x".to_owned(), of(Kind::Double)),
-                ("y".to_owned(), of(Kind::Double)),
-                ("wkb".to_owned(), of(Kind::Bytes).optional(true)),
-                ("srid".to_owned(), of(Kind::Int32).optional(true)),
+                ("x".to_owned(), of(SchemaKind::Double)),
+                ("y".to_owned(), of(SchemaKind::Double)),
+                ("wkb".to_owned(), of(SchemaKind::Bytes).optional(true)),
+                ("srid".to_owned(), of(SchemaKind::Int32).optional(true)),
             ];
-            meaning(Kind::Struct(fields), "io.debezium.data.geometry.Point").documented("Geometry (POINT)")
+            meaning(SchemaKind::Struct(fields), "io.debezium.data.geometry.Point")
+                .documented("Geometry (POINT)")
         }
         ColumnType::Geometry { .. } => {
             let fields = vec![
-                ("wkb".to_owned(), of(Kind::Bytes)),
-                ("srid".to_owned(), of(Kind::Int32).optional(true)),
+                ("wkb".to_owned(), of(SchemaKind::Bytes)),
+                ("srid".to_owned(), of(SchemaKind::Int32).optional(true)),
             ];
-            meaning(Kind::Struct(fields), "io.debezium.data.geometry.Geometry").documented("Geometry")
+            meaning(SchemaKind::Struct(fields), "io.debezium.data.geometry.Geometry").documented("Geometry")
         }
     }
 }

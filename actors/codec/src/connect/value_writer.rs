@@ -2,11 +2,11 @@
 
 use crate::{
     CodecError, Encoding, binary, json,
-    number::{self, Shortest},
+    number::{self, FloatValue},
 };
 
-/// Writes the values of a schema one after the other, in JSON or in Avro. In Avro a value that may be missing is behind
-/// the number of its branch, and names are not written.
+/// Writes the values of a schema in order, in JSON or Avro. In Avro, an optional value is preceded by its union
+/// branch index, and field names are not written.
 pub(crate) struct ValueWriter<'a> {
     pub(crate) out: &'a mut Vec<u8>,
     encoding: Encoding,
@@ -85,13 +85,13 @@ impl<'a> ValueWriter<'a> {
     }
 
     /// A float; `false`: it is not finite, which JSON cannot say.
-    pub(crate) fn float(&mut self, value: Shortest) -> bool {
+    pub(crate) fn float(&mut self, value: FloatValue) -> bool {
         if !self.is_avro() {
             return number::shortest(value, self.out);
         }
         match value {
-            Shortest::Single(v) => self.out.extend_from_slice(&v.to_le_bytes()),
-            Shortest::Double(v) => self.out.extend_from_slice(&v.to_le_bytes()),
+            FloatValue::Single(v) => self.out.extend_from_slice(&v.to_le_bytes()),
+            FloatValue::Double(v) => self.out.extend_from_slice(&v.to_le_bytes()),
         }
         true
     }

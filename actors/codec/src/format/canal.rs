@@ -1,20 +1,20 @@
 //! Canal's flat message, in OMS's variant.
 
-use super::{Done, Images, Input, as_ms};
+use super::{EnvelopeInput, EnvelopeResult, RowImages, as_ms};
 use crate::{
-    Change, Written, json, number,
-    value::{Style, open_some, row},
+    Change, EncodeOutcome, json, number,
+    value::{ValueStyle, open_some, row},
 };
 
-pub(crate) fn canal(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
-    let Input {
+pub(crate) fn canal(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
+    let EnvelopeInput {
         settings,
         moment,
         change,
     } = input;
-    if let Some(images) = Images::of(change) {
+    if let Some(images) = RowImages::of(change) {
         let table = images.table;
-        let manner = images.manner(Style::Sheet, settings);
+        let manner = images.manner(ValueStyle::Sheet, settings);
         json::raw("{\"database\":", out);
         out.extend_from_slice(&table.text.database);
         json::raw(",\"sqlType\":", out);
@@ -58,7 +58,7 @@ pub(crate) fn canal(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
         json::raw(",\"isDdl\":false,\"ts\":", out);
         number::signed(moment.processed_ms, out);
         json::raw(",\"sql\":\"\"}", out);
-        return Ok(Written::Message);
+        return Ok(EncodeOutcome::Message);
     }
     let Change::Ddl(ddl) = change else {
         json::raw(
@@ -72,7 +72,7 @@ pub(crate) fn canal(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
             ",\"isDdl\":false,\"sql\":\"\",\"data\":null,\"old\":null,\"pkNames\":null,\"mysqlType\":null,\"sqlType\":null}",
             out,
         );
-        return Ok(Written::Message);
+        return Ok(EncodeOutcome::Message);
     };
     json::raw("{\"database\":", out);
     json::string(ddl.database, out);
@@ -90,5 +90,5 @@ pub(crate) fn canal(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
     json::raw(",\"sql\":", out);
     json::string(ddl.text(), out);
     out.push(b'}');
-    Ok(Written::Message)
+    Ok(EncodeOutcome::Message)
 }

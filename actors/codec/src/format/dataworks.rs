@@ -2,14 +2,14 @@
 
 use oms_core::Row;
 
-use super::{Done, Images, Input, as_ms, scn};
+use super::{EnvelopeInput, EnvelopeResult, RowImages, as_ms, scn};
 use crate::{
-    Change, CodecError, DdlKind, Written, json, number,
-    value::{Manner, Style, row},
+    Change, CodecError, DdlKind, EncodeOutcome, json, number,
+    value::{ValueOptions, ValueStyle, row},
 };
 
-pub(crate) fn dataworks(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
-    let Input {
+pub(crate) fn dataworks(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
+    let EnvelopeInput {
         settings,
         moment,
         change,
@@ -17,12 +17,12 @@ pub(crate) fn dataworks(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
     if let Change::Ddl(ddl) = change
         && matches!(ddl.kind, DdlKind::CommentOnTable | DdlKind::TruncatePartition)
     {
-        return Ok(Written::Nothing);
+        return Ok(EncodeOutcome::Nothing);
     }
     json::raw("{\"version\":\"2.0\",\"schema\":{\"source\":{\"dbType\":", out);
     json::string(settings.db_type.lower(), out);
     json::raw(",\"dbVersion\":null,\"dbName\":", out);
-    let images = Images::of(change);
+    let images = RowImages::of(change);
     match (&images, change) {
         (Some(images), _) => out.extend_from_slice(&images.table.text.database),
         (None, Change::Ddl(ddl)) => json::string(ddl.database, out),
@@ -40,7 +40,7 @@ pub(crate) fn dataworks(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
         out.extend_from_slice(&table.text.typed_columns);
         json::raw(",\"pk\":", out);
         out.extend_from_slice(&table.text.key_names);
-        let manner = images.manner(Style::Plain, settings);
+        let manner = images.manner(ValueStyle::Plain, settings);
         json::raw("},\"payload\":{\"before\":", out);
         image(images, images.before, manner, out)?;
         json::raw(",\"after\":", out);
@@ -96,13 +96,13 @@ pub(crate) fn dataworks(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
         json::string(business, out);
     }
     json::raw("}}", out);
-    Ok(Written::Message)
+    Ok(EncodeOutcome::Message)
 }
 
 fn image(
-    images: &Images<'_>,
+    images: &RowImages<'_>,
     image: Option<&Row>,
-    manner: Manner,
+    manner: ValueOptions,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
     match image {

@@ -1,24 +1,24 @@
 //! Debezium, DebeziumFlatten and DebeziumSmt, in OMS's variant.
 
-use super::{Done, Images, Input, as_ms};
+use super::{EnvelopeInput, EnvelopeResult, RowImages, as_ms};
 use crate::{
-    Change, Format, Written, json, number,
-    value::{Style, open_row, row},
+    Change, EncodeOutcome, Format, json, number,
+    value::{ValueStyle, open_row, row},
 };
 
 /// What OMS calls the version in heartbeats.
 const HEARTBEAT_VERSION: &str = "2.0.1.Final";
 
-pub(crate) fn debezium(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
-    let Input {
+pub(crate) fn debezium(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
+    let EnvelopeInput {
         settings,
         moment,
         change,
     } = input;
     let format = settings.format;
-    let Some(images) = Images::of(change) else {
+    let Some(images) = RowImages::of(change) else {
         if matches!(change, Change::Ddl(_)) {
-            return Ok(Written::Nothing);
+            return Ok(EncodeOutcome::Nothing);
         }
         let wrapped = format != Format::DebeziumFlatten;
         if wrapped {
@@ -38,10 +38,10 @@ pub(crate) fn debezium(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
         if wrapped {
             out.push(b'}');
         }
-        return Ok(Written::Message);
+        return Ok(EncodeOutcome::Message);
     };
     let table = images.table;
-    let manner = images.manner(Style::Debezium, settings);
+    let manner = images.manner(ValueStyle::Debezium, settings);
     if format == Format::DebeziumSmt {
         let deleted = images.after.is_none();
         if let Some(latest) = images.latest()
@@ -52,7 +52,7 @@ pub(crate) fn debezium(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
         json::raw("\"__deleted\":\"", out);
         json::raw(if deleted { "true" } else { "false" }, out);
         json::raw("\"}", out);
-        return Ok(Written::Message);
+        return Ok(EncodeOutcome::Message);
     }
     let flat = format == Format::DebeziumFlatten;
     if !flat {
@@ -104,5 +104,5 @@ pub(crate) fn debezium(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
     json::raw(",\"ts_ms\":", out);
     number::signed(moment.processed_ms, out);
     json::raw(if flat { "}" } else { "}}" }, out);
-    Ok(Written::Message)
+    Ok(EncodeOutcome::Message)
 }

@@ -2,14 +2,14 @@
 
 use oms_core::Row;
 
-use super::{Done, Images, Input, seconds_text};
+use super::{EnvelopeInput, EnvelopeResult, RowImages, seconds_text};
 use crate::{
-    Change, CodecError, Format, Written, json, number,
-    value::{Manner, Style, open_row},
+    Change, CodecError, EncodeOutcome, Format, json, number,
+    value::{ValueOptions, ValueStyle, open_row},
 };
 
-pub(crate) fn default(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
-    let Input {
+pub(crate) fn default(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
+    let EnvelopeInput {
         settings,
         moment,
         change,
@@ -20,9 +20,9 @@ pub(crate) fn default(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
         Some(sequence) => number::unsigned(sequence.get(), out),
         None => json::raw("null", out),
     };
-    if let Some(images) = Images::of(change) {
+    if let Some(images) = RowImages::of(change) {
         let table = images.table;
-        let manner = images.manner(Style::Sheet, settings);
+        let manner = images.manner(ValueStyle::Sheet, settings);
         json::raw("{\"prevStruct\":", out);
         image(&images, images.before, manner, typed, out)?;
         json::raw(",\"postStruct\":", out);
@@ -73,7 +73,7 @@ pub(crate) fn default(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
             out,
         );
         json::raw("\"}", out);
-        return Ok(Written::Message);
+        return Ok(EncodeOutcome::Message);
     }
     let Change::Ddl(ddl) = change else {
         json::raw(
@@ -98,7 +98,7 @@ pub(crate) fn default(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
             ",\"record_primary_value\":null,\"table_name\":null},\"recordType\":\"HEARTBEAT\"}",
             out,
         );
-        return Ok(Written::Message);
+        return Ok(EncodeOutcome::Message);
     };
     json::raw("{\"prevStruct\":null,\"postStruct\":{\"ddl\":", out);
     json::string(ddl.text(), out);
@@ -124,13 +124,13 @@ pub(crate) fn default(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
     json::raw(",\"record_primary_value\":null,\"table_name\":", out);
     json::optional(ddl.table, out);
     json::raw("},\"recordType\":\"DDL\"}", out);
-    Ok(Written::Message)
+    Ok(EncodeOutcome::Message)
 }
 
 fn image(
-    images: &Images<'_>,
+    images: &RowImages<'_>,
     row: Option<&Row>,
-    manner: Manner,
+    manner: ValueOptions,
     typed: bool,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
@@ -150,7 +150,7 @@ fn image(
 }
 
 /// `key=value,…`: how far the scan has come.
-fn scan_place(images: &Images<'_>, out: &mut Vec<u8>) -> Result<(), CodecError> {
+fn scan_place(images: &RowImages<'_>, out: &mut Vec<u8>) -> Result<(), CodecError> {
     let Some(row) = images.after else { return Ok(()) };
     let table = images.table;
     for (i, &column) in table.key.iter().enumerate() {
@@ -160,7 +160,7 @@ fn scan_place(images: &Images<'_>, out: &mut Vec<u8>) -> Result<(), CodecError> 
         if let Some(plan) = table.columns.get(column) {
             json::escape(&plan.column.name, out);
             out.push(b'=');
-            let form = crate::value::Form::Escaped { full: true };
+            let form = crate::value::ValueForm::Escaped { full: true };
             crate::value::sheet(table, plan, row.get(column), form, out)?;
         }
     }

@@ -1,21 +1,21 @@
 //! Maxwell, in OMS's variant.
 
-use super::{Done, Images, Input, as_ms, optional_row, seconds_text};
+use super::{EnvelopeInput, EnvelopeResult, RowImages, as_ms, optional_row, seconds_text};
 use crate::{
-    Change, CodecError, Written, json, number,
-    value::{Form, Style, sheet},
+    Change, CodecError, EncodeOutcome, json, number,
+    value::{ValueForm, ValueStyle, sheet},
 };
 
 /// `ts` of rows of full synchronization.
 const FULL_SECONDS: i64 = 1_600_000_000;
 
-pub(crate) fn maxwell(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
-    let Input {
+pub(crate) fn maxwell(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
+    let EnvelopeInput {
         settings,
         moment,
         change,
     } = input;
-    let images = Images::of(change);
+    let images = RowImages::of(change);
     json::raw("{\"database\":", out);
     match (&images, change) {
         (Some(images), _) => {
@@ -59,7 +59,7 @@ pub(crate) fn maxwell(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
             key_values(images, out)?;
             json::raw(",\"primary_key_columns\":", out);
             out.extend_from_slice(&images.table.text.key_names);
-            let manner = images.manner(Style::Maxwell, settings);
+            let manner = images.manner(ValueStyle::Maxwell, settings);
             json::raw(",\"data\":", out);
             optional_row(images.table, images.latest(), manner, out)?;
             json::raw(",\"old\":", out);
@@ -91,10 +91,10 @@ pub(crate) fn maxwell(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
         json::string(mesh, out);
     }
     out.push(b'}');
-    Ok(Written::Message)
+    Ok(EncodeOutcome::Message)
 }
 
-fn key_values(images: &Images<'_>, out: &mut Vec<u8>) -> Result<(), CodecError> {
+fn key_values(images: &RowImages<'_>, out: &mut Vec<u8>) -> Result<(), CodecError> {
     out.push(b'[');
     if let Some(row) = images.latest() {
         for (i, &column) in images.table.key.iter().enumerate() {
@@ -104,7 +104,7 @@ fn key_values(images: &Images<'_>, out: &mut Vec<u8>) -> Result<(), CodecError> 
                     images.table,
                     plan,
                     row.get(column),
-                    Form::Escaped { full: images.full },
+                    ValueForm::Escaped { full: images.full },
                     out,
                 )?;
             }

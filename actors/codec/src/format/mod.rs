@@ -1,4 +1,4 @@
-//! The envelopes, one file per family.
+//! Message envelopes, one file per format family.
 
 mod canal;
 mod dataworks;
@@ -11,8 +11,8 @@ pub(crate) mod upstream;
 use oms_core::Row;
 
 use crate::{
-    Change, ChangeMetadata, CodecError, Settings, TablePlan, Written, json, number, temporal,
-    value::{Form, Manner, Style, sheet},
+    Change, ChangeMetadata, CodecError, EncodeOutcome, MessageSettings, TablePlan, json, number, temporal,
+    value::{ValueForm, ValueOptions, ValueStyle, sheet},
 };
 
 pub(crate) use canal::canal;
@@ -22,22 +22,22 @@ pub(crate) use default::default;
 pub(crate) use maxwell::maxwell;
 pub(crate) use shareplex::shareplex;
 
-/// What an envelope needs.
-pub(crate) struct Input<'a> {
-    pub(crate) settings: &'a Settings,
+/// The arguments of every envelope writer.
+pub(crate) struct EnvelopeInput<'a> {
+    pub(crate) settings: &'a MessageSettings,
     pub(crate) moment: &'a ChangeMetadata<'a>,
     pub(crate) change: &'a Change<'a>,
 }
 
-/// A change of a row, whatever its kind.
-pub(crate) struct Images<'a> {
+/// The before and after images of a row change of any kind.
+pub(crate) struct RowImages<'a> {
     pub(crate) table: &'a TablePlan,
     pub(crate) before: Option<&'a Row>,
     pub(crate) after: Option<&'a Row>,
     pub(crate) full: bool,
 }
 
-impl<'a> Images<'a> {
+impl<'a> RowImages<'a> {
     /// The images of a change; `None` for what is not of a row.
     pub(crate) fn of(change: &Change<'a>) -> Option<Self> {
         let (table, before, after, full) = match *change {
@@ -61,8 +61,8 @@ impl<'a> Images<'a> {
     }
 
     /// How its values are written.
-    pub(crate) fn manner(&self, style: Style, settings: &Settings) -> Manner {
-        Manner {
+    pub(crate) fn manner(&self, style: ValueStyle, settings: &MessageSettings) -> ValueOptions {
+        ValueOptions {
             style,
             full: self.full,
             unchanged: settings.unchanged,
@@ -81,7 +81,7 @@ impl<'a> Images<'a> {
                     self.table,
                     plan,
                     row.get(column),
-                    Form::Escaped { full: self.full },
+                    ValueForm::Escaped { full: self.full },
                     out,
                 )?;
             }
@@ -113,7 +113,7 @@ pub(crate) fn scn(moment: &ChangeMetadata<'_>, out: &mut Vec<u8>) {
 }
 
 /// A time of SharePlex.
-pub(crate) fn zoned(seconds: i64, settings: &Settings, out: &mut Vec<u8>) {
+pub(crate) fn zoned(seconds: i64, settings: &MessageSettings, out: &mut Vec<u8>) {
     out.push(b'"');
     temporal::zoned_seconds(seconds, settings.zone_seconds, out);
     out.push(b'"');
@@ -123,7 +123,7 @@ pub(crate) fn zoned(seconds: i64, settings: &Settings, out: &mut Vec<u8>) {
 pub(crate) fn optional_row(
     table: &TablePlan,
     row: Option<&Row>,
-    manner: Manner,
+    manner: ValueOptions,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
     match row {
@@ -135,5 +135,5 @@ pub(crate) fn optional_row(
     }
 }
 
-/// The result of every envelope.
-pub(crate) type Done = Result<Written, CodecError>;
+/// The result of every envelope writer.
+pub(crate) type EnvelopeResult = Result<EncodeOutcome, CodecError>;

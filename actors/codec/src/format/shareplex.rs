@@ -1,21 +1,21 @@
 //! SharePlex.
 
-use super::{Done, Images, Input, scn, zoned};
+use super::{EnvelopeInput, EnvelopeResult, RowImages, scn, zoned};
 use crate::{
-    Change, Written, json, number,
-    value::{Style, open_some, row},
+    Change, EncodeOutcome, json, number,
+    value::{ValueStyle, open_some, row},
 };
 
-pub(crate) fn shareplex(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
-    let Input {
+pub(crate) fn shareplex(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
+    let EnvelopeInput {
         settings,
         moment,
         change,
     } = input;
     let posted = moment.processed_ms.div_euclid(1_000);
-    if let Some(images) = Images::of(change) {
+    if let Some(images) = RowImages::of(change) {
         let table = images.table;
-        let manner = images.manner(Style::Sheet, settings);
+        let manner = images.manner(ValueStyle::Sheet, settings);
         json::raw("{\"data\":", out);
         match (images.before, images.after) {
             (Some(before), Some(after)) => {
@@ -71,7 +71,7 @@ pub(crate) fn shareplex(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
             row(table, before, manner, out)?;
         }
         out.push(b'}');
-        return Ok(Written::Message);
+        return Ok(EncodeOutcome::Message);
     }
     let Change::Ddl(ddl) = change else {
         json::raw("{\"meta\":{\"time\":", out);
@@ -84,7 +84,7 @@ pub(crate) fn shareplex(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
         json::raw(",\"scn\":", out);
         scn(moment, out);
         json::raw("},\"data\":{}}", out);
-        return Ok(Written::Message);
+        return Ok(EncodeOutcome::Message);
     };
     json::raw("{\"data\":{},\"meta\":{\"posttime\":", out);
     zoned(posted, settings, out);
@@ -110,5 +110,5 @@ pub(crate) fn shareplex(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
     json::raw("},\"sql\":{\"ddl\":", out);
     json::string(ddl.text(), out);
     json::raw("}}", out);
-    Ok(Written::Message)
+    Ok(EncodeOutcome::Message)
 }

@@ -5,7 +5,7 @@ use oms_core::{CivilDateTime, ColumnType, Value};
 use super::{characters, declared_fraction, no_such_member};
 use crate::{
     CodecError, TablePlan, json,
-    number::{self, Notation, Shortest},
+    number::{self, FloatValue, Notation},
     table_plan::ColumnPlan,
     temporal::{self, Fraction},
 };
@@ -25,8 +25,8 @@ pub(crate) fn canal(
     out.push(b'"');
     let fraction = Fraction::Digits(declared_fraction(column));
     let finite = match value {
-        Value::Float(v) => number::shortest(Shortest::Single(v), out),
-        Value::Double(v) => number::shortest(Shortest::Double(v), out),
+        Value::Float(v) => number::shortest(FloatValue::Single(v), out),
+        Value::Double(v) => number::shortest(FloatValue::Double(v), out),
         _ => true,
     };
     if !finite {

@@ -10,7 +10,7 @@ use crate::{
     CodecError, TablePlan, binary,
     connect::{ValueWriter, is_point},
     json,
-    number::Shortest,
+    number::FloatValue,
     table_plan::ColumnPlan,
     temporal::{self, Fraction},
 };
@@ -69,8 +69,8 @@ fn present(
         // Debezium's connectors have no wider integer: the upper half of BIGINT UNSIGNED is negative.
         Value::UInt(v) => value_writer.integer(v as i64),
         Value::Year(v) => value_writer.integer(i64::from(v)),
-        Value::Float(v) => finite(value_writer.float(Shortest::Single(v)))?,
-        Value::Double(v) => finite(value_writer.float(Shortest::Double(v)))?,
+        Value::Float(v) => finite(value_writer.float(FloatValue::Single(v)))?,
+        Value::Double(v) => finite(value_writer.float(FloatValue::Double(v)))?,
         Value::Decimal(v) => {
             let (bytes, start) = binary::unscaled(v).ok_or_else(|| no_such_member(plan, column))?;
             value_writer.bytes(bytes.get(start..).unwrap_or_default());
@@ -147,7 +147,7 @@ fn geometry(
             let number = wkb.get(from..).and_then(<[u8]>::first_chunk::<8>);
             let number = f64::from_le_bytes(*number.ok_or_else(broken)?);
             value_writer.field(label);
-            if !value_writer.float(Shortest::Double(number)) {
+            if !value_writer.float(FloatValue::Double(number)) {
                 return Err(broken());
             }
         }

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     CodecError, TablePlan, binary, json,
-    number::{self, Notation, Shortest},
+    number::{self, FloatValue, Notation},
     table_plan::ColumnPlan,
     temporal::{self, Fraction},
 };
@@ -41,8 +41,8 @@ pub(crate) fn debezium(
         Value::Int(v) => number::signed(v, out),
         Value::UInt(v) => number::unsigned(v, out),
         Value::Year(v) => number::unsigned(u64::from(v), out),
-        Value::Float(v) => finite(number::shortest(Shortest::Single(v), out))?,
-        Value::Double(v) => finite(number::shortest(Shortest::Double(v), out))?,
+        Value::Float(v) => finite(number::shortest(FloatValue::Single(v), out))?,
+        Value::Double(v) => finite(number::shortest(FloatValue::Double(v), out))?,
         Value::Decimal(v) => quoted(out, |out| number::decimal(v, Notation::Java, out)),
         Value::Date(date) => match temporal::epoch_days(date) {
             Some(days) => number::signed(days, out),

@@ -5,7 +5,7 @@ use oms_core::{CivilDateTime, Value};
 use super::{characters, declared_fraction, enum_member, no_such_member, set_members, well_known};
 use crate::{
     CodecError, TablePlan, binary, json,
-    number::{self, Notation, Shortest},
+    number::{self, FloatValue, Notation},
     table_plan::ColumnPlan,
     temporal::{self, Fraction},
     wkt,
@@ -27,8 +27,8 @@ pub(crate) fn maxwell(
         Value::UInt(v) | Value::Bit(v) => number::unsigned(v, out),
         Value::Year(v) => number::unsigned(u64::from(v), out),
         Value::Decimal(v) => number::decimal(v, Notation::Java, out),
-        Value::Float(v) => sure(number::shortest(Shortest::Single(v), out))?,
-        Value::Double(v) => sure(number::shortest(Shortest::Double(v), out))?,
+        Value::Float(v) => sure(number::shortest(FloatValue::Single(v), out))?,
+        Value::Double(v) => sure(number::shortest(FloatValue::Double(v), out))?,
         Value::Enum(v) => json::string(enum_member(plan, column, v)?, out),
         Value::Set(bits) => json::array(set_members(plan, column, bits)?, out),
         // It is part of the message, not text in it.

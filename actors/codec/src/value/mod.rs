@@ -14,11 +14,11 @@ pub(crate) use canal::{canal, canal_type};
 pub(crate) use connect::connect;
 pub(crate) use debezium::debezium;
 pub(crate) use maxwell::maxwell;
-pub(crate) use sheet::{Form, sheet};
+pub(crate) use sheet::{ValueForm, sheet};
 
 /// How the values of a message are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Style {
+pub(crate) enum ValueStyle {
     /// Default, Canal, SharePlex: numbers as Java writes them.
     Sheet,
     /// DataWorks: numbers never with an exponent.
@@ -29,10 +29,10 @@ pub(crate) enum Style {
     Debezium,
 }
 
-/// Which rows are being written.
+/// Options for writing a row's values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Manner {
-    pub(crate) style: Style,
+pub(crate) struct ValueOptions {
+    pub(crate) style: ValueStyle,
     /// Rows of full synchronization keep the leading zero bytes of bit fields.
     pub(crate) full: bool,
     pub(crate) unchanged: Unchanged,
@@ -44,7 +44,7 @@ pub(crate) fn write(
     plan: &TablePlan,
     column: &ColumnPlan,
     value: Value<'_>,
-    manner: Manner,
+    manner: ValueOptions,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
     // Most values are of these kinds, which all styles write alike.
@@ -62,8 +62,8 @@ pub(crate) fn write(
         _ => {}
     }
     match manner.style {
-        Style::Debezium => debezium(plan, column, value, manner.full, out),
-        _ => sheet(plan, column, value, Form::Json(manner), out),
+        ValueStyle::Debezium => debezium(plan, column, value, manner.full, out),
+        _ => sheet(plan, column, value, ValueForm::Json(manner), out),
     }
 }
 
@@ -71,7 +71,7 @@ pub(crate) fn write(
 pub(crate) fn open_row(
     plan: &TablePlan,
     row: &Row,
-    manner: Manner,
+    manner: ValueOptions,
     out: &mut Vec<u8>,
 ) -> Result<bool, CodecError> {
     open_some(plan, row, manner, |_| true, out)
@@ -81,7 +81,7 @@ pub(crate) fn open_row(
 pub(crate) fn open_some(
     plan: &TablePlan,
     row: &Row,
-    manner: Manner,
+    manner: ValueOptions,
     wanted: impl Fn(&ColumnPlan) -> bool,
     out: &mut Vec<u8>,
 ) -> Result<bool, CodecError> {
@@ -106,7 +106,12 @@ pub(crate) fn open_some(
 }
 
 /// [`open_row`] and the closing brace.
-pub(crate) fn row(plan: &TablePlan, row: &Row, manner: Manner, out: &mut Vec<u8>) -> Result<(), CodecError> {
+pub(crate) fn row(
+    plan: &TablePlan,
+    row: &Row,
+    manner: ValueOptions,
+    out: &mut Vec<u8>,
+) -> Result<(), CodecError> {
     open_row(plan, row, manner, out)?;
     out.push(b'}');
     Ok(())

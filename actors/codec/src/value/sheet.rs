@@ -3,8 +3,8 @@
 use oms_core::{CivilDateTime, Value};
 
 use super::{
-    Manner, Style, characters, declared_bits, declared_fraction, enum_member, no_such_member, set_members,
-    well_known,
+    ValueOptions, ValueStyle, characters, declared_bits, declared_fraction, enum_member, no_such_member,
+    set_members, well_known,
 };
 use crate::{
     CodecError, TablePlan, binary, json,
@@ -13,11 +13,11 @@ use crate::{
     temporal::{self, Fraction},
 };
 
-/// What a value is written as.
+/// The output form of a value: JSON, raw text or escaped text.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Form {
+pub(crate) enum ValueForm {
     /// JSON.
-    Json(Manner),
+    Json(ValueOptions),
     /// Bare text, as message keys have it; whether of a row of full synchronization.
     Text {
         /// Whether bit fields keep their leading zero bytes.
@@ -35,15 +35,15 @@ pub(crate) fn sheet(
     plan: &TablePlan,
     column: &ColumnPlan,
     value: Value<'_>,
-    form: Form,
+    form: ValueForm,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
     let (style, full, quoted, escaped) = match form {
-        Form::Json(manner) => (manner.style, manner.full, true, true),
-        Form::Text { full } => (Style::Sheet, full, false, false),
-        Form::Escaped { full } => (Style::Sheet, full, false, true),
+        ValueForm::Json(manner) => (manner.style, manner.full, true, true),
+        ValueForm::Text { full } => (ValueStyle::Sheet, full, false, false),
+        ValueForm::Escaped { full } => (ValueStyle::Sheet, full, false, true),
     };
-    let notation = if style == Style::Plain {
+    let notation = if style == ValueStyle::Plain {
         Notation::Plain
     } else {
         Notation::Java
@@ -79,7 +79,7 @@ pub(crate) fn sheet(
         }
         Value::Float(v) => return finite(number::significant(f64::from(v), FLOAT_DIGITS, notation, out)),
         Value::Double(v) => return finite(number::significant(v, DOUBLE_DIGITS, notation, out)),
-        Value::Set(bits) if style == Style::Maxwell => {
+        Value::Set(bits) if style == ValueStyle::Maxwell => {
             json::array(set_members(plan, column, bits)?, out);
             return Ok(());
         }
@@ -119,13 +119,13 @@ pub(crate) fn sheet(
             let fraction = match style {
                 // What the calendar does not have is written as the source has it.
                 _ if !at.date.exists() => Fraction::Digits(declared_fraction(column)),
-                Style::Maxwell => Fraction::Digits(6),
+                ValueStyle::Maxwell => Fraction::Digits(6),
                 _ => Fraction::Trimmed,
             };
             temporal::date_time(at, b' ', fraction, out);
         }
         Value::Timestamp(0) => json::raw("0000-00-00 00:00:00", out),
-        Value::Timestamp(micros) if style == Style::Maxwell => {
+        Value::Timestamp(micros) if style == ValueStyle::Maxwell => {
             let at = CivilDateTime::from_epoch_micros(micros).ok_or_else(|| no_such_member(plan, column))?;
             temporal::date_time(at, b' ', Fraction::Digits(6), out);
         }

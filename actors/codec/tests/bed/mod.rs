@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use oms_codec::{DbType, Format, Settings, TablePlan};
+use oms_codec::{DbType, Format, MessageSettings, TablePlan};
 use oms_core::{
     CivilDate, CivilDateTime, Column, ColumnType, Duration, Key, KeyPart, Row, RowBuilder, TableName,
     TableSchema, Value,
@@ -254,14 +254,14 @@ pub(crate) fn extreme() -> [Value<'static>; 30] {
 }
 
 /// As the golden messages have it: OceanBase, tenant `trade`, business system `shop-core`.
-pub(crate) fn settings(format: Format) -> Settings {
-    Settings {
+pub(crate) fn settings(format: Format) -> MessageSettings {
+    MessageSettings {
         tenant: Some("trade".into()),
         business: Some("shop-core".into()),
-        ..Settings::new(format, DbType::ObMysql)
+        ..MessageSettings::new(format, DbType::ObMysql)
     }
 }
 
-pub(crate) fn plan(schema: &Arc<TableSchema>, settings: &Settings) -> TablePlan {
+pub(crate) fn plan(schema: &Arc<TableSchema>, settings: &MessageSettings) -> TablePlan {
     TablePlan::new(schema.clone(), settings, None, &[]).expect("the row and its plan are whole")
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oms_connector::{Connector, Credentials, Database, Descriptor, server_list};
+use oms_connector::{Connector, ConnectorDescriptor, Credentials, Database, server_list};
 use oms_core::{Capabilities, Failure, codes};
 use oms_proto::{
     Feature,
@@ -13,7 +13,7 @@ use crate::{cluster::Endpoint, database::HbaseDatabase};
 
 pub(crate) const PRODUCT: &str = "HBase";
 
-const DESCRIPTOR: Descriptor = Descriptor {
+const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Hbase,
     feature_level: Feature::Hbase.level(),
     capabilities: Capabilities {
@@ -29,7 +29,7 @@ const DESCRIPTOR: Descriptor = Descriptor {
 pub struct HbaseConnector;
 
 impl Connector for HbaseConnector {
-    fn descriptor(&self) -> &Descriptor {
+    fn descriptor(&self) -> &ConnectorDescriptor {
         &DESCRIPTOR
     }
 

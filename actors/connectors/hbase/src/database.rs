@@ -1,4 +1,4 @@
-//! A cluster in its roles.
+//! Implements the `Database` interface for an HBase cluster.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,7 +10,7 @@ use oms_core::{
     CatalogObject, ClaimToken, Failure, ObjectType, PrecheckItem, PrecheckPlan, PrecheckSide, Source,
     SqlDialect, TableName, TableSchema, codes,
 };
-use oms_mysql_control::FamilyDestination;
+use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::MessageOrigin;
 use oms_proto::v1::ServerFacts;
 
@@ -18,7 +18,7 @@ use crate::{
     cluster::{Cluster, Endpoint},
     connector::PRODUCT,
     precheck,
-    route::ToMysqlFamily,
+    route::HbaseRoute,
     source::HbaseSource,
 };
 
@@ -40,9 +40,9 @@ impl Database for HbaseDatabase {
     }
 
     fn route(&self, source: &DataSource, destination: &DataSource) -> Option<Arc<dyn Route>> {
-        Some(Arc::new(ToMysqlFamily {
+        Some(Arc::new(HbaseRoute {
             source: source.downcast::<Self>()?.0.clone(),
-            destination: FamilyDestination::of(destination)?,
+            destination: MysqlFamilyDestination::of(destination)?,
         }))
     }
 }

@@ -1,4 +1,4 @@
-//! A column family as a table of K, Q, T and V.
+//! Maps a column family to a table with the columns K (row key), Q (qualifier), T (version) and V (value).
 
 use bytes::Bytes;
 use oms_core::{

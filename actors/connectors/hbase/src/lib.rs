@@ -1,6 +1,6 @@
 //! HBase as a source: its native RPC protocol, a replication peer, and the tables that OBKV expects.
 //!
-//! `node/docs/design/hbase-source.md` says why the destination gets what HBase shows.
+//! `node/docs/design/hbase-source.md` explains why the destination ends up with the cells that are visible in HBase.
 
 mod capture;
 mod cluster;

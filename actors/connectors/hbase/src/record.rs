@@ -1,4 +1,4 @@
-//! The records of a change log, and their decoder. The form is stored: add fields, change none.
+//! The change-log record format and its decoder. The format is persisted: add fields, but change none.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -18,14 +18,14 @@ pub(crate) struct Record {
     #[prost(string, required, tag = "2")]
     pub(crate) table: String,
     #[prost(message, repeated, tag = "3")]
-    pub(crate) ranges: Vec<Range>,
+    pub(crate) ranges: Vec<DeleteRange>,
     #[prost(message, repeated, tag = "4")]
-    pub(crate) cells: Vec<Version>,
+    pub(crate) cells: Vec<CellVersion>,
 }
 
 /// A column of a row; without a qualifier, the row.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Range {
+pub(crate) struct DeleteRange {
     #[prost(bytes = "bytes", required, tag = "1")]
     pub(crate) row: Bytes,
     #[prost(bytes = "bytes", optional, tag = "2")]
@@ -34,7 +34,7 @@ pub(crate) struct Range {
 
 /// A version of a column: K, Q, T and V.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Version {
+pub(crate) struct CellVersion {
     #[prost(bytes = "bytes", required, tag = "1")]
     pub(crate) row: Bytes,
     #[prost(bytes = "bytes", required, tag = "2")]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_connector::{ObjectsReport, Route, SchemaCheck, SchemaFindings, SchemaPlan, ServerObjects};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, TableName};
-use oms_mysql_control::FamilyDestination;
+use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::{SwitchoverScope, mappings, spec_of};
 use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
@@ -16,16 +16,17 @@ use crate::{
     cluster::{Cluster, Endpoint},
     family::Family,
     precheck,
-    schema::{self, Definitions},
+    schema::{self, HbaseSchemaSource},
 };
 
-pub(crate) struct ToMysqlFamily {
+/// The route from HBase to a destination of the MySQL family.
+pub(crate) struct HbaseRoute {
     pub(crate) source: Endpoint,
-    pub(crate) destination: FamilyDestination,
+    pub(crate) destination: MysqlFamilyDestination,
 }
 
 #[async_trait]
-impl Route for ToMysqlFamily {
+impl Route for HbaseRoute {
     async fn precheck(&self, plan: &PrecheckPlan, _: bool) -> Vec<PrecheckItem> {
         let (mut items, families) = precheck::source(&self.source, plan).await;
         items.extend(
@@ -67,7 +68,7 @@ impl Route for ToMysqlFamily {
         Arc::new(FamilyCheck {
             tables: self
                 .destination
-                .schema_check(Arc::new(Definitions(cluster.clone())), &project),
+                .schema_check(Arc::new(HbaseSchemaSource(cluster.clone())), &project),
             families: mappings(&project)
                 .into_iter()
                 .map(|mapping| mapping.source)

@@ -1,4 +1,4 @@
-//! The tables for column families.
+//! Generates the destination tables for column families.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -7,7 +7,7 @@ use mysql_async::prelude::Queryable as _;
 use oms_connector::SchemaPlan;
 use oms_core::{Failure, ObjectKind, ObjectName, TableName, codes};
 use oms_mysql::connection::{self, ServerInfo, Side, connect, failure};
-use oms_mysql_control::{FamilyDestination, ForeignSource, api_object};
+use oms_mysql_control::{ForeignSource, MysqlFamilyDestination, api_object};
 use oms_plan::{options::hbase::TABLE_PLACEHOLDER, table_name};
 use oms_proto::{
     meta::SelectedObject,
@@ -26,11 +26,11 @@ use crate::{
 const PARTITIONS: u32 = 64;
 const SYNTAX_ERROR: u16 = 1064;
 
-/// Families as plain tables of MySQL, which every destination takes.
-pub(crate) struct Definitions(pub(crate) Arc<Cluster>);
+/// Presents column families as plain MySQL tables, which every destination accepts.
+pub(crate) struct HbaseSchemaSource(pub(crate) Arc<Cluster>);
 
 #[async_trait]
-impl ForeignSource for Definitions {
+impl ForeignSource for HbaseSchemaSource {
     async fn definitions(
         &self,
         selection: &[SelectedObject],
@@ -97,7 +97,7 @@ fn columns(is_oceanbase: bool) -> String {
 }
 
 /// Whether the destination knows table groups with `SHARDING`, and `KV_ATTRIBUTES`.
-async fn has_obkv(destination: &FamilyDestination) -> Result<bool, Failure> {
+async fn has_obkv(destination: &MysqlFamilyDestination) -> Result<bool, Failure> {
     let mut conn = connect(destination.endpoint(), Side::Destination).await?;
     // MariaDB's parser takes any name for an option.
     if ServerInfo::probe(&mut conn, Side::Destination).await?.flavor != connection::Flavor::OceanBase {
@@ -119,12 +119,12 @@ async fn has_obkv(destination: &FamilyDestination) -> Result<bool, Failure> {
 
 pub(crate) async fn plan(
     cluster: &Arc<Cluster>,
-    destination: &FamilyDestination,
+    destination: &MysqlFamilyDestination,
     spec: &ProjectSpec,
     selection: &[SelectedObject],
 ) -> Result<SchemaPlan, Failure> {
     let (mut plan, existing_tables) = destination
-        .plan(&Definitions(cluster.clone()), spec, selection)
+        .plan(&HbaseSchemaSource(cluster.clone()), spec, selection)
         .await?;
     let (families, options) = (
         cluster.all_families().await?,

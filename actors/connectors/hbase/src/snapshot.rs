@@ -13,7 +13,7 @@ use oms_core::{
 };
 
 use crate::{
-    cluster::{Cluster, Gets, RangeScan, Touched},
+    cluster::{Cluster, MultiGetReader, RangeScan, RowSelection},
     family::{Family, row_of},
     wire::{Cell, CellKey},
 };
@@ -30,7 +30,7 @@ pub(crate) struct CellReader {
 enum Reading {
     Range(Box<RangeScan>),
     /// Gets have whole rows; these are wanted.
-    Keys(Box<Gets>, BTreeSet<CellKey>),
+    Keys(Box<MultiGetReader>, BTreeSet<CellKey>),
 }
 
 impl CellReader {
@@ -133,13 +133,13 @@ impl SnapshotReader for CellReader {
     async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
         let wanted: BTreeSet<CellKey> = keys.iter().map(CellKey::of).collect::<Result<_, _>>()?;
         // Whole rows, which HBase reads as a scan does.
-        let mut rows = Touched::default();
+        let mut rows = RowSelection::default();
         // No row has an empty key, and HBase refuses to look for one.
         for key in wanted.iter().filter(|key| !key.row.is_empty()) {
             rows.add_row(key.row.clone());
         }
         let family = self.family(&table).await?;
-        let gets = Gets::new(self.cluster.clone(), &family, self.max_versions, &rows);
+        let gets = MultiGetReader::new(self.cluster.clone(), &family, self.max_versions, &rows);
         self.start(Reading::Keys(Box::new(gets), wanted)).await;
         Ok(())
     }

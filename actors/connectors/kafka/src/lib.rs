@@ -1,9 +1,9 @@
-//! Kafka as destination of messages, and a reader of topics for sources whose changes come through one.
+//! Kafka as a message destination, and a topic reader for sources whose changes arrive through Kafka.
 //!
-//! [`KafkaSettings`] say where and as whom. With the feature `client` (librdkafka, which is C) [`KafkaSink`] writes: exactly
-//! once for consumers that read committed messages, in order per partition. [`AtLeastOnceSink`] writes to brokers without transactions.
-//! The argument is on the page
-//! `node/docs/design/kafka-delivery.md`.
+//! [`KafkaSettings`] holds the addresses and credentials. With the feature `client` (librdkafka, a C library),
+//! [`KafkaSink`] delivers exactly once to consumers that read committed messages, in order per partition.
+//! [`AtLeastOnceSink`] writes to brokers without transactions. See `node/docs/design/kafka-delivery.md` for the
+//! reasoning.
 
 #[cfg(feature = "client")]
 mod client;

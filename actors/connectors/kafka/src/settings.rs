@@ -1,11 +1,11 @@
-//! Where a Kafka cluster is and how it is reached.
+//! Connection settings of a Kafka cluster.
 
 use std::fmt;
 
 use oms_core::Secret;
 use oms_proto::v1::MessageCompression;
 
-/// Where a Kafka cluster is and how it is reached.
+/// Connection settings of a Kafka cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KafkaSettings {
     /// `host:port` of some brokers, separated by commas.

@@ -9,8 +9,8 @@ use std::{
 
 use bytes::Bytes;
 use oms_core::{
-    AppliedSet, BinlogPosition, ClaimToken, Epoch, GtidState, LaneId, LaneState, Message, MessageClaim,
-    MessageProducer, MessageSink, Position, Proof, TopicPlan, Watermark, codes,
+    AppliedSet, BinlogPosition, ClaimToken, ContinuityProof, Epoch, GtidState, LaneId, LaneState, Message,
+    MessageClaim, MessageProducer, MessageSink, Position, TopicPlan, Watermark, codes,
 };
 use oms_kafka::{KafkaSettings, KafkaSink, Mechanism, Sasl, Tls};
 use oms_testbed::{KafkaCluster, Listener};
@@ -36,12 +36,12 @@ pub(crate) fn state(applied: u64) -> LaneState {
         file: "binlog.000001".into(),
         offset: applied,
         gtid: GtidState::None,
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     });
     LaneState {
         watermark: Watermark { applied, position },
         above: AppliedSet::default(),
-        newest: Proof::default(),
+        newest: ContinuityProof::default(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Measures following and decoding a binary log file.
+//! Measures how fast a binary log file is split into records and decoded.
 //!
 //! `decode_speed FILE TABLE.json…`: the definitions are those of `TableSchema` in JSON.
 #![allow(clippy::print_stdout, clippy::unwrap_used)]

@@ -1,5 +1,4 @@
-//! Decoding any bytes as a binary log: what the fuzz target runs without end and the tests for a
-//! moment.
+//! Decodes arbitrary bytes as a binary log. Shared by the fuzz target and a short run in the tests.
 
 use std::sync::Arc;
 

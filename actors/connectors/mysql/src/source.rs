@@ -21,7 +21,7 @@ use crate::{
     catalog::Catalog,
     connection::{Endpoint, ServerInfo, Side, connect, unless_lost},
     precheck::check_filters,
-    replicas::{History, Standby, StandbyReader},
+    replicas::{GtidHistory, Standby, StandbyReader},
     snapshot::MysqlSnapshotReader,
 };
 
@@ -108,7 +108,7 @@ impl MysqlSource {
         let (mut conn, info) = self.open().await?;
         // Without GTIDs it cannot be told, and capture stops.
         if info.server != start.server && start.gtid != GtidState::None {
-            let lacking = History::wait_for(&mut conn, info.flavor, &start.gtid, Duration::ZERO);
+            let lacking = GtidHistory::wait_for(&mut conn, info.flavor, &start.gtid, Duration::ZERO);
             if let Some(lacking) = self.asked(lacking).await? {
                 let words = format!(
                     "server {} lacks {lacking}, after which capture began",

@@ -6,8 +6,8 @@ use std::{collections::VecDeque, fmt::Write, fs, path::PathBuf, sync::Arc};
 use super::binlog_bed::Bed;
 use bytes::{Bytes, BytesMut};
 use oms_core::{
-    BinlogPosition, CapturedRecord, GtidState, LogDecoder, LogEvent, Position, Proof, RecordFlags, Row,
-    TableMap, codes,
+    BinlogPosition, CapturedRecord, ContinuityProof, GtidState, LogDecoder, LogEvent, Position, RecordFlags,
+    Row, TableMap, codes,
 };
 use oms_mysql::binlog::{BinlogDecoder, LogFollower, decode_bytes, events_of_file};
 use oms_testbed::{ServerKind, ServerOptions};
@@ -154,7 +154,7 @@ fn records(name: &str) -> Vec<CapturedRecord> {
         file: "f.000001".into(),
         offset: 4,
         gtid: GtidState::None,
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     });
     let mut out = VecDeque::new();
     for event in events_of_file(log(name)) {
@@ -171,7 +171,7 @@ fn start() -> Position {
         file: "f.000001".into(),
         offset: 4,
         gtid: GtidState::None,
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     })
 }
 

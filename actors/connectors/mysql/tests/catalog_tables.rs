@@ -1,6 +1,6 @@
 //! Definitions as real servers give them.
 
-use oms_core::{ColumnType, Generated, TableName, codes};
+use oms_core::{ColumnType, GeneratedKind, TableName, codes};
 use oms_mysql::{
     catalog::{Catalog, ForeignKeyRule, ObjectType},
     connection::{Endpoint, Secret, ServerInfo, Side, TlsMode, connect},
@@ -139,7 +139,7 @@ async fn what_mysql_97_adds() {
         .unwrap()
         .remove(0);
     let generated: Vec<_> = g.columns.iter().map(|c| c.generated).collect();
-    let (v, s) = (Some(Generated::Virtual), Some(Generated::Stored));
+    let (v, s) = (Some(GeneratedKind::Virtual), Some(GeneratedKind::Stored));
     assert_eq!(generated, [None, v, s, None, None, None, None]);
     assert!(g.columns[3].invisible && g.columns[4].ty == ColumnType::Json);
     assert_eq!(g.columns[5].ty, ColumnType::Geometry { kind: "point".into() });
@@ -174,8 +174,8 @@ async fn what_mariadb_adds() {
         .await
         .unwrap()
         .remove(0);
-    assert_eq!(g.columns[1].generated, Some(Generated::Virtual));
-    assert_eq!(g.columns[2].generated, Some(Generated::Stored));
+    assert_eq!(g.columns[1].generated, Some(GeneratedKind::Virtual));
+    assert_eq!(g.columns[2].generated, Some(GeneratedKind::Stored));
     assert!(g.columns[3].invisible);
     let types: Vec<_> = g.columns[4..].iter().map(|c| &c.ty).collect();
     assert!(matches!(types[0], ColumnType::Text { tier: 4, .. }));

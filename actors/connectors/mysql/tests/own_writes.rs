@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::binlog_bed::Bed;
 use oms_core::{
-    AppliedSet, ApplyMode, CapturedRecord, ChunkRange, ChunkReceipt, Claim, ClaimToken, DecodeProgress,
-    Epoch, ExistingRows, Failure, LaneId, LaneState, LogDecoder as _, LogEvent, Position, Proof, RowOp,
-    Sink as _, SinkOptions, TableMap, TableName, TablePair, Value, Watermark,
+    AppliedSet, ApplyMode, CapturedRecord, ChunkRange, ChunkReceipt, Claim, ClaimToken, ContinuityProof,
+    DecodeProgress, Epoch, ExistingRows, Failure, LaneId, LaneState, LogDecoder as _, LogEvent, Position,
+    RowOp, Sink as _, SinkOptions, TableMap, TableName, TablePair, Value, Watermark,
     testing::{TableShape, numbered_position},
 };
 use oms_mysql::{
@@ -26,7 +26,7 @@ fn state(applied: u64) -> LaneState {
             position: numbered_position(applied),
         },
         above: AppliedSet::default(),
-        newest: Proof::default(),
+        newest: ContinuityProof::default(),
     }
 }
 

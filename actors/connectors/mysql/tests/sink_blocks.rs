@@ -7,8 +7,8 @@ use std::{
 };
 
 use oms_core::{
-    Applier, Claim, LaneId, LaneState, Proof, Row, RowOp, TableName, Watermark, codes,
-    testing::{TableShape, numbered_position, sink::SinkBed},
+    Applier, Claim, ContinuityProof, LaneId, LaneState, Row, RowOp, TableName, Watermark, codes,
+    testing::{TableShape, numbered_position, sink::SinkFixture},
 };
 use oms_mysql::{connection::Endpoint, sink::MysqlSink};
 use oms_testbed::{Client, ServerKind};
@@ -41,7 +41,7 @@ fn state(applied: u64) -> LaneState {
     LaneState {
         watermark: Watermark { applied, position },
         above: Default::default(),
-        newest: Proof::default(),
+        newest: ContinuityProof::default(),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{sink_bed::Bed, values};
-use oms_core::{Row, RowBuilder, Sink, TableName, TablePair, Value, codes, testing::sink::SinkBed};
+use oms_core::{Row, RowBuilder, Sink, TableName, TablePair, Value, codes, testing::sink::SinkFixture};
 use oms_mysql::{connection::Endpoint, sink::MysqlSink};
 use oms_testbed::ServerKind;
 use values::{Sample, charsets, common, import, negative_zero, sample};

@@ -10,7 +10,7 @@ use oms_core::{
     Row, Source, Value,
     testing::{
         SourceChange, SourceTable,
-        source::{self, SourceBed},
+        source::{self, SourceFixture},
     },
 };
 use oms_mysql::{
@@ -116,7 +116,7 @@ fn statement(change: &SourceChange) -> String {
 }
 
 #[async_trait]
-impl SourceBed for Bed {
+impl SourceFixture for Bed {
     fn source(&self) -> Arc<dyn Source> {
         self.source.clone()
     }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_codec::DbType;
 use oms_connector::{
-    Connector, Credentials, Database, Descriptor, GrantRequest, SinkSettings, SourceOptions,
+    Connector, ConnectorDescriptor, Credentials, Database, GrantRequest, SinkSettings, SourceOptions,
 };
 use oms_core::{Capabilities, Failure, LoopPrevention, PrecheckItem, PrecheckPlan, Sink, Source};
 use oms_mysql::connection::{Endpoint, Flavor};
-use oms_mysql_control::{FamilyMember, grants, is_system_database, open};
+use oms_mysql_control::{MysqlFamilyMember, grants, is_system_database, open};
 use oms_plan::MessageOrigin;
 use oms_proto::{
     Feature,
@@ -22,7 +22,7 @@ use crate::{
     precheck, tenant,
 };
 
-const POLLED: Descriptor = Descriptor {
+const POLLED: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Oceanbase,
     feature_level: Feature::Base.level(),
     capabilities: Capabilities {
@@ -36,7 +36,7 @@ const POLLED: Descriptor = Descriptor {
     },
 };
 
-const LOGGED: Descriptor = Descriptor {
+const LOGGED: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Oceanbase,
     feature_level: Feature::CaptureMethod.level(),
     capabilities: Capabilities {
@@ -54,11 +54,11 @@ const LOGGED: Descriptor = Descriptor {
 pub struct OceanBaseConnector;
 
 impl Connector for OceanBaseConnector {
-    fn descriptor(&self) -> &Descriptor {
+    fn descriptor(&self) -> &ConnectorDescriptor {
         &POLLED
     }
 
-    fn descriptor_with(&self, capture: CaptureMethod) -> Option<&Descriptor> {
+    fn descriptor_with(&self, capture: CaptureMethod) -> Option<&ConnectorDescriptor> {
         Some(match capture {
             CaptureMethod::Unspecified | CaptureMethod::Polling => &POLLED,
             CaptureMethod::Binlog => &LOGGED,
@@ -87,8 +87,8 @@ struct Tenant {
 }
 
 #[async_trait]
-impl FamilyMember for Tenant {
-    fn descriptor(&self) -> &Descriptor {
+impl MysqlFamilyMember for Tenant {
+    fn descriptor(&self) -> &ConnectorDescriptor {
         if self.has_service { &LOGGED } else { &POLLED }
     }
 

@@ -1,4 +1,4 @@
-//! Facts about writing to OceanBase.
+//! The sink dialect of OceanBase: isolation level, limits and error numbers.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Reading rows, as they are or as they were.
+//! The snapshot reader: reads current rows, or rows as of an SCN.
 
 use std::sync::Arc;
 
@@ -12,19 +12,19 @@ use tokio::sync::Semaphore;
 
 use crate::scn;
 
-/// Ties SCNs to the positions of a log.
+/// Maps snapshot SCNs to log positions.
 #[async_trait]
-pub(crate) trait Snapshots: Send + Sync + std::fmt::Debug {
-    /// A position of now, and the SCN as of which the rows hold exactly the changes before it. Without an SCN each
-    /// table is read in one statement, and no capture can go on from the position.
+pub(crate) trait SnapshotProvider: Send + Sync + std::fmt::Debug {
+    /// Returns a current position, and the SCN as of which the rows hold exactly the changes before it. Without an SCN
+    /// each table is read in one statement, and no capture can resume from the position.
     async fn take(&self) -> Result<(Position, Option<u64>), Failure>;
 }
 
-/// The reader of the MySQL family, which OceanBase can show the rows of a moment: any number of readers see the same.
+/// The MySQL snapshot reader, extended to read as of an SCN: any number of readers see the same rows.
 #[derive(Debug)]
 pub(crate) struct OceanBaseReader {
     inner: MysqlSnapshotReader,
-    snapshots: Box<dyn Snapshots>,
+    snapshots: Box<dyn SnapshotProvider>,
     /// The moment that is read whenever no other is.
     always: Option<ScnPosition>,
     scn: Option<u64>,
@@ -33,7 +33,7 @@ pub(crate) struct OceanBaseReader {
 impl OceanBaseReader {
     pub(crate) fn new(
         inner: MysqlSnapshotReader,
-        snapshots: Box<dyn Snapshots>,
+        snapshots: Box<dyn SnapshotProvider>,
         always: Option<ScnPosition>,
     ) -> Self {
         let mut reader = Self {

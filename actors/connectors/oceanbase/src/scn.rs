@@ -1,4 +1,4 @@
-//! Moments: what the source's numbers mean, and whether it still keeps one.
+//! System change numbers (SCNs): reads the current one, and checks that the source still retains an earlier one.
 
 use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
 use oms_core::{Failure, Position, ScnPosition, TableName, codes};

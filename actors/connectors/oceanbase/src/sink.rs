@@ -1,4 +1,4 @@
-//! The destination.
+//! The sink that writes to an OceanBase tenant.
 
 use std::sync::Arc;
 

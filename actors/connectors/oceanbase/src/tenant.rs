@@ -1,4 +1,4 @@
-//! Sessions at a tenant that is a source.
+//! Opens and closes sessions at a source tenant.
 
 use mysql_async::Conn;
 use oms_core::{DdlContext, Failure, codes};

@@ -5,10 +5,10 @@ use std::{sync::Arc, time::Duration};
 use oms_testbed::{Server, ServerKind, ServerOptions};
 
 use crate::sink_bed::oms_endpoint;
-use oms_core::{ClaimToken, Definer, Epoch, Sink, SinkOptions};
+use oms_core::{ClaimToken, DdlExecutor, Epoch, Sink, SinkOptions};
 use oms_oceanbase::OceanBaseSink;
 
-async fn definer(sink: &dyn Sink, component: &str, epoch: u64) -> Box<dyn Definer> {
+async fn definer(sink: &dyn Sink, component: &str, epoch: u64) -> Box<dyn DdlExecutor> {
     let token = ClaimToken {
         component: component.parse().unwrap(),
         epoch: Epoch(epoch),

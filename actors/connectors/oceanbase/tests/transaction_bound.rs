@@ -9,11 +9,11 @@ use std::{
 };
 
 use oms_core::{
-    AppliedSet, Applier, ApplyMode, ClaimToken, Epoch, LaneId, LaneState, Proof, RowOp, Sink, SinkOptions,
-    TableName, TablePair, Watermark,
+    AppliedSet, Applier, ApplyMode, ClaimToken, ContinuityProof, Epoch, LaneId, LaneState, RowOp, Sink,
+    SinkOptions, TableName, TablePair, Watermark,
     testing::{
         TableShape, numbered_position,
-        sink::{Freezer as _, SinkBed as _},
+        sink::{FreezableClient as _, SinkFixture as _},
     },
 };
 use oms_mysql::{
@@ -45,7 +45,7 @@ fn state(applied: u64) -> LaneState {
             position: numbered_position(applied),
         },
         above: AppliedSet::default(),
-        newest: Proof::default(),
+        newest: ContinuityProof::default(),
     }
 }
 

@@ -1,11 +1,11 @@
-//! Added and dropped columns, for `incremental.ddl: columns`.
+//! Replicates added and dropped columns, for `incremental.ddl: columns`.
 
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use oms_connector::{ColumnChanges, ColumnPlan};
 use oms_core::{Failure, ProjectId, TableName, codes};
-use oms_mysql_control::{ColumnHistory, FamilyDestination};
+use oms_mysql_control::{ColumnHistory, MysqlFamilyDestination};
 use oms_plan::{all_mappings, spec_of};
 use oms_proto::meta::ProjectRecord;
 
@@ -13,7 +13,7 @@ use crate::{database::PostgresDatabase, schema, slot::Slot};
 
 pub(crate) struct ProjectColumns {
     pub(crate) source: PostgresDatabase,
-    pub(crate) destination: FamilyDestination,
+    pub(crate) destination: MysqlFamilyDestination,
     pub(crate) project: ProjectRecord,
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oms_connector::{Connector, Credentials, Database, Descriptor, GrantRequest};
+use oms_connector::{Connector, ConnectorDescriptor, Credentials, Database, GrantRequest};
 use oms_core::{Capabilities, Failure, LoopPrevention, META_DATABASE, codes};
 use oms_proto::{
     Feature,
@@ -15,7 +15,7 @@ use crate::{
     grants::grants,
 };
 
-const DESCRIPTOR: Descriptor = Descriptor {
+const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Postgres,
     feature_level: Feature::Postgres.level(),
     capabilities: Capabilities {
@@ -39,7 +39,7 @@ fn is_system_schema(name: &str) -> bool {
 pub struct PostgresConnector;
 
 impl Connector for PostgresConnector {
-    fn descriptor(&self) -> &Descriptor {
+    fn descriptor(&self) -> &ConnectorDescriptor {
         &DESCRIPTOR
     }
 

@@ -1,4 +1,4 @@
-//! One database of a server, in its roles.
+//! Implements the source and catalogue roles for a PostgreSQL database.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -12,7 +12,7 @@ use oms_core::{
     CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
     TableName, TableSchema,
 };
-use oms_mysql_control::FamilyDestination;
+use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::MessageOrigin;
 use oms_proto::v1::ServerFacts;
 
@@ -85,7 +85,7 @@ impl Database for PostgresDatabase {
     }
 
     fn route(&self, source: &DataSource, destination: &DataSource) -> Option<Arc<dyn Route>> {
-        if let Some(family) = FamilyDestination::of(source) {
+        if let Some(family) = MysqlFamilyDestination::of(source) {
             return Some(Arc::new(FromMysqlFamily {
                 source: source.clone(),
                 family,
@@ -94,7 +94,7 @@ impl Database for PostgresDatabase {
         }
         Some(Arc::new(ToMysqlFamily {
             source: source.downcast::<Self>()?.clone(),
-            destination: FamilyDestination::of(destination)?,
+            destination: MysqlFamilyDestination::of(destination)?,
         }))
     }
 }
@@ -121,7 +121,7 @@ impl SourceDatabase for PostgresDatabase {
     }
 
     async fn precheck(&self, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
-        precheck::source(&self.endpoint, plan, precheck::Target::Messages)
+        precheck::source(&self.endpoint, plan, precheck::DestinationKind::Messages)
             .await
             .items
     }

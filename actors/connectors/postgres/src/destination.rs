@@ -8,7 +8,7 @@ use oms_connector::{
     ServerObjects, SinkSettings,
 };
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, Sink, SqlDialect};
-use oms_mysql_control::FamilyDestination;
+use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::SwitchoverScope;
 use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
@@ -40,11 +40,11 @@ impl DestinationDatabase for PostgresDatabase {
     }
 }
 
-/// Rows go into tables that exist.
+/// The route from the MySQL family to PostgreSQL. The destination tables must already exist.
 pub(crate) struct FromMysqlFamily {
     pub(crate) source: DataSource,
     /// The same server, for its counters.
-    pub(crate) family: FamilyDestination,
+    pub(crate) family: MysqlFamilyDestination,
     pub(crate) destination: PostgresDatabase,
 }
 

@@ -1,4 +1,4 @@
-//! PostgreSQL's SQL as it is shown to users.
+//! The PostgreSQL dialect of the SQL that is shown to users.
 
 use oms_charset::Charsets;
 use oms_core::{
@@ -8,7 +8,7 @@ use oms_core::{
 
 use crate::{
     sql,
-    types::{Kind, to_text},
+    types::{TypeKind, to_text},
 };
 
 /// PostgreSQL's SQL.
@@ -43,15 +43,15 @@ impl SqlDialect for PostgresSql {
             .map(str::to_owned)
             .or_else(|| Some(set_labels(from, value)?.join(",")));
         let kind = match to {
-            ColumnType::Bit { bits } => Kind::Bit(*bits),
-            ColumnType::Blob { .. } => Kind::Bytes,
-            ColumnType::Geometry { kind } if kind == "point" => Kind::Point,
-            ColumnType::Geometry { .. } => Kind::PostGis,
-            ColumnType::Float => Kind::Float,
+            ColumnType::Bit { bits } => TypeKind::Bit(*bits),
+            ColumnType::Blob { .. } => TypeKind::Bytes,
+            ColumnType::Geometry { kind } if kind == "point" => TypeKind::Point,
+            ColumnType::Geometry { .. } => TypeKind::PostGis,
+            ColumnType::Float => TypeKind::Float,
             ColumnType::Json if !value.is_null() => {
                 return Err("the column may be jsonb or an array, whose literals differ");
             }
-            _ => Kind::Text(None),
+            _ => TypeKind::Text(None),
         };
         let text = match (labels, value) {
             (Some(labels), _) => Some(labels),

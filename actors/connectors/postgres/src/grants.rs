@@ -1,4 +1,4 @@
-//! The statements that prepare an account.
+//! The statements that grant an account the privileges that a project needs.
 
 use oms_connector::{AccountRole, GrantRequest};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_connector::{ColumnChanges, Route, SchemaCheck, SchemaPlan, ServerObjects};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan};
-use oms_mysql_control::FamilyDestination;
+use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::SwitchoverScope;
 use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
@@ -15,21 +15,22 @@ use oms_proto::{
 use crate::{
     column_changes::ProjectColumns,
     database::PostgresDatabase,
-    precheck::{self, Target},
+    precheck::{self, DestinationKind},
     schema,
     switchover::FromPostgresObjects,
 };
 
-/// Definitions are translated to MySQL's, and go on from there as those of MySQL do.
+/// The route from PostgreSQL to the MySQL family. Schemas are translated to MySQL DDL and then handled like those of a
+/// MySQL source.
 pub(crate) struct ToMysqlFamily {
     pub(crate) source: PostgresDatabase,
-    pub(crate) destination: FamilyDestination,
+    pub(crate) destination: MysqlFamilyDestination,
 }
 
 #[async_trait]
 impl Route for ToMysqlFamily {
     async fn precheck(&self, plan: &PrecheckPlan, _: bool) -> Vec<PrecheckItem> {
-        let mut checked = precheck::source(&self.source.endpoint, plan, Target::Tables).await;
+        let mut checked = precheck::source(&self.source.endpoint, plan, DestinationKind::Tables).await;
         checked
             .items
             .extend(self.destination.precheck(plan, checked.tables).await);

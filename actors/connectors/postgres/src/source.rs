@@ -21,14 +21,14 @@ use crate::{
     capture::{self, SlotUse},
     catalog,
     connection::{Endpoint, Session, Side},
-    decoder::{DecodedTable, Decoder},
+    decoder::{DecodedTable, PgoutputDecoder},
     sink::publish_marker,
     slot::Slot,
-    snapshot::Reader,
+    snapshot::PostgresSnapshotReader,
     wal,
 };
 
-/// Every call opens a connection of its own; captures and readers keep theirs.
+/// The PostgreSQL source. Every call opens a connection of its own; captures and readers keep theirs.
 pub(crate) struct PostgresSource {
     endpoint: Endpoint,
     options: SourceOptions,
@@ -185,7 +185,7 @@ impl Source for PostgresSource {
                 .cloned()
                 .ok_or_else(|| Failure::new(codes::src::COLUMNS_CHANGED, table.name.to_string()))
         });
-        Ok(Box::new(Decoder::new(
+        Ok(Box::new(PgoutputDecoder::new(
             decoded.collect::<Result<_, _>>()?,
             self.options.loop_filter.clone(),
         )))
@@ -193,7 +193,7 @@ impl Source for PostgresSource {
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         Ok(Box::new(
-            Reader::open(&self.endpoint, Side::Source, self.slot().ok()).await?,
+            PostgresSnapshotReader::open(&self.endpoint, Side::Source, self.slot().ok()).await?,
         ))
     }
 }

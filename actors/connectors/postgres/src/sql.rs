@@ -1,4 +1,4 @@
-//! Names and strings in PostgreSQL's SQL.
+//! Quotes identifiers and strings, and formats and parses LSNs.
 
 use oms_core::TableName;
 

@@ -1,6 +1,6 @@
-//! Where the write-ahead log stands.
+//! Reads positions in the write-ahead log (WAL), and waits for open transactions.
 
-use oms_core::{Failure, LsnPosition, Position, Proof, codes};
+use oms_core::{ContinuityProof, Failure, LsnPosition, Position, codes};
 
 use crate::{connection::Session, sql::parse_lsn};
 
@@ -47,7 +47,7 @@ pub(crate) async fn inserted(session: &Session) -> Result<WalEnd, Failure> {
                 system: 0,
                 lsn: 0,
                 part: 0,
-                proof: Proof::default(),
+                proof: ContinuityProof::default(),
             },
             time_us: 0,
             is_flushed: true,
@@ -67,7 +67,7 @@ pub(crate) async fn inserted(session: &Session) -> Result<WalEnd, Failure> {
             system: number(&system)?.cast_unsigned(),
             lsn: end,
             part: 0,
-            proof: Proof::default(),
+            proof: ContinuityProof::default(),
         },
         time_us: number(&time)?,
         is_flushed: parse_lsn(&flushed).is_none_or(|flushed| flushed >= end),

@@ -11,7 +11,7 @@ use oms_core::{
     Row, Secret, Sink, TableName,
     testing::{
         TableShape,
-        sink::{self, Freezer, SinkBed},
+        sink::{self, FreezableClient, SinkFixture},
     },
 };
 use oms_postgres::PostgresConnector;
@@ -51,7 +51,7 @@ impl Bed {
 }
 
 #[async_trait]
-impl SinkBed for Bed {
+impl SinkFixture for Bed {
     fn sink(&self) -> Arc<dyn Sink> {
         self.sink_at(self.0.port())
     }
@@ -90,7 +90,7 @@ impl SinkBed for Bed {
         rows
     }
 
-    async fn freezer(&self) -> Box<dyn Freezer> {
+    async fn freezer(&self) -> Box<dyn FreezableClient> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let gate = Arc::new(Gate {
             left: u64::MAX.into(),
@@ -143,7 +143,7 @@ struct Proxy {
 }
 
 #[async_trait]
-impl Freezer for Proxy {
+impl FreezableClient for Proxy {
     fn sink(&self) -> Arc<dyn Sink> {
         self.sink.clone()
     }

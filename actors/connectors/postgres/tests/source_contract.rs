@@ -7,7 +7,7 @@ use oms_core::{
     Row, Source, TableName, Value,
     testing::{
         SourceChange, SourceTable,
-        source::{SourceBed, run_all},
+        source::{SourceFixture, run_all},
     },
 };
 use oms_testbed::{Postgres, PostgresClient};
@@ -71,7 +71,7 @@ impl Bed {
 }
 
 #[async_trait]
-impl SourceBed for Bed {
+impl SourceFixture for Bed {
     fn source(&self) -> Arc<dyn Source> {
         self.source.lock().clone().unwrap()
     }

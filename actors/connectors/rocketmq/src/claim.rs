@@ -1,17 +1,17 @@
-//! Claims.
+//! A claim on a component, recorded in its journal.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use oms_core::{ApplyCheckpoint, ClaimNumber, Failure, LaneId, MessageClaim, MessageProducer, codes};
-use oms_publish::journal::{Book, checkpoint, notes};
+use oms_publish::journal::{JournalWriter, checkpoint, notes};
 
-use crate::producer::{LaneProducer, Post};
+use crate::producer::{ClaimContext, LaneProducer};
 
 /// A claim on a component.
 #[derive(Debug)]
 pub(crate) struct RocketmqClaim {
-    post: Arc<Post>,
+    post: Arc<ClaimContext>,
     checkpoint: Option<ApplyCheckpoint>,
     notes: BTreeMap<String, Bytes>,
     /// One for each lane, which its producer holds, too.
@@ -19,7 +19,7 @@ pub(crate) struct RocketmqClaim {
 }
 
 impl RocketmqClaim {
-    pub(crate) async fn new(post: Post, book: &Book, lanes: u32) -> Result<Self, Failure> {
+    pub(crate) async fn new(post: ClaimContext, book: &JournalWriter, lanes: u32) -> Result<Self, Failure> {
         let entries = book.entries().await;
         Ok(Self {
             checkpoint: checkpoint(&entries)?,

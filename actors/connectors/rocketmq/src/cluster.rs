@@ -1,4 +1,4 @@
-//! What name servers and brokers are asked.
+//! The RocketMQ client: requests to name servers and brokers.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -12,9 +12,9 @@ use serde::Deserialize;
 use crate::{
     RocketmqSettings,
     failure::{done, refused},
-    message::{Outgoing, StoredMessage, batch, stored},
-    remoting::{Network, Request, Response, code, standard_json},
-    route::{Brokers, Queue, Route},
+    message::{OutgoingMessage, StoredMessage, batch, stored},
+    remoting::{ConnectionPool, Request, Response, code, standard_json},
+    route::{BrokerGroup, Queue, Route},
 };
 
 /// How long an answer to a question may take.
@@ -35,13 +35,13 @@ const MANY: u32 = 1_000;
 #[serde(rename_all = "camelCase")]
 struct ClusterInfo {
     #[serde(default)]
-    broker_addr_table: BTreeMap<String, Brokers>,
+    broker_addr_table: BTreeMap<String, BrokerGroup>,
 }
 
 /// A cluster: name servers, and the brokers that they know.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    network: Network,
+    network: ConnectionPool,
     producer_group: String,
     send_timeout: Duration,
     /// Addresses of masters by the brokers' names.
@@ -51,7 +51,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) fn new(settings: &RocketmqSettings) -> Self {
         Self {
-            network: Network::new(settings.name_servers.clone(), settings.account.clone()),
+            network: ConnectionPool::new(settings.name_servers.clone(), settings.account.clone()),
             producer_group: settings.producer_group.clone(),
             send_timeout: settings.send_timeout,
             masters: Mutex::default(),
@@ -157,7 +157,7 @@ impl Cluster {
         &self,
         topic: &str,
         queue: &Queue,
-        messages: &[Outgoing],
+        messages: &[OutgoingMessage],
     ) -> Result<i64, Failure> {
         let doing = || {
             format!(

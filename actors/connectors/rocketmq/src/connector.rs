@@ -3,8 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_connector::{Connector, Credentials, Database, Descriptor, Queue, server_list};
-use oms_core::{Capabilities, Failure, Mapping, MessageSection, MessageSink, PrecheckItem, Secret, codes};
+use oms_connector::{Connector, ConnectorDescriptor, Credentials, Database, Queue, server_list};
+use oms_core::{
+    Capabilities, Failure, MessageSection, MessageSink, PrecheckItem, Secret, TableNameMapping, codes,
+};
 use oms_plan::{creates_topics, in_common, resolved_rocketmq};
 use oms_proto::{
     Feature,
@@ -16,7 +18,7 @@ use crate::{Account, RocketmqSettings, RocketmqSink, precheck};
 /// OMS appends this to a tag.
 const TAG_SUFFIX: &str = "_tag";
 
-const DESCRIPTOR: Descriptor = Descriptor {
+const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Rocketmq,
     feature_level: Feature::Rocketmq.level(),
     capabilities: Capabilities {
@@ -31,7 +33,7 @@ const DESCRIPTOR: Descriptor = Descriptor {
 pub struct RocketmqConnector;
 
 impl Connector for RocketmqConnector {
-    fn descriptor(&self) -> &Descriptor {
+    fn descriptor(&self) -> &ConnectorDescriptor {
         &DESCRIPTOR
     }
 
@@ -86,7 +88,7 @@ impl Queue for Cluster {
         true
     }
 
-    async fn precheck(&self, spec: &ProjectSpec, tables: Vec<Mapping>) -> Vec<PrecheckItem> {
+    async fn precheck(&self, spec: &ProjectSpec, tables: Vec<TableNameMapping>) -> Vec<PrecheckItem> {
         let options = spec.rocketmq.clone().unwrap_or_default();
         let creates = creates_topics(spec, &in_common(&options));
         precheck::items(&self.client(&options), &options, tables, creates).await

@@ -1,4 +1,4 @@
-//! Brokers' answers in public terms.
+//! Maps brokers' response codes to public error codes.
 
 use oms_core::{ErrorCode, Failure, codes};
 

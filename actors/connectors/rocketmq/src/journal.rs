@@ -1,15 +1,15 @@
-//! The queue in which a component's journal lies.
+//! Stores a component's journal in a RocketMQ message queue.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{ComponentId, Failure};
-use oms_publish::journal::{Kept, Partition, Stamp, read};
+use oms_publish::journal::{ClaimStamp, JournalState, Partition, read};
 
 use crate::{
     cluster::Cluster,
-    message::{Outgoing, Properties},
+    message::{OutgoingMessage, Properties},
     route::Queue,
 };
 
@@ -18,7 +18,7 @@ pub(crate) fn topic_of(component: &ComponentId) -> String {
     format!("omsnode_{}", component.to_string().replace('.', "_"))
 }
 
-/// Where a journal is.
+/// The message queue that stores a journal.
 #[derive(Debug)]
 pub(crate) struct Journal {
     cluster: Arc<Cluster>,
@@ -31,12 +31,12 @@ pub(crate) struct Journal {
 pub(crate) async fn find(
     cluster: &Arc<Cluster>,
     component: &ComponentId,
-) -> Result<Option<(Journal, Kept)>, Failure> {
+) -> Result<Option<(Journal, JournalState)>, Failure> {
     let topic = topic_of(component);
     let Some(route) = cluster.route(&topic).await? else {
         return Ok(None);
     };
-    let mut latest: Option<(Journal, Kept)> = None;
+    let mut latest: Option<(Journal, JournalState)> = None;
     for queue in route.queues().into_iter().filter(|q| q.id == 0) {
         let journal = Journal {
             cluster: cluster.clone(),
@@ -70,10 +70,10 @@ impl Partition for Journal {
         Ok(found.map(|(messages, next)| (messages.into_iter().map(|m| (m.offset, m.body)).collect(), next)))
     }
 
-    async fn append(&self, by: Stamp, _: i64, record: Bytes) -> Result<i64, Failure> {
+    async fn append(&self, by: ClaimStamp, _: i64, record: Bytes) -> Result<i64, Failure> {
         let mut properties = Properties::default();
         properties.push("KEYS", &by.to_string());
-        let message = Outgoing {
+        let message = OutgoingMessage {
             body: record,
             properties: properties.finish(),
         };

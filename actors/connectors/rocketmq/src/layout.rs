@@ -1,10 +1,10 @@
-//! Which queue a partition's number stands for.
+//! Maps partition numbers to message queues.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use oms_core::{Failure, codes};
-use oms_publish::journal::{Book, note_entry};
+use oms_publish::journal::{JournalWriter, note_entry};
 use parking_lot::Mutex;
 
 use crate::{cluster::Cluster, route::Queue};
@@ -12,9 +12,9 @@ use crate::{cluster::Cluster, route::Queue};
 /// What names of notes begin with that hold a topic's queues. No topic's name has a slash.
 const QUEUES: &str = "partitions/queues/";
 
-/// The queues of each topic in an order that stays, however brokers come and go: new ones are behind those that were there.
+/// The queues of each topic, in an order that is stable as brokers join and leave: new queues are appended.
 #[derive(Debug, Default)]
-pub(crate) struct Layouts(Mutex<BTreeMap<String, Arc<Vec<Queue>>>>);
+pub(crate) struct QueueLayouts(Mutex<BTreeMap<String, Arc<Vec<Queue>>>>);
 
 /// The queues that were there, and behind them those that are new.
 fn grown(known: &[Queue], now: Vec<Queue>) -> Vec<Queue> {
@@ -37,7 +37,7 @@ fn noted(notes: &BTreeMap<String, Bytes>) -> Result<BTreeMap<String, Arc<Vec<Que
     Ok(all)
 }
 
-impl Layouts {
+impl QueueLayouts {
     /// Those that the notes of a claim hold, and no others.
     pub(crate) fn load(&self, notes: &BTreeMap<String, Bytes>) -> Result<(), Failure> {
         *self.0.lock() = noted(notes)?;
@@ -83,7 +83,7 @@ impl Layouts {
     pub(crate) async fn queue(
         &self,
         cluster: &Cluster,
-        book: &Book,
+        book: &JournalWriter,
         (topic, partition): (&str, u32),
     ) -> Result<Queue, Failure> {
         let find = |all: &[Queue]| all.get(partition as usize).cloned();
@@ -140,7 +140,7 @@ mod tests {
             let text = serde_json::to_vec(&vec![queue]).unwrap();
             (format!("{QUEUES}{topic}"), Bytes::from(text))
         };
-        let layouts = Layouts::default();
+        let layouts = QueueLayouts::default();
         layouts.load(&BTreeMap::from([note("own", "a")])).unwrap();
         let count = ("partitions/own".to_owned(), Bytes::from("1"));
         layouts

@@ -1,9 +1,10 @@
-//! RocketMQ 4.9 and 5 as destination of messages.
+//! RocketMQ 4.9 and 5 as a message destination.
 //!
-//! [`RocketmqSink`] writes at least once, in order per message queue. RocketMQ has no transactions over several messages and
-//! cannot fence a producer; what is guaranteed all the same, and why, is on the page `node/docs/design/rocketmq-delivery.md`.
+//! [`RocketmqSink`] delivers at least once, in order per message queue. RocketMQ has no multi-message transactions
+//! and cannot fence a producer; `node/docs/design/rocketmq-delivery.md` explains which guarantees still hold, and
+//! why.
 //!
-//! Both versions of the server speak the remoting protocol, so the gRPC proxy of version 5 is not needed.
+//! Both server versions speak the remoting protocol, so the gRPC proxy of version 5 is not needed.
 
 mod claim;
 mod cluster;

@@ -1,4 +1,4 @@
-//! Messages as brokers take and give them.
+//! The wire format of sent and stored messages.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +16,14 @@ const BORN_V6: i32 = 1 << 4;
 const STORED_V6: i32 = 1 << 5;
 const COMPRESSED: i32 = 1;
 
-/// A message to be sent: its content and its properties in one text.
+/// A message to send: its body and its serialized properties.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingMessage {
     pub(crate) body: Bytes,
     pub(crate) properties: String,
 }
 
-/// Properties in the making.
+/// Builds the serialized properties of a message.
 #[derive(Debug, Default)]
 pub(crate) struct Properties(String);
 
@@ -64,12 +64,12 @@ impl Properties {
 }
 
 /// Bytes that a message has in a batch.
-pub(crate) fn size_in_batch(message: &Outgoing) -> usize {
+pub(crate) fn size_in_batch(message: &OutgoingMessage) -> usize {
     22 + message.body.len() + message.properties.len()
 }
 
 /// Messages of one queue as the content of one request.
-pub(crate) fn batch(messages: &[Outgoing]) -> Bytes {
+pub(crate) fn batch(messages: &[OutgoingMessage]) -> Bytes {
     let mut out = BytesMut::with_capacity(messages.iter().map(size_in_batch).sum());
     for message in messages {
         let number = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
@@ -85,7 +85,7 @@ pub(crate) fn batch(messages: &[Outgoing]) -> Bytes {
     out.freeze()
 }
 
-/// A message that a broker has.
+/// A message read from a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(
     not(feature = "audit"),
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_batch_is_its_messages_one_behind_the_other() {
-        let message = |body: &'static str, properties: &str| Outgoing {
+        let message = |body: &'static str, properties: &str| OutgoingMessage {
             body: Bytes::from_static(body.as_bytes()),
             properties: properties.into(),
         };

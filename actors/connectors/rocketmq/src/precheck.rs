@@ -1,11 +1,11 @@
-//! What the precheck finds at a RocketMQ cluster.
+//! Prechecks of a RocketMQ destination.
 
 use oms_core::{
-    Failure, Mapping, MessageSink as _, PrecheckItem, PrecheckSide, PrecheckStatus, codes, listed,
+    Failure, MessageSink as _, PrecheckItem, PrecheckSide, PrecheckStatus, TableNameMapping, codes, listed,
 };
 use oms_plan::{in_common, oversized, published_to_rocketmq, topics};
 use oms_proto::v1::RocketmqOptions;
-use oms_publish::{Oversized, PublishedTable};
+use oms_publish::{OversizePolicy, PublishedTable};
 
 use crate::RocketmqSink;
 
@@ -16,7 +16,7 @@ const PART_EXTRA: u64 = 8_000;
 pub(crate) async fn items(
     sink: &RocketmqSink,
     options: &RocketmqOptions,
-    mappings: Vec<Mapping>,
+    mappings: Vec<TableNameMapping>,
     creates: bool,
 ) -> Vec<PrecheckItem> {
     let side = PrecheckSide::Destination;
@@ -112,12 +112,12 @@ async fn message_size(sink: &RocketmqSink, options: &RocketmqOptions) -> Prechec
         }
     };
     match oversized(&in_common(options)) {
-        Oversized::Whole => PrecheckItem::passed(
+        OversizePolicy::Whole => PrecheckItem::passed(
             key,
             PrecheckSide::Destination,
             format!("messages may have {bytes} bytes; a larger one stops the project"),
         ),
-        Oversized::Split(part) | Oversized::PutAside { most: part, .. }
+        OversizePolicy::Split(part) | OversizePolicy::PutAside { most: part, .. }
             if part.get() as u64 + PART_EXTRA > bytes =>
         {
             let what =
@@ -126,7 +126,7 @@ async fn message_size(sink: &RocketmqSink, options: &RocketmqOptions) -> Prechec
             let action = "Make `rocketmq.split_bytes` smaller, or raise `maxMessageSize` of the brokers.";
             PrecheckItem::failed(key, PrecheckSide::Destination, &failure, action).skippable()
         }
-        Oversized::Split(part) | Oversized::PutAside { most: part, .. } => PrecheckItem::passed(
+        OversizePolicy::Split(part) | OversizePolicy::PutAside { most: part, .. } => PrecheckItem::passed(
             key,
             PrecheckSide::Destination,
             format!("messages may have {bytes} bytes; contents above {part} come in parts"),

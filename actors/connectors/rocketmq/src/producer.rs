@@ -6,13 +6,13 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use oms_core::{ComponentId, Failure, LaneId, LaneState, Message, MessageProducer, codes};
-use oms_publish::journal::{Book, Stamp, lane_entry, note_entry};
+use oms_publish::journal::{ClaimStamp, JournalWriter, lane_entry, note_entry};
 use tokio::sync::RwLock;
 
 use crate::{
     cluster::Cluster,
-    layout::Layouts,
-    message::{Outgoing, Properties, size_in_batch},
+    layout::QueueLayouts,
+    message::{OutgoingMessage, Properties, size_in_batch},
     route::Queue,
 };
 
@@ -30,24 +30,24 @@ const PROPERTIES: usize = 32_767;
 const WRITER: &str = "oms-writer";
 const CLAIM: &str = "oms-claim";
 
-/// What producers of a claim share.
+/// The state that a claim's producers share.
 #[derive(Debug)]
-pub(crate) struct Post {
+pub(crate) struct ClaimContext {
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) book: Arc<Book>,
-    pub(crate) layouts: Arc<Layouts>,
+    pub(crate) book: Arc<JournalWriter>,
+    pub(crate) layouts: Arc<QueueLayouts>,
     pub(crate) component: ComponentId,
     pub(crate) tag: String,
     /// Read while something is under way, so that a later claim of this process waits for its end.
     pub(crate) under_way: Arc<RwLock<()>>,
 }
 
-impl Post {
-    pub(crate) fn by(&self) -> Stamp {
+impl ClaimContext {
+    pub(crate) fn by(&self) -> ClaimStamp {
         self.book.by()
     }
 
-    fn outgoing(&self, message: &Message) -> Result<Outgoing, Failure> {
+    fn outgoing(&self, message: &Message) -> Result<OutgoingMessage, Failure> {
         let body = message.value.clone().ok_or_else(|| {
             Failure::new(codes::apply::INTERNAL, "RocketMQ has no messages without content")
         })?;
@@ -64,11 +64,11 @@ impl Post {
             let what = format!("a message to topic `{}` has too many properties", message.topic);
             return Err(Failure::new(codes::message::TOO_LARGE, what));
         }
-        Ok(Outgoing { body, properties })
+        Ok(OutgoingMessage { body, properties })
     }
 
     /// Sends messages to a queue, one request after the other.
-    async fn send(&self, topic: &str, queue: &Queue, messages: &[Outgoing]) -> Result<(), Failure> {
+    async fn send(&self, topic: &str, queue: &Queue, messages: &[OutgoingMessage]) -> Result<(), Failure> {
         let mut rest = messages;
         while !rest.is_empty() {
             let mut size = 0;
@@ -93,12 +93,13 @@ impl Post {
 }
 
 /// Messages by topic and partition, in order.
-type Waiting = BTreeMap<(Arc<str>, u32), Vec<Outgoing>>;
+type Waiting = BTreeMap<(Arc<str>, u32), Vec<OutgoingMessage>>;
 
-/// The writer of a lane. Its transactions are none to readers: they see messages when they are sent.
+/// The producer of one apply worker. Its transactions give no isolation: consumers see messages as soon as they are
+/// sent.
 #[derive(Debug)]
 pub(crate) struct LaneProducer {
-    post: Arc<Post>,
+    post: Arc<ClaimContext>,
     id: LaneId,
     waiting: Waiting,
     bytes: usize,
@@ -107,7 +108,7 @@ pub(crate) struct LaneProducer {
 }
 
 impl LaneProducer {
-    pub(crate) fn new(post: Arc<Post>, lane: Arc<()>, id: LaneId) -> Self {
+    pub(crate) fn new(post: Arc<ClaimContext>, lane: Arc<()>, id: LaneId) -> Self {
         Self {
             post,
             id,

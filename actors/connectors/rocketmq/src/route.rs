@@ -1,4 +1,4 @@
-//! Where a topic's queues are.
+//! Topic routes: the brokers and queues of a topic.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ const MAY_WRITE: u32 = 2;
 /// The number of a broker that takes messages, among those of one name.
 const MASTER: &str = "0";
 
-/// A message queue: what a partition is elsewhere.
+/// A message queue, RocketMQ's equivalent of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Queue {
     /// The broker's name, which its copies share.
@@ -18,15 +18,15 @@ pub(crate) struct Queue {
     pub(crate) id: u32,
 }
 
-/// Brokers of one name: a master and its copies.
+/// The brokers that share a name: a master and its replicas.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Brokers {
+pub(crate) struct BrokerGroup {
     broker_name: String,
     broker_addrs: BTreeMap<String, String>,
 }
 
-impl Brokers {
+impl BrokerGroup {
     pub(crate) fn name(&self) -> &str {
         &self.broker_name
     }
@@ -45,7 +45,7 @@ struct Queues {
     perm: u32,
 }
 
-/// A topic, as name servers know it.
+/// The route of a topic, as name servers report it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Route {

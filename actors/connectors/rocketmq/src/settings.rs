@@ -1,4 +1,4 @@
-//! Where a RocketMQ cluster is and how messages are sent to it.
+//! Connection and producer settings of a RocketMQ cluster.
 
 use std::{fmt, time::Duration};
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use oms_core::{
     ApplyCheckpoint, ClaimToken, ComponentId, Failure, MessageClaim, MessageSink, ProjectId, TopicPlan, codes,
 };
-use oms_publish::journal::{Book, checkpoint, notes};
+use oms_publish::journal::{JournalWriter, checkpoint, notes};
 use parking_lot::Mutex;
 use tokio::sync::RwLock;
 
@@ -16,15 +16,15 @@ use crate::{
     claim::RocketmqClaim,
     cluster::Cluster,
     journal::{find, topic_of},
-    layout::Layouts,
-    producer::Post,
+    layout::QueueLayouts,
+    producer::ClaimContext,
 };
 
 /// How long name servers may take to learn of a new topic, and how often they are asked.
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// What a cluster says about itself.
+/// The broker count and version that a cluster reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RocketmqFacts {
     /// Its brokers that take messages.
@@ -35,13 +35,13 @@ pub struct RocketmqFacts {
 
 /// A RocketMQ cluster. Cheap to share.
 ///
-/// Of the contract of [`MessageSink`] it cannot keep that messages and state are there together: a state is there only if all
-/// messages before it are, so what is not covered by a state when somebody claims is sent again.
+/// It cannot commit messages and state atomically, as [`MessageSink`] requires. A state is stored only after all
+/// messages before it, so messages that no state covers at the next claim are sent again.
 #[derive(Clone, Debug)]
 pub struct RocketmqSink {
     cluster: Arc<Cluster>,
     tag: String,
-    layouts: Arc<Layouts>,
+    layouts: Arc<QueueLayouts>,
     under_way: Arc<RwLock<()>>,
     /// The broker of each journal that was seen: no other journal is begun while that broker is away.
     seen: Arc<Mutex<BTreeMap<ComponentId, String>>>,
@@ -188,9 +188,9 @@ impl MessageSink for RocketmqSink {
         self.seen
             .lock()
             .insert(component.clone(), journal.queue.broker.clone());
-        let book = Arc::new(Book::claim(Arc::new(journal), kept, token.epoch).await?);
+        let book = Arc::new(JournalWriter::claim(Arc::new(journal), kept, token.epoch).await?);
         self.layouts.load(&notes(&book.entries().await)?)?;
-        let post = Post {
+        let post = ClaimContext {
             cluster: self.cluster.clone(),
             book: book.clone(),
             layouts: self.layouts.clone(),

@@ -9,8 +9,8 @@ use std::{
 
 use bytes::Bytes;
 use oms_core::{
-    AppliedSet, BinlogPosition, ClaimToken, Epoch, Failure, GtidState, LaneId, LaneState, Message,
-    MessageClaim, MessageProducer, MessageSink, PARTITION_NOTES, Position, Proof, TopicPlan, Watermark,
+    AppliedSet, BinlogPosition, ClaimToken, ContinuityProof, Epoch, Failure, GtidState, LaneId, LaneState,
+    Message, MessageClaim, MessageProducer, MessageSink, PARTITION_NOTES, Position, TopicPlan, Watermark,
     codes,
 };
 use oms_rocketmq::{Account, RocketmqSettings, RocketmqSink};
@@ -33,12 +33,12 @@ fn state(applied: u64) -> LaneState {
         file: "binlog.000001".into(),
         offset: applied,
         gtid: GtidState::None,
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     });
     LaneState {
         watermark: Watermark { applied, position },
         above: AppliedSet::default(),
-        newest: Proof::default(),
+        newest: ContinuityProof::default(),
     }
 }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use oms_connector::{
-    AccountRole, Connector, Credentials, Database, Descriptor, GrantRequest, Registry, SinkSettings,
-    SourceOptions,
+    AccountRole, Connector, ConnectorDescriptor, ConnectorRegistry, Credentials, Database, GrantRequest,
+    SinkSettings, SourceOptions,
 };
 use oms_core::{Capabilities, Failure, Sink, Source};
 use oms_mysql::{
@@ -12,7 +12,7 @@ use oms_mysql::{
     precheck::account_name,
     sink::{MetaTables, MysqlSink},
 };
-use oms_mysql_control::{FamilyMember, is_system_database};
+use oms_mysql_control::{MysqlFamilyMember, is_system_database};
 use oms_plan::MessageOrigin;
 use oms_proto::{
     Feature,
@@ -22,7 +22,7 @@ use oms_sql::quote_identifier;
 
 use crate::{changefeed::Changefeed, database::TidbDatabase, dialect::TidbDialect, source::TidbSource};
 
-const DESCRIPTOR: Descriptor = Descriptor {
+const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Tidb,
     feature_level: Feature::Tidb.level(),
     capabilities: Capabilities {
@@ -39,7 +39,7 @@ const DESCRIPTOR: Descriptor = Descriptor {
 pub struct TidbConnector;
 
 impl Connector for TidbConnector {
-    fn descriptor(&self) -> &Descriptor {
+    fn descriptor(&self) -> &ConnectorDescriptor {
         &DESCRIPTOR
     }
 
@@ -48,7 +48,7 @@ impl Connector for TidbConnector {
             connection: Some(connection.clone()),
             ..Default::default()
         };
-        let family = Registry(&[&SqlLayer]).open(record, credentials.clone())?;
+        let family = ConnectorRegistry(&[&SqlLayer]).open(record, credentials.clone())?;
         let (sql, changefeed) = (
             SqlLayer.open(connection, credentials)?,
             Changefeed::of(connection, credentials)?,
@@ -77,7 +77,7 @@ impl Connector for TidbConnector {
 struct SqlLayer;
 
 impl Connector for SqlLayer {
-    fn descriptor(&self) -> &Descriptor {
+    fn descriptor(&self) -> &ConnectorDescriptor {
         &DESCRIPTOR
     }
 
@@ -86,8 +86,8 @@ impl Connector for SqlLayer {
     }
 }
 
-impl FamilyMember for SqlLayer {
-    fn descriptor(&self) -> &Descriptor {
+impl MysqlFamilyMember for SqlLayer {
+    fn descriptor(&self) -> &ConnectorDescriptor {
         &DESCRIPTOR
     }
 

@@ -1,4 +1,5 @@
-//! Checks that a topic is still the one that a position was read from. One that is created again has the same offsets.
+//! Checks that a topic is still the one that a position was read from. Offsets cannot show this, because a recreated
+//! topic reuses them.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! One TiDB cluster, in its roles.
+//! Implements the `Database` interface for a TiDB cluster.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -12,11 +12,11 @@ use oms_core::{
     TableName, TableSchema, codes,
 };
 use oms_mysql::{MysqlSql, connection::Endpoint, precheck::run_source};
-use oms_mysql_control::FamilyDestination;
+use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::MessageOrigin;
 use oms_proto::v1::ServerFacts;
 
-use crate::{changefeed::Changefeed, precheck, route::FromTidb, source::TidbSource};
+use crate::{changefeed::Changefeed, precheck, route::TidbRoute, source::TidbSource};
 
 /// A cluster and its changefeed. What needs only SQL is done by the MySQL family's code.
 pub(crate) struct TidbDatabase {
@@ -33,7 +33,7 @@ impl TidbDatabase {
         sql: Arc<dyn Database>,
         changefeed: Option<Changefeed>,
     ) -> Result<Self, Failure> {
-        let member = FamilyDestination::of(&family)
+        let member = MysqlFamilyDestination::of(&family)
             .ok_or_else(|| Failure::new(codes::api::INTERNAL, "TiDB is no member of the MySQL family"))?;
         Ok(Self {
             endpoint: member.endpoint().clone(),
@@ -78,11 +78,11 @@ impl Database for TidbDatabase {
         let Some(tidb) = source.downcast::<Self>() else {
             return self.sql.route(source, &self.family);
         };
-        Some(Arc::new(FromTidb {
+        Some(Arc::new(TidbRoute {
             family: tidb.sql.route(&tidb.family, destination)?,
             source: tidb.endpoint.clone(),
             changefeed: tidb.changefeed.clone(),
-            destination: FamilyDestination::of(destination)?,
+            destination: MysqlFamilyDestination::of(destination)?,
         }))
     }
 }

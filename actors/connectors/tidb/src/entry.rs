@@ -1,7 +1,9 @@
-//! Events as they are sorted and then stored. The payload of a record in the change log is a sequence of entries.
+//! The binary format in which events are sorted and then stored. The payload of a change-log record is a sequence of
+//! entries.
 //!
-//! An entry is its kind in one byte, then fields: the database, the table, and a statement or one or two images. A field is a
-//! length of four bytes and that many bytes. An image is a field that holds a name and a value for each column.
+//! An entry is a kind byte followed by fields: the database, the table, and either a statement or one or two row
+//! images. A field is a four-byte length and that many bytes. An image is a field that holds a name and a value for
+//! each column.
 
 use bytes::BufMut as _;
 use oms_core::{Failure, TableName, codes};
@@ -11,10 +13,11 @@ use crate::message::{Image, RowEvent};
 /// The length of a NULL.
 const NULL: u32 = u32::MAX;
 
-/// What an entry is. The numbers are stored, and are the order within a transaction: keys are given up before any is taken.
+/// The kind of an entry. The numbers are persisted, and define the order within a transaction: keys are freed before
+/// any is reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Kind {
+pub(crate) enum EntryKind {
     /// A change of a table that is not captured. It keeps the numbers of transactions independent of the selection.
     Foreign = 0,
     Delete = 1,
@@ -27,9 +30,9 @@ pub(crate) enum Kind {
     Ddl = 6,
 }
 
-impl Kind {
+impl EntryKind {
     pub(crate) fn of(entry: &[u8]) -> Option<Self> {
-        use Kind::*;
+        use EntryKind::*;
         let kinds = [Foreign, Delete, MoveOut, Update, MoveIn, Insert, Ddl];
         kinds.get(usize::from(*entry.first()?)).copied()
     }
@@ -37,14 +40,14 @@ impl Kind {
 
 /// The entries of a change. Equal changes give equal bytes, whatever their protocol.
 pub(crate) fn of_row(row: &RowEvent) -> Vec<Vec<u8>> {
-    let kinds: &[Kind] = match (&row.before, &row.after) {
-        (Some(_), Some(_)) if row.may_move => &[Kind::MoveOut, Kind::MoveIn],
-        (Some(_), Some(_)) => &[Kind::Update],
-        (Some(_), None) => &[Kind::Delete],
-        (None, _) => &[Kind::Insert],
+    let kinds: &[EntryKind] = match (&row.before, &row.after) {
+        (Some(_), Some(_)) if row.may_move => &[EntryKind::MoveOut, EntryKind::MoveIn],
+        (Some(_), Some(_)) => &[EntryKind::Update],
+        (Some(_), None) => &[EntryKind::Delete],
+        (None, _) => &[EntryKind::Insert],
     };
     let images: Vec<Vec<u8>> = row.before.iter().chain(&row.after).map(image).collect();
-    let entry = |kind: &Kind| {
+    let entry = |kind: &EntryKind| {
         let mut entry = head(*kind, &row.table);
         images.iter().for_each(|image| put(&mut entry, image));
         entry
@@ -53,16 +56,16 @@ pub(crate) fn of_row(row: &RowEvent) -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn of_ddl(table: &TableName, statement: &str) -> Vec<u8> {
-    let mut entry = head(Kind::Ddl, table);
+    let mut entry = head(EntryKind::Ddl, table);
     put(&mut entry, statement.as_bytes());
     entry
 }
 
 pub(crate) fn of_foreign_table() -> Vec<u8> {
-    vec![Kind::Foreign as u8]
+    vec![EntryKind::Foreign as u8]
 }
 
-fn head(kind: Kind, table: &TableName) -> Vec<u8> {
+fn head(kind: EntryKind, table: &TableName) -> Vec<u8> {
     let mut entry = vec![kind as u8];
     put(&mut entry, table.database.as_bytes());
     put(&mut entry, table.table.as_bytes());
@@ -87,11 +90,11 @@ pub(crate) fn put(out: &mut Vec<u8>, field: &[u8]) {
     out.extend_from_slice(field);
 }
 
-/// Reads fields one after the other.
+/// Reads length-prefixed fields in order.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Fields<'e>(pub(crate) &'e [u8]);
+pub(crate) struct FieldReader<'e>(pub(crate) &'e [u8]);
 
-impl<'e> Fields<'e> {
+impl<'e> FieldReader<'e> {
     pub(crate) fn is_empty(self) -> bool {
         self.0.is_empty()
     }

@@ -1,5 +1,5 @@
-//! TiDB as a source: definitions, rows at a TSO, and changes from TiCDC through Kafka. TiDB as a destination of rows, for reverse
-//! replication. `node/docs/design/tidb-source.md` describes the design.
+//! TiDB as a source: schemas, rows at a TSO, and changes from TiCDC through Kafka. TiDB as a destination of rows, for
+//! reverse replication. `node/docs/design/tidb-source.md` describes the design.
 
 mod capture;
 mod changefeed;

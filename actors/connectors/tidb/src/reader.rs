@@ -12,9 +12,9 @@ use tokio::sync::Semaphore;
 
 use crate::tso;
 
-/// Which reads see the TSO that the readers of a source share. The others see the present.
+/// Selects the reads that use the snapshot TSO shared by a source's readers. Other reads see current data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pinned {
+pub(crate) enum PinnedReads {
     Nothing,
     /// For verification, which reads a row that differs again as it is now.
     Chunks,
@@ -27,7 +27,7 @@ pub(crate) enum Pinned {
 #[derive(Debug)]
 pub(crate) struct TidbReader {
     inner: MysqlSnapshotReader,
-    pinned: Pinned,
+    pinned: PinnedReads,
     shared: u64,
     /// The TSO of the consistent snapshot that was begun.
     consistent: Option<u64>,
@@ -36,7 +36,7 @@ pub(crate) struct TidbReader {
 }
 
 impl TidbReader {
-    pub(crate) fn new(inner: MysqlSnapshotReader, pinned: Pinned, shared: u64) -> Self {
+    pub(crate) fn new(inner: MysqlSnapshotReader, pinned: PinnedReads, shared: u64) -> Self {
         Self {
             inner,
             pinned,
@@ -53,11 +53,11 @@ impl TidbReader {
     }
 
     fn for_chunks(&mut self) -> &mut MysqlSnapshotReader {
-        self.at(self.pinned != Pinned::Nothing)
+        self.at(self.pinned != PinnedReads::Nothing)
     }
 
     fn for_rows(&mut self) -> &mut MysqlSnapshotReader {
-        self.at(self.pinned == Pinned::All)
+        self.at(self.pinned == PinnedReads::All)
     }
 
     fn explained<T>(&self, result: Result<T, Failure>) -> Result<T, Failure> {
@@ -111,7 +111,7 @@ impl SnapshotReader for TidbReader {
     async fn begin_consistent(&mut self, _: &[TableName]) -> Result<Position, Failure> {
         self.end_consistent().await?;
         let tso = match self.pinned {
-            Pinned::All => self.shared,
+            PinnedReads::All => self.shared,
             _ => tso::current(self.for_rows().idle().await?.0).await?,
         };
         self.consistent = Some(tso);

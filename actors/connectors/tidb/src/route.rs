@@ -6,25 +6,25 @@ use async_trait::async_trait;
 use oms_connector::{Route, SchemaCheck, SchemaPlan, ServerObjects};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan};
 use oms_mysql::connection::Endpoint;
-use oms_mysql_control::{FamilyDestination, api_object};
+use oms_mysql_control::{MysqlFamilyDestination, api_object};
 use oms_plan::SwitchoverScope;
 use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
     v1::{ProjectSpec, SchemaObject},
 };
 
-use crate::{changefeed::Changefeed, precheck, schema::Definitions, switchover::TidbObjects};
+use crate::{changefeed::Changefeed, precheck, schema::TidbSchemaSource, switchover::TidbObjects};
 
-/// The family's route, with TiDB's own prechecks, clauses and counters.
-pub(crate) struct FromTidb {
+/// The MySQL family's route, with TiDB's own prechecks, clauses and counters.
+pub(crate) struct TidbRoute {
     pub(crate) family: Arc<dyn Route>,
     pub(crate) source: Endpoint,
     pub(crate) changefeed: Option<Changefeed>,
-    pub(crate) destination: FamilyDestination,
+    pub(crate) destination: MysqlFamilyDestination,
 }
 
 #[async_trait]
-impl Route for FromTidb {
+impl Route for TidbRoute {
     async fn precheck(&self, plan: &PrecheckPlan, reverse: bool) -> Vec<PrecheckItem> {
         let items = self.family.precheck(plan, reverse).await;
         precheck::amend(items, &self.source, self.changefeed.as_ref(), plan).await
@@ -35,7 +35,7 @@ impl Route for FromTidb {
         spec: &ProjectSpec,
         selection: &[SelectedObject],
     ) -> Result<SchemaPlan, Failure> {
-        let definitions = Definitions(self.source.clone());
+        let definitions = TidbSchemaSource(self.source.clone());
         let (plan, existing_tables) = self.destination.plan(&definitions, spec, selection).await?;
         Ok(SchemaPlan {
             objects: plan.objects.iter().map(api_object).collect(),
@@ -50,7 +50,7 @@ impl Route for FromTidb {
 
     fn schema_check(&self, project: &ProjectRecord) -> Arc<dyn SchemaCheck> {
         self.destination
-            .schema_check(Arc::new(Definitions(self.source.clone())), project)
+            .schema_check(Arc::new(TidbSchemaSource(self.source.clone())), project)
     }
 
     fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects> {

@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use mysql_async::Conn;
 use oms_connector::SourceOptions;
 use oms_core::{
-    Capture, CapturedTables, Failure, LogDecoder, LogRetention, Position, Proof, SnapshotReader, Source,
-    TableMap, TableName, TableSchema, TsoPosition, codes,
+    Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, LogRetention, Position, SnapshotReader,
+    Source, TableMap, TableName, TableSchema, TsoPosition, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -21,7 +21,7 @@ use crate::{
     changefeed::{self, Changefeed},
     continuity,
     decoder::EntryDecoder,
-    reader::{Pinned, TidbReader},
+    reader::{PinnedReads, TidbReader},
     tso,
 };
 
@@ -32,7 +32,7 @@ pub(crate) struct TidbSource {
     changefeed: Option<Changefeed>,
     tables: CapturedTables,
     spill_dir: PathBuf,
-    pinned: Pinned,
+    pinned: PinnedReads,
     /// The TSO that all its readers share: the one asked for, or that of the first reader.
     snapshot: OnceCell<u64>,
 }
@@ -53,9 +53,9 @@ impl TidbSource {
             changefeed,
             spill_dir: options.spill_dir.unwrap_or_else(std::env::temp_dir),
             pinned: match (as_of.is_some() || options.imports, options.standby) {
-                (true, _) => Pinned::All,
-                (false, true) => Pinned::Chunks,
-                (false, false) => Pinned::Nothing,
+                (true, _) => PinnedReads::All,
+                (false, true) => PinnedReads::Chunks,
+                (false, false) => PinnedReads::Nothing,
             },
             snapshot: OnceCell::new_with(as_of.map(|at| at.tso)),
             tables: options.tables,
@@ -107,7 +107,7 @@ impl Source for TidbSource {
     }
 
     async fn start_position(&self) -> Result<Position, Failure> {
-        let proof = Proof(continuity::newest_message(self.changefeed()?).await?);
+        let proof = ContinuityProof(continuity::newest_message(self.changefeed()?).await?);
         let now = tso::of(&self.current_position().await?)?.clone();
         Ok(TsoPosition { proof, ..now }.into())
     }

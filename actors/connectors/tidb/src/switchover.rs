@@ -1,4 +1,5 @@
-//! What a switchover from TiDB moves beyond what the MySQL family has: AUTO_RANDOM counters and sequences.
+//! TiDB-specific switchover steps: transfers AUTO_RANDOM counters and sequences, in addition to the MySQL family's
+//! objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ use oms_mysql::{
     catalog::Catalog,
     connection::{Endpoint, Flavor, Side},
 };
-use oms_mysql_control::FamilyDestination;
+use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::{SwitchoverScope, items};
 use oms_proto::v1::SwitchoverItem;
 
@@ -18,7 +19,7 @@ use crate::{schema::translate, source::open};
 pub(crate) struct TidbObjects {
     pub(crate) family: Box<dyn ServerObjects>,
     pub(crate) source: Endpoint,
-    pub(crate) destination: FamilyDestination,
+    pub(crate) destination: MysqlFamilyDestination,
     pub(crate) scope: SwitchoverScope,
 }
 

@@ -1,4 +1,4 @@
-//! Timestamps of TiDB.
+//! TiDB timestamps (TSOs).
 
 use mysql_async::{Conn, Row, prelude::Queryable as _};
 use oms_core::{Failure, Position, TsoPosition, codes};

@@ -1,4 +1,4 @@
-//! Between the texts of an image and values.
+//! Converts between the strings of a row image and typed values.
 
 use std::str::FromStr;
 

@@ -1,4 +1,4 @@
-//! Which tables the actions of foreign keys reach.
+//! The graph of cascading foreign keys, which determines the tables that a change can affect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ pub struct CascadeEdge {
     pub on_update: Option<CascadeAction>,
 }
 
-/// What happens to rows that others may refer to.
+/// A delete or update of rows that foreign keys may reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParentChange<'c> {
     /// They are deleted.

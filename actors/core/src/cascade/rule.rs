@@ -1,4 +1,4 @@
-//! Foreign keys that change rows by themselves.
+//! Definitions of cascading foreign keys and their referential actions.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,31 +1,31 @@
-//! Finding ends one after the other.
+//! Finds a table's chunk boundaries in ascending key order.
 
 use super::{
     MOST, READ,
-    keys::Keys,
-    numbers::{Numbers, Search, density_of, number, ratio, width_of},
+    keys::GeneralKeySplitter,
+    numbers::{ChunkWidthSearch, IntegerKeyModel, density_of, number, ratio, width_of},
 };
 use crate::{ChunkRange, Failure, Row, SnapshotReader, TableSchema};
 
 /// Empty chunks one after the other, behind which the server is asked where rows go on.
 const EMPTY: u32 = 3;
 
-/// Finds the ends of a table's chunks one after the other, each of about as many rows as wanted.
+/// Finds the upper bounds of a table's chunks in order, so that each chunk has about the requested number of rows.
 ///
-/// Where the key is one integer column, an end is the key before the chunk and so many
-/// numbers more as hold the wanted rows at the density seen so far. A chunk holds no more rows than numbers, so where
-/// more than half of the numbers are used nobody is asked at all. Where fewer are, the server's index tells about how many rows lie
-/// in a range ([`SnapshotReader::estimate_rows`]).
+/// For a key of one integer column, the bound is the previous bound plus the width that holds the requested rows at the
+/// density observed so far. A chunk cannot have more rows than key values, so if more than half of the values are in
+/// use, the server is not queried at all. If fewer are, the server's index estimates the rows in a range
+/// ([`SnapshotReader::estimate_rows`]).
 ///
-/// For all other keys one is guessed between two that are known, the server tells the key that it has there
-/// ([`SnapshotReader::key_near`]), and its index about how many rows lie before it; if that is not what is wanted the search goes on
-/// between that key and one of the two.
+/// For all other keys, a key is guessed between two known keys. The server returns an existing key near the guess
+/// ([`SnapshotReader::key_near`]), and its index estimates the rows before that key. If the estimate misses the target,
+/// the search continues between that key and one of the two.
 ///
-/// Where a server does not tell how many rows lie in a range, or tells wrongly, and behind several empty chunks of numbers,
-/// keys are read up to the wanted one ([`SnapshotReader::chunk_end`]).
+/// If the server gives no estimates or wrong ones, and after several empty chunks of an integer key, keys are scanned
+/// up to the bound instead ([`SnapshotReader::chunk_end`]).
 ///
-/// Sizes are all that this decides. Whatever it says, ends come in ascending order of the server, the last chunk is open
-/// above, and so every key is in exactly one chunk.
+/// These heuristics affect only chunk sizes. Bounds always ascend in the server's order and the last chunk has no upper
+/// bound, so every key is in exactly one chunk.
 #[derive(Debug)]
 pub struct ChunkEnds {
     form: Form,
@@ -34,8 +34,8 @@ pub struct ChunkEnds {
 /// How ends are found.
 #[derive(Debug)]
 enum Form {
-    Numbers(Numbers),
-    Keys(Keys),
+    Numbers(IntegerKeyModel),
+    Keys(GeneralKeySplitter),
     /// Only by reading keys.
     Read,
 }
@@ -56,7 +56,7 @@ impl ChunkEnds {
     }
 
     fn within(table: &TableSchema, limit: Option<&Row>) -> Self {
-        let form = match (Numbers::new(table), Keys::new(table, limit)) {
+        let form = match (IntegerKeyModel::new(table), GeneralKeySplitter::new(table, limit)) {
             (Some(numbers), _) => Form::Numbers(numbers),
             (None, Some(keys)) => Form::Keys(keys),
             (None, None) => Form::Read,
@@ -113,7 +113,7 @@ impl ChunkEnds {
             let density = *numbers
                 .density
                 .get_or_insert_with(|| density_of(table.estimated_rows, least, greatest));
-            let mut search = Search::new(width_of(rows, density));
+            let mut search = ChunkWidthSearch::new(width_of(rows, density));
             let mut told = 0;
             let end = loop {
                 let over = search.is_over();
@@ -201,7 +201,7 @@ mod tests {
         }
 
         fn row(&self, n: i128) -> Row {
-            Numbers::of(self.unsigned).key(n).unwrap()
+            IntegerKeyModel::of(self.unsigned).key(n).unwrap()
         }
 
         fn table(&self, estimated_rows: u64) -> TableSchema {

@@ -1,16 +1,16 @@
-//! Guesses of the values of one key column.
+//! Guesses values of one key column that lie between known values.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use super::symbols::Alphabet;
+use super::symbols::KeyAlphabet;
 use crate::{CivilDate, CivilDateTime, Column, ColumnType, Duration, Value};
 
 const DAY: i128 = 86_400_000_000;
 
-/// What is known of the values of one key column.
+/// What has been learned about the values of one key column, from which guesses are made.
 #[derive(Debug)]
-pub(super) struct Scale {
-    alphabet: Alphabet,
+pub(super) struct KeyColumnModel {
+    alphabet: KeyAlphabet,
     kind: Kind,
     /// Digits behind the point.
     fraction: usize,
@@ -28,14 +28,14 @@ enum Kind {
 
 /// A guessed value.
 #[derive(Debug)]
-pub(super) enum Guess {
+pub(super) enum GuessedValue {
     Plain(Value<'static>),
     Decimal(String),
     Text(Vec<u8>),
     Bytes(Vec<u8>),
 }
 
-impl Guess {
+impl GuessedValue {
     pub(super) fn value(&self) -> Value<'_> {
         match self {
             Self::Plain(value) => *value,
@@ -46,7 +46,7 @@ impl Guess {
     }
 }
 
-impl Scale {
+impl KeyColumnModel {
     pub(super) fn new(column: &Column) -> Self {
         let (kind, fraction) = match column.ty {
             ColumnType::Uuid => (Kind::Uuid, 0),
@@ -55,7 +55,7 @@ impl Scale {
             _ => (Kind::Other, 0),
         };
         Self {
-            alphabet: Alphabet::new(column.ty.charset(), column.ty.collation()),
+            alphabet: KeyAlphabet::new(column.ty.charset(), column.ty.collation()),
             kind,
             fraction,
             turned: None,
@@ -90,7 +90,7 @@ impl Scale {
 
     /// A value that lies behind `low` by that share of the way to `high`, and never behind `high`, as far as the server's order is
     /// known here. `None`: nothing can be said of such values.
-    pub(super) fn between(&self, low: Value<'_>, high: Value<'_>, share: f64) -> Option<Guess> {
+    pub(super) fn between(&self, low: Value<'_>, high: Value<'_>, share: f64) -> Option<GuessedValue> {
         let step = |low: i128, high: i128| step(low, high, share);
         let plain = match (low, high) {
             (Value::Int(a), Value::Int(b)) => Value::Int(i64::try_from(step(a.into(), b.into())).ok()?),
@@ -115,14 +115,16 @@ impl Scale {
             (Value::DateTime(a), Value::DateTime(b)) => {
                 Value::DateTime(date_time(step(moment(a), moment(b)))?)
             }
-            (Value::Decimal(a), Value::Decimal(b)) => return self.decimal(a, b, share).map(Guess::Decimal),
-            (Value::Bytes(a), Value::Bytes(b)) => {
-                return self.alphabet.between(a, b, share).map(Guess::Bytes);
+            (Value::Decimal(a), Value::Decimal(b)) => {
+                return self.decimal(a, b, share).map(GuessedValue::Decimal);
             }
-            (Value::Text(a), Value::Text(b)) => return self.text(a, b, share).map(Guess::Text),
+            (Value::Bytes(a), Value::Bytes(b)) => {
+                return self.alphabet.between(a, b, share).map(GuessedValue::Bytes);
+            }
+            (Value::Text(a), Value::Text(b)) => return self.text(a, b, share).map(GuessedValue::Text),
             _ => return None,
         };
-        Some(Guess::Plain(plain))
+        Some(GuessedValue::Plain(plain))
     }
 
     fn text(&self, low: &[u8], high: &[u8], share: f64) -> Option<Vec<u8>> {
@@ -270,8 +272,8 @@ mod tests {
 
     use super::*;
 
-    fn scale(ty: ColumnType) -> Scale {
-        Scale::new(&Column {
+    fn scale(ty: ColumnType) -> KeyColumnModel {
+        KeyColumnModel::new(&Column {
             name: "k".into(),
             ty,
             nullable: false,
@@ -280,7 +282,7 @@ mod tests {
         })
     }
 
-    fn decimal() -> Scale {
+    fn decimal() -> KeyColumnModel {
         scale(ColumnType::Decimal {
             precision: 20,
             scale: 2,
@@ -293,7 +295,7 @@ mod tests {
         let of = |a, b, share| {
             let guess = decimal().between(Value::Decimal(a), Value::Decimal(b), share);
             match guess {
-                Some(Guess::Decimal(text)) => text,
+                Some(GuessedValue::Decimal(text)) => text,
                 other => panic!("{other:?}"),
             }
         };
@@ -318,7 +320,7 @@ mod tests {
                 Value::Date(day(2024, 12, 31)),
                 share,
             );
-            let Some(Guess::Plain(Value::Date(d))) = guess else {
+            let Some(GuessedValue::Plain(Value::Date(d))) = guess else {
                 panic!("{guess:?}");
             };
             assert!((1..=12).contains(&d.month) && (1..=28).contains(&d.day), "{d:?}");
@@ -338,7 +340,7 @@ mod tests {
         let (a, b) = (Value::Text(a.as_bytes()), Value::Text(b.as_bytes()));
         scale.learn_ends(a, b);
         assert_eq!(scale.turned, Some(true));
-        let Some(Guess::Text(text)) = scale.between(a, b, 0.5) else {
+        let Some(GuessedValue::Text(text)) = scale.between(a, b, 0.5) else {
             panic!("no guess");
         };
         let text = String::from_utf8(text).unwrap();
@@ -353,7 +355,7 @@ mod tests {
             Value::Text(b.as_bytes()),
             0.5,
         ) {
-            Some(Guess::Text(text)) => String::from_utf8(text).unwrap(),
+            Some(GuessedValue::Text(text)) => String::from_utf8(text).unwrap(),
             other => panic!("{other:?}"),
         };
         assert_eq!(of("10.0.0.0", "10.0.0.16"), "10.0.0.8");

@@ -1,15 +1,15 @@
-//! Keys of any columns: guesses, and the keys that the server has near them.
+//! Chunk boundaries for arbitrary keys: guesses a key and asks the server for an existing key near it.
 
-use super::{LOOKS, MOST, PROOFS, READ, SLACK, WRONG, guess::Scale};
+use super::{LOOKS, MOST, PROOFS, READ, SLACK, WRONG, guess::KeyColumnModel};
 use crate::{ChunkRange, Failure, Row, RowBuilder, SnapshotReader, TableSchema, codes};
 
-/// Finds the ends of chunks of a table whose key is not one integer column.
+/// Finds the chunk boundaries of a table whose key is not a single integer column.
 ///
-/// A bound is always a key that the server itself returned, greater by its own order than the one before: what is
-/// guessed only decides where it looks.
+/// A bound is always a key that the server returned, greater in the server's order than the previous bound. A guess
+/// only determines where the server looks.
 #[derive(Debug)]
-pub(super) struct Keys {
-    scales: Vec<Scale>,
+pub(super) struct GeneralKeySplitter {
+    scales: Vec<KeyColumnModel>,
     /// Least and greatest key when they were last asked for.
     span: Option<(Row, Row)>,
     /// The end of the range whose parts are wanted.
@@ -28,11 +28,13 @@ struct Known {
     rows: u64,
 }
 
-impl Keys {
+impl GeneralKeySplitter {
     /// `None`: the table has no key.
     pub(super) fn new(table: &TableSchema, limit: Option<&Row>) -> Option<Self> {
         let columns = table.row_key_columns()?;
-        let scales = columns.iter().map(|at| table.columns.get(*at).map(Scale::new));
+        let scales = columns
+            .iter()
+            .map(|at| table.columns.get(*at).map(KeyColumnModel::new));
         Some(Self {
             scales: scales.collect::<Option<_>>()?,
             span: None,

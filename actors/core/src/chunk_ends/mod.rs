@@ -1,5 +1,5 @@
-//! Where the chunks of a table end: by arithmetic for keys of one integer, by guesses that the server turns into keys
-//! that exist for all others.
+//! Splits a table into chunks. Boundaries are computed arithmetically for a single integer key; for all other keys they
+//! are guessed, and the server maps each guess to an existing key.
 
 mod ends;
 mod guess;

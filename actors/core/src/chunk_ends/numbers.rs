@@ -1,11 +1,11 @@
-//! Keys of one integer column, as numbers.
+//! Chunk boundaries for a key of one integer column, computed from the key density.
 
 use super::{LOOKS, MOST, PROOFS, SLACK, WRONG};
 use crate::{ChunkRange, ColumnType, Failure, Row, RowBuilder, TableSchema, Value};
 
-/// A key that is one integer column.
+/// The observed range and density of a key that is one integer column.
 #[derive(Debug)]
-pub(super) struct Numbers {
+pub(super) struct IntegerKeyModel {
     unsigned: bool,
     /// Least and greatest key when it was last asked for.
     pub(super) span: Option<(i128, i128)>,
@@ -21,7 +21,7 @@ pub(super) struct Numbers {
     pub(super) reads: bool,
 }
 
-impl Numbers {
+impl IntegerKeyModel {
     /// The key of such a table; `None`: it is something else.
     pub(super) fn new(table: &TableSchema) -> Option<Self> {
         key_is_unsigned(table).map(Self::of)
@@ -86,9 +86,9 @@ impl Numbers {
     }
 }
 
-/// The search for a width that holds about as many rows as wanted. Pure.
+/// A search for the width of a key range that holds about the requested number of rows. Pure.
 #[derive(Debug)]
-pub(super) struct Search {
+pub(super) struct ChunkWidthSearch {
     /// What to look at.
     pub(super) width: i128,
     /// The greatest width that held too few rows, the least that held too many.
@@ -97,7 +97,7 @@ pub(super) struct Search {
     looks: u32,
 }
 
-impl Search {
+impl ChunkWidthSearch {
     pub(super) fn new(width: i128) -> Self {
         Self {
             width,

@@ -1,4 +1,4 @@
-//! Texts and byte strings as sequences of symbols.
+//! Treats text and binary keys as sequences of symbols, so that keys between two of them can be guessed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -118,12 +118,12 @@ impl Form {
     }
 }
 
-/// The symbols that the keys of one column are made of, as far as keys were seen, and an order of them. Guesses are made
-/// of these symbols alone, so that they are valid characters of the column's character set.
+/// The symbols observed in the keys of one column, with an ordering. Guesses use only these symbols, so they are valid
+/// in the column's character set.
 ///
-/// The order only resembles that of the server: what is guessed by it is worth little where the two differ.
+/// The ordering only approximates the server's, and guesses are poor where the two differ.
 #[derive(Debug)]
-pub(super) struct Alphabet {
+pub(super) struct KeyAlphabet {
     form: Form,
     /// Letters of both cases stand in one place.
     fold: bool,
@@ -141,7 +141,7 @@ struct Place {
     others: BTreeSet<u32>,
 }
 
-impl Alphabet {
+impl KeyAlphabet {
     pub(super) fn new(charset: Option<&str>, collation: Option<&str>) -> Self {
         let exact =
             |c: &str| c.ends_with("_bin") || c == "binary" || c.contains("_cs") || c.contains("_as_cs");
@@ -267,8 +267,8 @@ mod tests {
 
     use super::*;
 
-    fn learned(charset: Option<&str>, collation: Option<&str>, texts: &[&[u8]]) -> Alphabet {
-        let mut alphabet = Alphabet::new(charset, collation);
+    fn learned(charset: Option<&str>, collation: Option<&str>, texts: &[&[u8]]) -> KeyAlphabet {
+        let mut alphabet = KeyAlphabet::new(charset, collation);
         texts.iter().for_each(|text| alphabet.learn(text));
         alphabet
     }
@@ -329,7 +329,7 @@ mod tests {
             share in 0.0f64..=1.0,
         ) {
             texts.sort();
-            let mut alphabet = Alphabet::new(Some("utf8mb4"), Some("utf8mb4_bin"));
+            let mut alphabet = KeyAlphabet::new(Some("utf8mb4"), Some("utf8mb4_bin"));
             texts.iter().for_each(|t| alphabet.learn(t.as_bytes()));
             let (low, high) = (texts[0].as_bytes(), texts[texts.len() - 1].as_bytes());
             let guess = alphabet.between(low, high, share).unwrap();

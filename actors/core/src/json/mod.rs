@@ -1,17 +1,17 @@
 //! JSON documents whose values keep their SQL types.
 //!
-//! A JSON column of MySQL or OceanBase can hold DECIMAL, DATE, TIME, DATETIME and binary values. Its text does not tell them from
-//! doubles and strings, and a server that parses the text makes doubles and strings of them. So in a [`crate::Value::Json`] such a
-//! value has a [`TYPE_MARK`] before it, and its form tells which type it is. The mark is white space, which keeps the text valid JSON,
-//! and no server prints it.
+//! A JSON column of MySQL or OceanBase can hold DECIMAL, DATE, TIME, DATETIME and binary values. The document's text
+//! does not distinguish them from doubles and strings, and a server that parses the text turns them into doubles and
+//! strings. In a [`crate::Value::Json`], such a value is therefore prefixed with [`TYPE_MARK`], and its format
+//! identifies the type. The mark is white space, so the text remains valid JSON, and no server prints it.
 
 mod sql;
 mod syntax;
 
 use std::borrow::Cow;
 
-pub use sql::{Parsing, expression};
-use syntax::{Content, Node, Number, Token, Tokens, Typed};
+pub use sql::{JsonParseContext, expression};
+use syntax::{Node, NodeContent, Number, Token, Tokens, TypedString};
 
 /// Stands before a value of an SQL type.
 pub const TYPE_MARK: char = '\t';
@@ -43,7 +43,7 @@ pub fn marked(text: &str, offsets: impl IntoIterator<Item = usize>) -> String {
 
 /// A value of a printed document that may be of an SQL type.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Candidate {
+pub struct JsonTypeCandidate {
     /// Where it begins in the text.
     pub offset: usize,
     /// The JSON path at which the server can be asked for its type. `None`: its digits show that it is a DECIMAL.
@@ -52,7 +52,7 @@ pub struct Candidate {
 
 /// The values of a printed document that may be of an SQL type, in the order of the text: numbers with a fraction, and strings that
 /// look like times or binary values. Whole numbers of 64 bits count as integers.
-pub fn candidates(text: &str) -> Vec<Candidate> {
+pub fn candidates(text: &str) -> Vec<JsonTypeCandidate> {
     let mut found = Vec::new();
     if Tokens::new(text).any(|(_, token)| is_decimal(token).is_some())
         && let Some(root) = Node::parse(text)
@@ -70,33 +70,33 @@ fn is_decimal(token: Token<'_>) -> Option<bool> {
             let certain = number.is_decimal();
             (certain || number.exponent.is_none() && !number.fraction.is_empty()).then_some(certain)
         }
-        Token::String(text) => Typed::of(text).map(|_| false),
+        Token::String(text) => TypedString::of(text).map(|_| false),
         _ => None,
     }
 }
 
-fn collect(node: &Node<'_>, path: &mut String, reachable: bool, found: &mut Vec<Candidate>) {
+fn collect(node: &Node<'_>, path: &mut String, reachable: bool, found: &mut Vec<JsonTypeCandidate>) {
     let length = path.len();
     match &node.content {
-        Content::Scalar(token) => {
+        NodeContent::Scalar(token) => {
             let path = match is_decimal(*token) {
                 Some(true) => None,
                 Some(false) if reachable => Some(path.clone()),
                 _ => return,
             };
-            found.push(Candidate {
+            found.push(JsonTypeCandidate {
                 offset: node.span.start,
                 path,
             });
         }
-        Content::Array(items) => {
+        NodeContent::Array(items) => {
             for (index, item) in items.iter().enumerate() {
                 path.push_str(&format!("[{index}]"));
                 collect(item, path, reachable, found);
                 path.truncate(length);
             }
         }
-        Content::Object(members) => {
+        NodeContent::Object(members) => {
             for (name, value) in members {
                 path.push('.');
                 path.push_str(name);
@@ -130,7 +130,7 @@ mod tests {
         #[test]
         fn any_text_is_survived(text in r#"[\[\]{}",:\\\t0-9.eé -]{0,30}"#) {
             let _ = marked(&text, candidates(&text).iter().map(|c| c.offset));
-            let _ = expression(&text, Parsing::default(), &str::to_owned);
+            let _ = expression(&text, JsonParseContext::default(), &str::to_owned);
         }
     }
 }

@@ -1,8 +1,8 @@
-//! A document as an SQL expression, where a server would make something else of its text.
+//! Builds an SQL expression for a JSON document whose text the server would not parse back exactly.
 
 use super::{
     TYPE_MARK,
-    syntax::{Content, DOUBLE_DIGITS, Node, Number, Token, Tokens, Typed},
+    syntax::{DOUBLE_DIGITS, Node, NodeContent, Number, Token, Tokens, TypedString},
 };
 
 /// The largest power of ten that is a double exactly.
@@ -10,9 +10,9 @@ const EXACT_POWER: u64 = 22;
 /// Most digits of a DECIMAL, and most after its point.
 const DECIMAL_DIGITS: (usize, usize) = (65, 30);
 
-/// What is known of a text and of the server that is to parse it.
+/// Properties of a JSON text and of the server that will parse it.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Parsing {
+pub struct JsonParseContext {
     /// The text is that of a text column: a tab in it is no [`TYPE_MARK`].
     pub plain_text: bool,
     /// The server parses every double exactly. MySQL 5.7 and OceanBase multiply the digits by a power of ten, which is exact only
@@ -22,7 +22,7 @@ pub struct Parsing {
 
 /// An expression of type JSON whose value is the document with all its digits and types. `None`: the text itself is exact, which
 /// takes one pass and no allocation to see, or it is no JSON. `quote` makes a string literal.
-pub fn expression(text: &str, parsing: Parsing, quote: &dyn Fn(&str) -> String) -> Option<String> {
+pub fn expression(text: &str, parsing: JsonParseContext, quote: &dyn Fn(&str) -> String) -> Option<String> {
     let writer = Writer { text, parsing, quote };
     if !Tokens::new(text).any(|(at, token)| writer.scalar(at, token).is_some()) {
         return None;
@@ -30,14 +30,14 @@ pub fn expression(text: &str, parsing: Parsing, quote: &dyn Fn(&str) -> String) 
     let root = Node::parse(text)?;
     let sql = writer.node(&root)?;
     Some(match root.content {
-        Content::Scalar(_) => format!("CAST({sql} AS JSON)"),
+        NodeContent::Scalar(_) => format!("CAST({sql} AS JSON)"),
         _ => sql,
     })
 }
 
 struct Writer<'w> {
     text: &'w str,
-    parsing: Parsing,
+    parsing: JsonParseContext,
     quote: &'w dyn Fn(&str) -> String,
 }
 
@@ -45,9 +45,9 @@ impl Writer<'_> {
     /// `None`: its text is exact.
     fn node(&self, node: &Node<'_>) -> Option<String> {
         match &node.content {
-            Content::Scalar(token) => self.scalar(node.span.start, *token),
-            Content::Array(items) => Some(format!("JSON_ARRAY({})", self.parts(items.iter())?.join(","))),
-            Content::Object(members) => {
+            NodeContent::Scalar(token) => self.scalar(node.span.start, *token),
+            NodeContent::Array(items) => Some(format!("JSON_ARRAY({})", self.parts(items.iter())?.join(","))),
+            NodeContent::Object(members) => {
                 let values = self.parts(members.iter().map(|(_, value)| value))?;
                 let mut pairs = Vec::with_capacity(values.len());
                 for ((name, _), value) in members.iter().zip(values) {
@@ -78,11 +78,11 @@ impl Writer<'_> {
         let marked = !self.parsing.plain_text && self.text.get(..at).is_some_and(|t| t.ends_with(TYPE_MARK));
         match token {
             Token::Number(text) => self.number(&Number::parse(text)?, marked),
-            Token::String(text) if marked => Some(match Typed::of(text)? {
-                Typed::Date(date) => format!("CAST('{date}' AS DATE)"),
-                Typed::DateTime(moment) => format!("CAST('{moment}' AS DATETIME(6))"),
-                Typed::Time(time) => self.if_printed_as(&format!("CAST('{time}' AS TIME(6))"), text),
-                Typed::Binary(encoded) => {
+            Token::String(text) if marked => Some(match TypedString::of(text)? {
+                TypedString::Date(date) => format!("CAST('{date}' AS DATE)"),
+                TypedString::DateTime(moment) => format!("CAST('{moment}' AS DATETIME(6))"),
+                TypedString::Time(time) => self.if_printed_as(&format!("CAST('{time}' AS TIME(6))"), text),
+                TypedString::Binary(encoded) => {
                     self.if_printed_as(&format!("_binary X'{}'", hexadecimal(encoded)?), text)
                 }
             }),
@@ -140,7 +140,7 @@ fn hexadecimal(encoded: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn sql(text: &str, parsing: Parsing) -> Option<String> {
+    fn sql(text: &str, parsing: JsonParseContext) -> Option<String> {
         expression(text, parsing, &|text| format!("'{text}'"))
     }
 
@@ -151,7 +151,7 @@ mod tests {
             "-0.0",
             "[1.50,",
         ] {
-            assert_eq!(sql(text, Parsing::default()), None, "{text}");
+            assert_eq!(sql(text, JsonParseContext::default()), None, "{text}");
         }
     }
 
@@ -180,14 +180,14 @@ mod tests {
                 "JSON_OBJECT('é',CAST('2024-01-15' AS DATE))",
             ),
         ] {
-            assert_eq!(sql(text, Parsing::default()).as_deref(), Some(wanted));
+            assert_eq!(sql(text, JsonParseContext::default()).as_deref(), Some(wanted));
         }
         assert_eq!(hexadecimal("AP8\\nQYQ==").as_deref(), Some("00FF1061"));
     }
 
     #[test]
     fn what_is_known_of_text_and_server_counts() {
-        let known = Parsing {
+        let known = JsonParseContext {
             plain_text: true,
             exact_doubles: true,
         };

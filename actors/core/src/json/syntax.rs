@@ -1,4 +1,4 @@
-//! The tokens and the structure of a JSON text, with every value as it is written.
+//! A JSON tokenizer and parser that preserves the source text of every value.
 
 use std::ops::Range;
 
@@ -18,7 +18,7 @@ pub(super) enum Token<'t> {
     Sign(u8),
 }
 
-/// The tokens of a text, each with where it begins.
+/// An iterator over the tokens of a JSON text and their offsets.
 pub(super) struct Tokens<'t> {
     text: &'t str,
     at: usize,
@@ -74,13 +74,13 @@ impl<'t> Iterator for Tokens<'t> {
     }
 }
 
-/// A value and where it stands in the text.
+/// A JSON value and its span in the text.
 pub(super) struct Node<'t> {
     pub(super) span: Range<usize>,
-    pub(super) content: Content<'t>,
+    pub(super) content: NodeContent<'t>,
 }
 
-pub(super) enum Content<'t> {
+pub(super) enum NodeContent<'t> {
     Scalar(Token<'t>),
     Array(Vec<Node<'t>>),
     /// Names with their quotes and escapes.
@@ -100,8 +100,8 @@ impl<'t> Node<'t> {
         let depth = depth.checked_sub(1)?;
         let (start, token) = tokens.next()?;
         let content = match token {
-            Token::Sign(b'[') => Content::Array(list(tokens, b']', |tokens| Self::read(tokens, depth))?),
-            Token::Sign(b'{') => Content::Object(list(tokens, b'}', |tokens| {
+            Token::Sign(b'[') => NodeContent::Array(list(tokens, b']', |tokens| Self::read(tokens, depth))?),
+            Token::Sign(b'{') => NodeContent::Object(list(tokens, b'}', |tokens| {
                 let (_, Token::String(name)) = tokens.next()? else {
                     return None;
                 };
@@ -109,7 +109,7 @@ impl<'t> Node<'t> {
                 Some((name, Self::read(tokens, depth)?))
             })?),
             Token::Sign(_) => return None,
-            scalar => Content::Scalar(scalar),
+            scalar => NodeContent::Scalar(scalar),
         };
         Some(Self {
             span: start..tokens.at,
@@ -133,7 +133,7 @@ fn list<'t, T>(
     Some(items)
 }
 
-/// A number in its parts.
+/// A JSON number split into its parts.
 pub(super) struct Number<'t> {
     pub(super) text: &'t str,
     pub(super) whole: &'t str,
@@ -190,9 +190,9 @@ impl<'t> Number<'t> {
     }
 }
 
-/// What a string is if it is the text of an SQL value.
+/// A JSON string that has the format of an SQL date, time or binary value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Typed<'t> {
+pub(super) enum TypedString<'t> {
     Date(&'t str),
     DateTime(&'t str),
     Time(&'t str),
@@ -200,7 +200,7 @@ pub(super) enum Typed<'t> {
     Binary(&'t str),
 }
 
-impl<'t> Typed<'t> {
+impl<'t> TypedString<'t> {
     /// Of a string with its quotes.
     pub(super) fn of(quoted: &'t str) -> Option<Self> {
         let text = quoted.strip_prefix('"')?.strip_suffix('"')?;

@@ -1,10 +1,10 @@
-//! What a check before the start of a project found.
+//! The result of one precheck item.
 
 use oms_types::ErrorCode;
 
 use crate::Failure;
 
-/// Which end an item is about.
+/// The side of the project that a precheck item concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum PrecheckSide {
     /// The source.
@@ -26,7 +26,7 @@ impl PrecheckSide {
     }
 }
 
-/// What came out.
+/// The outcome of a precheck item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum PrecheckStatus {
     /// As it should be.

@@ -1,4 +1,4 @@
-//! The items that there are.
+//! The keys of all precheck items.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
 pub const PRECHECK_KEYS: [&str; 59] = [

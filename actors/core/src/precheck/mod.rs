@@ -1,4 +1,4 @@
-//! Prechecks: what is checked, and what is found.
+//! Prechecks, which run before a project starts: their input, item keys and results.
 
 mod item;
 mod keys;

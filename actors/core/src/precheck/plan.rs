@@ -1,4 +1,4 @@
-//! What is to be checked.
+//! The input of a precheck: a project's objects, steps and options.
 
 use std::sync::Arc;
 
@@ -40,7 +40,8 @@ pub struct PrecheckPlan {
     pub seen: Projection,
 }
 
-/// A table as the destination is to have it; fails where what is chosen does not fit.
+/// Maps a source table's schema to the one that the destination should have. Fails if the filter or projection does not
+/// fit the schema.
 pub type Projection = Arc<dyn Fn(TableSchema) -> Result<TableSchema, Failure> + Send + Sync>;
 
 impl PrecheckPlan {

@@ -10,9 +10,9 @@ use bytes::Bytes;
 
 use crate::{ComponentId, Epoch, Failure, Record, RecordReader, RecordWriter, codes};
 
-/// Where records are kept.
+/// The record store that the contract suite tests.
 #[async_trait]
-pub trait RecordBed: Send + Sync {
+pub trait RecordFixture: Send + Sync {
     /// The writer of a new claim.
     async fn claim(&self, component: &ComponentId, epoch: Epoch) -> Result<Arc<dyn RecordWriter>, Failure>;
 
@@ -24,7 +24,7 @@ pub trait RecordBed: Send + Sync {
 }
 
 /// Runs every check.
-pub async fn run_all(bed: &dyn RecordBed) {
+pub async fn run_all(bed: &dyn RecordFixture) {
     records_are_read_in_order_from_anywhere(bed).await;
     newer_claims_fence_writers(bed).await;
     removing_takes_what_was_named(bed).await;
@@ -45,7 +45,7 @@ fn record(list: &str, number: u64, content: &[u8]) -> Record {
     }
 }
 
-async fn fresh(bed: &dyn RecordBed, name: &str) -> (Arc<dyn RecordWriter>, Arc<dyn RecordReader>) {
+async fn fresh(bed: &dyn RecordFixture, name: &str) -> (Arc<dyn RecordWriter>, Arc<dyn RecordReader>) {
     let component = component(name);
     bed.forget(&component).await;
     let writer = bed.claim(&component, Epoch(1)).await.expect("claim");
@@ -58,7 +58,7 @@ async fn numbers(reader: &dyn RecordReader, list: &str) -> Vec<u64> {
 }
 
 /// What was written is read by number, page by page, with its bytes; other lists and components are others.
-pub async fn records_are_read_in_order_from_anywhere(bed: &dyn RecordBed) {
+pub async fn records_are_read_in_order_from_anywhere(bed: &dyn RecordFixture) {
     let (writer, reader) = fresh(bed, "order").await;
     assert!(reader.read("a", 0, 10).await.expect("read").is_empty());
     let every: Vec<u8> = (0..=255).chain(*b"it's \\ \"quoted\"; -- \0 %_").collect();
@@ -88,7 +88,7 @@ pub async fn records_are_read_in_order_from_anywhere(bed: &dyn RecordBed) {
 }
 
 /// After a newer claim, of the same epoch or a higher one, an earlier writer changes nothing any more.
-pub async fn newer_claims_fence_writers(bed: &dyn RecordBed) {
+pub async fn newer_claims_fence_writers(bed: &dyn RecordFixture) {
     let (first, reader) = fresh(bed, "fences").await;
     let id = component("fences");
     first.put(&[record("7/a", 1, b"first")]).await.expect("put");
@@ -122,7 +122,7 @@ pub async fn newer_claims_fence_writers(bed: &dyn RecordBed) {
 }
 
 /// Removing takes the records below a number of one list, or all lists of one group.
-pub async fn removing_takes_what_was_named(bed: &dyn RecordBed) {
+pub async fn removing_takes_what_was_named(bed: &dyn RecordFixture) {
     let (writer, reader) = fresh(bed, "removes").await;
     let lists = ["1/a", "1/a/b", "1/b", "10/a", "1", "1a/c"];
     for list in lists {
@@ -144,7 +144,7 @@ pub async fn removing_takes_what_was_named(bed: &dyn RecordBed) {
 }
 
 /// Calls at the same time do not disturb each other, and a call that is dropped leaves the writer usable.
-pub async fn several_callers_share_a_writer(bed: &dyn RecordBed) {
+pub async fn several_callers_share_a_writer(bed: &dyn RecordFixture) {
     let (writer, reader) = fresh(bed, "shared").await;
     let mut calls = tokio::task::JoinSet::new();
     for n in 0..30u64 {

@@ -14,7 +14,7 @@ use super::{
     TableShape,
     history::Random,
     numbered_position,
-    records::{self, RecordBed},
+    records::{self, RecordFixture},
 };
 use crate::{
     AppliedSet, ApplyMode, ChunkRange, ChunkReceipt, Claim, ClaimToken, ComponentId, Epoch, ErrorCode,
@@ -28,44 +28,43 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// The same, when no other claim stands in the way.
 const UNHINDERED: Duration = Duration::from_secs(4);
 
-/// What the suite needs besides the sink.
+/// The fixture of the sink contract suite: the sink and direct access to its database.
 #[async_trait]
-pub trait SinkBed: Send + Sync {
+pub trait SinkFixture: Send + Sync {
     /// The sink under test.
     fn sink(&self) -> Arc<dyn Sink>;
 
-    /// Creates an empty table of the shape, in place of one that may be there.
+    /// Creates an empty table of the given shape, replacing any existing one.
     async fn create_table(&self, name: &TableName, shape: TableShape);
 
     /// All rows of such a table, sorted by their bytes.
     async fn rows(&self, name: &TableName) -> Vec<Row>;
 
-    /// The sink as a process has it that will be frozen.
-    async fn freezer(&self) -> Box<dyn Freezer>;
+    /// Returns a client of the same destination that can be frozen.
+    async fn freezer(&self) -> Box<dyn FreezableClient>;
 }
 
-/// A process that works with the sink until it stands still: its connections stay open, and it sends
-/// nothing more.
+/// Simulates a process that uses the sink and then freezes: its connections stay open, but it sends nothing more.
 #[async_trait]
-pub trait Freezer: Send + Sync {
-    /// Its sink.
+pub trait FreezableClient: Send + Sync {
+    /// The sink as this process uses it.
     fn sink(&self) -> Arc<dyn Sink>;
 
-    /// It stands still after so many more requests to the server, over all its connections.
+    /// Freezes the process after this many more requests to the server, counted over all its connections.
     fn freeze_after(&self, requests: u64);
 
-    /// Returns when it stands still.
+    /// Waits until the process is frozen.
     async fn frozen(&self);
 }
 
 /// Runs every check but [`a_claim_ends_what_stands_still_anywhere`], which takes most of a minute.
-pub async fn run_all(bed: &dyn SinkBed) {
+pub async fn run_all(bed: &dyn SinkFixture) {
     run_without_ddl(bed).await;
     definitions_are_kept_from_former_owners(bed).await;
 }
 
-/// The same for a sink without a [`crate::Definer`].
-pub async fn run_without_ddl(bed: &dyn SinkBed) {
+/// The same for a sink without a [`crate::DdlExecutor`].
+pub async fn run_without_ddl(bed: &dyn SinkFixture) {
     newer_claims_fence_older_ones(bed).await;
     a_claim_waits_for_an_open_transaction(bed).await;
     a_claim_ends_a_stopped_owner(bed).await;
@@ -93,7 +92,7 @@ struct Setup {
 }
 
 impl Setup {
-    async fn new(bed: &dyn SinkBed, name: &str, shape: TableShape) -> Self {
+    async fn new(bed: &dyn SinkFixture, name: &str, shape: TableShape) -> Self {
         let table = TableName::new(DATABASE, name);
         bed.create_table(&table, shape).await;
         let sink = bed.sink();
@@ -167,7 +166,7 @@ fn state(watermark: u64, above: &[u64]) -> LaneState {
             position: numbered_position(watermark),
         },
         above: set,
-        newest: crate::Proof::default(),
+        newest: crate::ContinuityProof::default(),
     }
 }
 
@@ -219,7 +218,7 @@ fn refused_with(result: Result<(), Failure>, code: ErrorCode) {
 }
 
 /// A later claim, of the same epoch or a higher one, fences; a lower epoch cannot claim.
-pub async fn newer_claims_fence_older_ones(bed: &dyn SinkBed) {
+pub async fn newer_claims_fence_older_ones(bed: &dyn SinkFixture) {
     let setup = Setup::new(bed, "fences", TableShape::Keyed).await;
     let first = setup.claim(3, 2).await;
     let mut old = first.applier(LaneId(0)).await.expect("applier");
@@ -257,7 +256,7 @@ pub async fn newer_claims_fence_older_ones(bed: &dyn SinkBed) {
 
 /// A transaction that is open when somebody claims ends first; what it committed is in the
 /// checkpoint that the new owner reads.
-pub async fn a_claim_waits_for_an_open_transaction(bed: &dyn SinkBed) {
+pub async fn a_claim_waits_for_an_open_transaction(bed: &dyn SinkFixture) {
     let setup = Arc::new(Setup::new(bed, "waits", TableShape::Keyed).await);
     let first = setup.claim(1, 1).await;
     let mut applier = first.applier(LaneId(0)).await.expect("applier");
@@ -287,7 +286,7 @@ pub async fn a_claim_waits_for_an_open_transaction(bed: &dyn SinkBed) {
 
 /// An owner that stopped in the middle of a transaction does not hold up its successor for ever, and
 /// when it goes on it can no longer commit.
-pub async fn a_claim_ends_a_stopped_owner(bed: &dyn SinkBed) {
+pub async fn a_claim_ends_a_stopped_owner(bed: &dyn SinkFixture) {
     let setup = Setup::new(bed, "stopped", TableShape::Keyed).await;
     let first = setup.claim(1, 2).await;
     let mut applier = first.applier(LaneId(1)).await.expect("applier");
@@ -319,7 +318,7 @@ pub async fn a_claim_ends_a_stopped_owner(bed: &dyn SinkBed) {
 
 /// Whatever a former owner was about when it was frozen, the next claim goes on soon, and the former owner
 /// is fenced.
-pub async fn a_claim_ends_what_stands_still_anywhere(bed: &dyn SinkBed) {
+pub async fn a_claim_ends_what_stands_still_anywhere(bed: &dyn SinkFixture) {
     #[derive(Clone, Copy, Debug)]
     enum Doing {
         Claiming,
@@ -370,7 +369,7 @@ pub async fn a_claim_ends_what_stands_still_anywhere(bed: &dyn SinkBed) {
 }
 
 /// The checkpoint is the union of all lanes that ever were.
-pub async fn checkpoints_join_lanes_and_survive_resizing(bed: &dyn SinkBed) {
+pub async fn checkpoints_join_lanes_and_survive_resizing(bed: &dyn SinkFixture) {
     let setup = Setup::new(bed, "lanes", TableShape::Keyed).await;
     let claim = setup.claim(1, 3).await;
     assert_eq!(claim.checkpoint().await.expect("checkpoint"), None);
@@ -418,7 +417,7 @@ pub async fn checkpoints_join_lanes_and_survive_resizing(bed: &dyn SinkBed) {
 
 /// Whether a commit that was cut off happened, the next claim's checkpoint tells, and it agrees with
 /// the rows.
-pub async fn an_unknown_commit_is_settled_by_claiming(bed: &dyn SinkBed) {
+pub async fn an_unknown_commit_is_settled_by_claiming(bed: &dyn SinkFixture) {
     let setup = Setup::new(bed, "unknown", TableShape::Keyless).await;
     let mut committed = 0u64;
     for round in 0..12u64 {
@@ -446,7 +445,7 @@ pub async fn an_unknown_commit_is_settled_by_claiming(bed: &dyn SinkBed) {
 }
 
 /// Rows and receipt of a chunk are there together or not at all; writing a chunk again is harmless.
-pub async fn receipts_and_rows_commit_together(bed: &dyn SinkBed) {
+pub async fn receipts_and_rows_commit_together(bed: &dyn SinkFixture) {
     let setup = Setup::new(bed, "receipts", TableShape::Keyed).await;
     let claim = setup.claim(1, 0).await;
     let source = setup.pairs[0].source.name.clone();
@@ -491,7 +490,7 @@ pub async fn receipts_and_rows_commit_together(bed: &dyn SinkBed) {
 }
 
 /// The policy `Ignore` keeps rows that are there, says how many, and hides nothing else.
-pub async fn existing_rows_are_kept_and_counted(bed: &dyn SinkBed) {
+pub async fn existing_rows_are_kept_and_counted(bed: &dyn SinkFixture) {
     let setup = Setup::new(bed, "ignores", TableShape::KeyedAndUnique).await;
     let claim = setup.claim(1, 1).await;
     let there = [
@@ -527,7 +526,7 @@ pub async fn existing_rows_are_kept_and_counted(bed: &dyn SinkBed) {
 }
 
 /// Inserts find no row, updates and deletes exactly one; nothing of a failed transaction stays.
-pub async fn strict_mode_is_exact(bed: &dyn SinkBed) {
+pub async fn strict_mode_is_exact(bed: &dyn SinkFixture) {
     let setup = Setup::new(bed, "strict", TableShape::Keyed).await;
     let claim = setup.claim(1, 1).await;
     let first: Vec<RowOp> = (0..5).map(|id| insert(&plain(id))).collect();
@@ -604,7 +603,7 @@ pub async fn strict_mode_is_exact(bed: &dyn SinkBed) {
 }
 
 /// A value of another unique key may be given up by one row and taken by the next.
-pub async fn order_is_kept_where_unique_values_wander(bed: &dyn SinkBed) {
+pub async fn order_is_kept_where_unique_values_wander(bed: &dyn SinkFixture) {
     let setup = Setup::new(bed, "wanders", TableShape::KeyedAndUnique).await;
     let claim = setup.claim(1, 1).await;
     let row = |id, u| TableShape::row(id, u, Some("v"));
@@ -634,7 +633,7 @@ pub async fn order_is_kept_where_unique_values_wander(bed: &dyn SinkBed) {
 }
 
 /// Of equal rows exactly one is changed, and rows that merely compare as equal are others.
-pub async fn rows_without_a_key_are_exact(bed: &dyn SinkBed) {
+pub async fn rows_without_a_key_are_exact(bed: &dyn SinkFixture) {
     let setup = Setup::new(bed, "keyless", TableShape::Keyless).await;
     let claim = setup.claim(1, 1).await;
     let row = |t: Option<&str>| TableShape::row(1, None, t);
@@ -665,7 +664,7 @@ pub async fn rows_without_a_key_are_exact(bed: &dyn SinkBed) {
 
 /// Replaying a window of changes over a snapshot taken at any moments within it, twice, and cut into
 /// batches anyhow, gives the state at its end.
-pub async fn replays_in_safe_mode_converge(bed: &dyn SinkBed) {
+pub async fn replays_in_safe_mode_converge(bed: &dyn SinkFixture) {
     for (name, shape) in [
         ("replay_k", TableShape::Keyed),
         ("replay_u", TableShape::KeyedAndUnique),
@@ -713,7 +712,7 @@ pub async fn replays_in_safe_mode_converge(bed: &dyn SinkBed) {
 }
 
 /// Clearing removes rows and receipts, and a former owner cannot do it.
-pub async fn clearing_is_fenced(bed: &dyn SinkBed) {
+pub async fn clearing_is_fenced(bed: &dyn SinkFixture) {
     let setup = Setup::new(bed, "clears", TableShape::Keyless).await;
     let claim = setup.claim(1, 1).await;
     let rows: Vec<Row> = (0..12_000).map(plain).collect();
@@ -735,7 +734,7 @@ pub async fn clearing_is_fenced(bed: &dyn SinkBed) {
 }
 
 /// After forgetting, nothing is known of the component, and its claims are void.
-pub async fn forgetting_removes_everything(bed: &dyn SinkBed) {
+pub async fn forgetting_removes_everything(bed: &dyn SinkFixture) {
     let setup = Setup::new(bed, "forgets", TableShape::Keyed).await;
     let claim = setup.claim(5, 1).await;
     let mut applier = claim.applier(LaneId(0)).await.expect("applier");
@@ -755,7 +754,7 @@ pub async fn forgetting_removes_everything(bed: &dyn SinkBed) {
 }
 
 /// DDL statements run under the latest claim only, and under one definer at a time.
-pub async fn definitions_are_kept_from_former_owners(bed: &dyn SinkBed) {
+pub async fn definitions_are_kept_from_former_owners(bed: &dyn SinkFixture) {
     let setup = Setup::new(bed, "definitions", TableShape::Keyed).await;
     let name = |table: &str| TableName::new(DATABASE, table);
     let create = |table: &str| format!("CREATE TABLE {} (id INT PRIMARY KEY)", name(table));
@@ -803,7 +802,7 @@ pub async fn definitions_are_kept_from_former_owners(bed: &dyn SinkBed) {
 }
 
 /// What is committed can be read by anybody, and reading it fences nobody.
-pub async fn what_is_applied_can_be_read_without_claiming(bed: &dyn SinkBed) {
+pub async fn what_is_applied_can_be_read_without_claiming(bed: &dyn SinkFixture) {
     let setup = Setup::new(bed, "reads", TableShape::Keyed).await;
     let applied = async || setup.sink.applied(&setup.component).await.expect("applied");
     assert_eq!(applied().await, None);
@@ -823,7 +822,7 @@ pub async fn what_is_applied_can_be_read_without_claiming(bed: &dyn SinkBed) {
 struct Records(Arc<dyn Sink>);
 
 #[async_trait]
-impl RecordBed for Records {
+impl RecordFixture for Records {
     async fn claim(&self, component: &ComponentId, epoch: Epoch) -> Result<Arc<dyn RecordWriter>, Failure> {
         let token = ClaimToken {
             component: component.clone(),

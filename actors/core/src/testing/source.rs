@@ -22,27 +22,27 @@ pub use super::source_rows::{
     consistent_snapshots_are_exact_under_writes, keys_find_exactly_their_rows,
 };
 
-/// What the suite needs besides the source.
+/// The fixture of the source contract suite: the source and direct access to its database.
 #[async_trait]
-pub trait SourceBed: Send + Sync {
+pub trait SourceFixture: Send + Sync {
     /// The source under test.
     fn source(&self) -> Arc<dyn Source>;
 
-    /// Creates an empty table in place of one that may be there.
+    /// Creates an empty table, replacing any existing one.
     async fn create_table(&self, table: &SourceTable);
 
     /// Commits the changes, in this order, as one transaction.
     async fn commit(&self, changes: &[SourceChange]);
 
-    /// Executes the changes and takes them back.
+    /// Executes the changes and rolls them back.
     async fn roll_back(&self, changes: &[SourceChange]);
 
-    /// Removes as much of the log as can be removed before its present end.
+    /// Purges as much of the log before its current end as possible.
     async fn purge(&self);
 }
 
 /// Runs every check.
-pub async fn run_all(bed: &dyn SourceBed) {
+pub async fn run_all(bed: &dyn SourceFixture) {
     tables_come_in_order_and_missing_ones_are_named(bed).await;
     the_end_lies_behind_what_is_committed(bed).await;
     captures_yield_whole_transactions(bed).await;
@@ -87,7 +87,7 @@ fn refused_with<T>(result: Result<T, Failure>, code: ErrorCode) {
     }
 }
 
-pub(super) async fn made(bed: &dyn SourceBed, name: &str, key: &'static [&'static str]) -> SourceTable {
+pub(super) async fn made(bed: &dyn SourceFixture, name: &str, key: &'static [&'static str]) -> SourceTable {
     let table = SourceTable {
         name: named(name),
         key,
@@ -116,7 +116,7 @@ pub(super) async fn now(source: &dyn Source) -> Position {
 
 /// A history over two tables and one beside them: transactions of one row and of many, over one
 /// table and several, of all kinds of changes, and one that is taken back. The number of commits.
-async fn write(bed: &dyn SourceBed, a: &SourceTable, b: &SourceTable, beside: &SourceTable) -> usize {
+async fn write(bed: &dyn SourceFixture, a: &SourceTable, b: &SourceTable, beside: &SourceTable) -> usize {
     let rows: Vec<Row> = (0..40)
         .map(|id| row(id, if id % 3 == 0 { "Ärger" } else { "x" }))
         .collect();
@@ -163,7 +163,7 @@ struct Written {
     commits: usize,
 }
 
-async fn written(bed: &dyn SourceBed, name: &str) -> Written {
+async fn written(bed: &dyn SourceFixture, name: &str) -> Written {
     let a = made(bed, &format!("{name}_a"), &["id"]).await;
     let b = made(bed, &format!("{name}_b"), &[]).await;
     let beside = made(bed, &format!("{name}_c"), &["id"]).await;
@@ -183,7 +183,7 @@ async fn written(bed: &dyn SourceBed, name: &str) -> Written {
 }
 
 /// Definitions come in the order asked for; every table that is not there is named.
-pub async fn tables_come_in_order_and_missing_ones_are_named(bed: &dyn SourceBed) {
+pub async fn tables_come_in_order_and_missing_ones_are_named(bed: &dyn SourceFixture) {
     let one = made(bed, "load_one", &["id"]).await;
     let two = made(bed, "load_two", &["u", "id"]).await;
     let source = bed.source();
@@ -207,7 +207,7 @@ pub async fn tables_come_in_order_and_missing_ones_are_named(bed: &dyn SourceBed
 }
 
 /// Everything committed before the call is before the position, and nothing after it.
-pub async fn the_end_lies_behind_what_is_committed(bed: &dyn SourceBed) {
+pub async fn the_end_lies_behind_what_is_committed(bed: &dyn SourceFixture) {
     let table = made(bed, "ends", &["id"]).await;
     let source = bed.source();
     let tables = definitions(source.as_ref(), &[&table]).await;
@@ -234,7 +234,7 @@ pub async fn the_end_lies_behind_what_is_committed(bed: &dyn SourceBed) {
 }
 
 /// Transactions come whole, in order, and every one's end can be read from.
-pub async fn captures_yield_whole_transactions(bed: &dyn SourceBed) {
+pub async fn captures_yield_whole_transactions(bed: &dyn SourceFixture) {
     let w = written(bed, "borders").await;
     let all = records(w.source.as_ref(), &w.start, &w.end).await;
     let mut inside = false;
@@ -278,7 +278,7 @@ pub async fn captures_yield_whole_transactions(bed: &dyn SourceBed) {
 }
 
 /// Waiting for a record can be given up at any time without losing one.
-pub async fn dropped_waits_lose_nothing(bed: &dyn SourceBed) {
+pub async fn dropped_waits_lose_nothing(bed: &dyn SourceFixture) {
     let w = written(bed, "drops").await;
     let all = records(w.source.as_ref(), &w.start, &w.end).await;
     let mut capture = w.source.open_capture(&w.start).await.expect("open a capture");
@@ -307,7 +307,7 @@ pub async fn dropped_waits_lose_nothing(bed: &dyn SourceBed) {
 
 /// A source at rest shows that it is alive, and goes on where it was. What it says then is a
 /// position that is not before the start, and from which everything that follows comes.
-pub async fn idle_captures_yield_heartbeats(bed: &dyn SourceBed) {
+pub async fn idle_captures_yield_heartbeats(bed: &dyn SourceFixture) {
     let table = made(bed, "idle", &["id"]).await;
     let source = bed.source();
     let start = now(source.as_ref()).await;
@@ -355,7 +355,7 @@ pub async fn idle_captures_yield_heartbeats(bed: &dyn SourceBed) {
 }
 
 /// Begin, rows, commit; nothing between; in parts as in one; equal whenever it is done.
-pub async fn decoding_gives_whole_transactions(bed: &dyn SourceBed) {
+pub async fn decoding_gives_whole_transactions(bed: &dyn SourceFixture) {
     let w = written(bed, "decodes").await;
     let tables = definitions(w.source.as_ref(), &[&w.a, &w.b]).await;
     let all = events(w.source.as_ref(), &tables, &w.start, &w.end).await;
@@ -395,7 +395,7 @@ pub async fn decoding_gives_whole_transactions(bed: &dyn SourceBed) {
 }
 
 /// Readers of any tables count the same commits at the same positions, and see the same rows.
-pub async fn commits_are_counted_whatever_the_tables(bed: &dyn SourceBed) {
+pub async fn commits_are_counted_whatever_the_tables(bed: &dyn SourceFixture) {
     let w = written(bed, "counts").await;
     let ends = |events: &[LogEvent]| -> Vec<String> {
         let ends = events.iter().filter(|e| matches!(e, LogEvent::Commit { .. }));
@@ -431,7 +431,7 @@ pub async fn commits_are_counted_whatever_the_tables(bed: &dyn SourceBed) {
 }
 
 /// A row has the same bytes by both paths, and those of its canonical values.
-pub async fn rows_of_the_log_equal_rows_of_queries(bed: &dyn SourceBed) {
+pub async fn rows_of_the_log_equal_rows_of_queries(bed: &dyn SourceFixture) {
     let w = written(bed, "equal").await;
     let tables = definitions(w.source.as_ref(), &[&w.a, &w.b, &w.beside]).await;
     let all = events(w.source.as_ref(), &tables, &w.start, &w.end).await;
@@ -446,7 +446,7 @@ pub async fn rows_of_the_log_equal_rows_of_queries(bed: &dyn SourceBed) {
 }
 
 /// Positions of another server, behind the end and in what was removed are refused by name.
-pub async fn positions_that_cannot_be_read_are_refused(bed: &dyn SourceBed) {
+pub async fn positions_that_cannot_be_read_are_refused(bed: &dyn SourceFixture) {
     let table = made(bed, "refused", &["id"]).await;
     let source = bed.source();
     let start = now(source.as_ref()).await;

@@ -7,7 +7,7 @@ use std::sync::{
 
 use super::{
     TableShape,
-    source::{SourceBed, change, definitions, insert, made, now, row},
+    source::{SourceFixture, change, definitions, insert, made, now, row},
     source_log::{Multiset, all_rows, count, drain, events, in_time, multiset, split_at, sum},
 };
 use crate::{
@@ -58,7 +58,7 @@ const KEYS: [(&str, &[&str]); 5] = [
 ];
 
 /// Chunk after chunk gives every row once, in the order of the key, in pieces of the size asked.
-pub async fn chunks_partition_a_table(bed: &dyn SourceBed) {
+pub async fn chunks_partition_a_table(bed: &dyn SourceFixture) {
     let source = bed.source();
     for (name, key) in KEYS {
         let made = made(bed, &format!("chunks_{name}"), key).await;
@@ -151,7 +151,7 @@ pub async fn chunks_partition_a_table(bed: &dyn SourceBed) {
 }
 
 /// Keys give the rows that have them: not one more, and none for keys that are not there.
-pub async fn keys_find_exactly_their_rows(bed: &dyn SourceBed) {
+pub async fn keys_find_exactly_their_rows(bed: &dyn SourceFixture) {
     let source = bed.source();
     for (name, key) in KEYS {
         let made = made(bed, &format!("keys_{name}"), key).await;
@@ -187,7 +187,7 @@ pub async fn keys_find_exactly_their_rows(bed: &dyn SourceBed) {
 
 /// Batches hold about what was asked, at least one row; starting again drops the rest; the count is
 /// that of the rows.
-pub async fn batches_are_bounded_and_counts_exact(bed: &dyn SourceBed) {
+pub async fn batches_are_bounded_and_counts_exact(bed: &dyn SourceFixture) {
     let source = bed.source();
     for (name, key) in [("keyed", &["id"][..]), ("keyless", &[])] {
         let made = made(bed, &format!("batches_{name}"), key).await;
@@ -233,7 +233,7 @@ const SHORT_REST: i64 = 250;
 
 /// Under writes, a snapshot is the table at its position exactly: the log up to there gives it, and
 /// the log from there on gives the table as it is in the end. No key is needed for that.
-pub async fn consistent_snapshots_are_exact_under_writes(bed: &dyn SourceBed) {
+pub async fn consistent_snapshots_are_exact_under_writes(bed: &dyn SourceFixture) {
     let live = made(bed, "live", &[]).await;
     let beside = made(bed, "live_beside", &["id"]).await;
     let source = bed.source();

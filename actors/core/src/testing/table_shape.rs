@@ -98,6 +98,6 @@ pub fn numbered_position(number: u64) -> Position {
         file: "log.000001".into(),
         offset: number,
         gtid: GtidState::None,
-        proof: crate::Proof::default(),
+        proof: crate::ContinuityProof::default(),
     })
 }

@@ -1,8 +1,8 @@
-//! From a spec's options about messages to the topics of its tables.
+//! Derives message settings and each table's topic from the `kafka` section of a spec.
 
 use std::{collections::BTreeMap, num::NonZeroUsize};
 
-use oms_codec::{DbType, Dialect, Encoding, Format, PartitionRule, SchemaBlock, Settings};
+use oms_codec::{DbType, Dialect, Encoding, Format, MessageSettings, PartitionRule, SchemaBlock};
 use oms_core::{Failure, TableName, codes};
 use oms_proto::{
     SHAREPLEX_ZONE,
@@ -12,11 +12,11 @@ use oms_proto::{
         SchemaOptions, Tombstones,
     },
 };
-use oms_publish::{Oversized, PublishedTable};
+use oms_publish::{OversizePolicy, PublishedTable};
 
 use crate::{
     options::{full::MOST_PUBLISHING_WORKERS, or},
-    selection::Rule,
+    selection::MatchRule,
 };
 
 /// The topic of tables of which the spec says nothing.
@@ -36,7 +36,7 @@ const LONGEST_TOPIC: usize = 249;
 /// Kafka's own bound is memory; this one catches a slip.
 const MOST_PARTITIONS: u32 = 10_000;
 
-/// How messages name their source.
+/// How published messages identify their source database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageOrigin {
     /// The type of database, as the formats know it.
@@ -107,7 +107,7 @@ pub(super) fn partitions(options: &KafkaOptions) -> u32 {
 }
 
 /// The settings of the messages about a source.
-pub fn message_settings(options: &KafkaOptions, origin: &MessageOrigin) -> Settings {
+pub fn message_settings(options: &KafkaOptions, origin: &MessageOrigin) -> MessageSettings {
     let options = &resolved(options);
     let format = match options.format() {
         MessageFormat::Unspecified | MessageFormat::Default => Format::Default,
@@ -120,7 +120,7 @@ pub fn message_settings(options: &KafkaOptions, origin: &MessageOrigin) -> Setti
         MessageFormat::DebeziumSmt => Format::DebeziumSmt,
         MessageFormat::Maxwell => Format::Maxwell,
     };
-    Settings {
+    MessageSettings {
         business: (!options.business.is_empty()).then(|| options.business.clone()),
         schema: match options.debezium_schema() {
             DebeziumSchema::Unspecified | DebeziumSchema::None => SchemaBlock::None,
@@ -142,7 +142,7 @@ pub fn message_settings(options: &KafkaOptions, origin: &MessageOrigin) -> Setti
         // What is no zone is refused before.
         zone_seconds: options.shareplex_zone_seconds().unwrap_or_default(),
         tenant: origin.tenant.clone(),
-        ..Settings::new(format, origin.db_type)
+        ..MessageSettings::new(format, origin.db_type)
     }
 }
 
@@ -156,13 +156,13 @@ fn server(topic: &str) -> String {
 }
 
 /// What becomes of large contents.
-pub fn oversized(options: &KafkaOptions) -> Oversized {
+pub fn oversized(options: &KafkaOptions) -> OversizePolicy {
     let bytes = usize::try_from(options.split_bytes).unwrap_or(usize::MAX);
     let most = NonZeroUsize::new(bytes).unwrap_or(USUAL_PART);
     match options.oversized() {
-        OversizedMessages::Unspecified | OversizedMessages::Fail => Oversized::Whole,
-        OversizedMessages::Split => Oversized::Split(most),
-        OversizedMessages::ClaimCheck => Oversized::PutAside {
+        OversizedMessages::Unspecified | OversizedMessages::Fail => OversizePolicy::Whole,
+        OversizedMessages::Split => OversizePolicy::Split(most),
+        OversizedMessages::ClaimCheck => OversizePolicy::PutAside {
             most,
             topic: options.oversized_topic.clone(),
         },
@@ -228,7 +228,7 @@ pub fn published(
     let mut problems = Vec::new();
     let mut rules = Vec::new();
     for rule in &options.topics {
-        match Rule::parse(&rule.tables) {
+        match MatchRule::parse(&rule.tables) {
             Ok(parsed) => rules.push((parsed, rule)),
             Err(error) => problems.push(format!("kafka.topics {:?}: {error}", rule.tables)),
         }
@@ -395,7 +395,7 @@ pub(crate) fn check_kafka(spec: &ProjectSpec, options: &KafkaOptions, problems: 
         }
     }
     for (i, rule) in options.topics.iter().enumerate() {
-        match Rule::parse(&rule.tables) {
+        match MatchRule::parse(&rule.tables) {
             Err(error) => problems.push(format!("kafka.topics[{i}].tables {:?}: {error}", rule.tables)),
             Ok(parsed) if parsed.target.is_some() => problems.push(format!(
                 "kafka.topics[{i}].tables {:?}: the topic stands in `topic`, not after `=`",

@@ -1,4 +1,4 @@
-//! The sections `kafka` and `rocketmq`.
+//! The `kafka` and `rocketmq` sections of a spec.
 
 mod kafka;
 mod publication;

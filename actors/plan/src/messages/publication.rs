@@ -1,11 +1,11 @@
-//! What goes to which topic.
+//! Maps a project's tables to topics and message keys, for either kind of queue.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use oms_core::{Failure, Mapping, TableName, TopicPlan, codes};
+use oms_core::{Failure, TableName, TableNameMapping, TopicPlan, codes};
 use oms_meta::has_step;
 use oms_proto::v1::{KafkaOptions, ProjectSpec, StepKind};
-use oms_publish::{NewTopics, PlanOf, Publication, PublishedTable};
+use oms_publish::{NewTableTopics, Publication, PublishedTable, TopicPlanner};
 
 use super::{
     kafka::{MessageOrigin, message_settings, oversized, partition_rule, partitions, published},
@@ -26,16 +26,16 @@ pub fn message_options(spec: &ProjectSpec) -> Option<KafkaOptions> {
 /// As [`published`].
 pub fn published_tables(
     options: &KafkaOptions,
-    mappings: Vec<Mapping>,
+    mappings: Vec<TableNameMapping>,
 ) -> Result<Vec<PublishedTable>, Failure> {
     published(options, mappings.into_iter().map(|m| (m.source, m.destination)))
 }
 
 /// What becomes of tables that come while the project runs; `creates` says whether their topics are created.
-fn new_topics(options: &KafkaOptions, creates: bool) -> NewTopics {
+fn new_topics(options: &KafkaOptions, creates: bool) -> NewTableTopics {
     let (for_topics, for_plans) = (options.clone(), options.clone());
-    let plan_of: PlanOf = Arc::new(move |topic: &str| topic_plan(topic, &for_plans));
-    NewTopics {
+    let plan_of: TopicPlanner = Arc::new(move |topic: &str| topic_plan(topic, &for_plans));
+    NewTableTopics {
         topic_of: Arc::new(move |source: &TableName, table: &TableName| {
             let found = published(&for_topics, [(source.clone(), table.clone())])?;
             found
@@ -57,7 +57,7 @@ pub fn publication(
     spec: &ProjectSpec,
     options: &KafkaOptions,
     origin: &MessageOrigin,
-    mappings: Vec<Mapping>,
+    mappings: Vec<TableNameMapping>,
 ) -> Result<Publication, Failure> {
     let follows = spec.replicates_ddl();
     let heartbeat = u64::from(options.heartbeat_seconds);

@@ -1,4 +1,4 @@
-//! What a spec says of messages to RocketMQ.
+//! The `rocketmq` section of a spec: defaults, validation and topics.
 
 use oms_core::{Failure, TableName, codes};
 use oms_proto::v1::{

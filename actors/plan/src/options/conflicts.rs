@@ -1,4 +1,4 @@
-//! The rule for rows that were changed at both ends.
+//! The conflict resolution rule for rows that were changed at both the source and the destination.
 
 use oms_core::ConflictRule;
 use oms_meta::has_step;

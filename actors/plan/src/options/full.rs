@@ -1,8 +1,8 @@
-//! The section `full`.
+//! The `full` section of a spec: full import options.
 
 use std::time::Duration;
 
-use oms_apply::{ExistingPolicy, ImportConfig, ImportTuning, Workers};
+use oms_apply::{ExistingPolicy, ImportConfig, ImportTuning, ImportWorkers};
 use oms_meta::check_full;
 use oms_proto::v1::{Concurrency, FullOptions, OnExistingRows, ProjectSpec};
 
@@ -51,8 +51,8 @@ pub fn tuning(spec: &ProjectSpec) -> ImportTuning {
     let limit = |n: u64| (n > 0).then_some(n);
     ImportTuning {
         workers: match full.workers {
-            0 => Workers::Auto(bounded(spec, AUTO_WORKERS) as usize),
-            n => Workers::Fixed(n as usize),
+            0 => ImportWorkers::Auto(bounded(spec, AUTO_WORKERS) as usize),
+            n => ImportWorkers::Fixed(n as usize),
         },
         rows_per_second: limit(full.max_rows_per_second),
         bytes_per_second: limit(full.max_bytes_per_second),

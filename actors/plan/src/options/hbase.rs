@@ -1,4 +1,4 @@
-//! The section `hbase`, and what a source of cells rules out.
+//! The `hbase` section of a spec, and the options that an HBase source does not allow.
 
 use oms_core::Capabilities;
 use oms_proto::v1::{OnExistingRows, ProjectSpec};

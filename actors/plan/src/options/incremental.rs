@@ -1,4 +1,4 @@
-//! The section `incremental`.
+//! The `incremental` section of a spec: incremental synchronization options.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The sections of a spec. The file of each has its defaults, its checks, and the settings of the engine that it becomes.
+//! The sections of a spec. Each submodule has one section's defaults, validation and conversion to engine settings.
 
 pub mod conflicts;
 pub mod full;

@@ -1,4 +1,4 @@
-//! The section `schema`.
+//! The `schema` section of a spec: schema migration options.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use oms_proto::{
     v1::{self, ConstraintMoment, LossyConversions, ProjectSpec, SchemaOptions},
 };
 use oms_schema::{
-    CharsetRules, CheckPolicy, ColumnChoice, ColumnDefinition, ConvertOptions, DataType, ForeignKeyPolicy,
-    IndexPolicy, IntegerKind, Renames,
+    CharsetRules, CheckPolicy, ColumnDefinition, ColumnProjection, ConvertOptions, DataType,
+    ForeignKeyPolicy, IndexPolicy, IntegerKind, NameMapping,
 };
-use oms_transform::{TableShape, added_column_type};
+use oms_transform::{TableTransform, added_column_type};
 
 use super::or;
 use crate::transforms;
@@ -51,7 +51,7 @@ pub fn restrict_to_level(spec: &mut ProjectSpec, feature_level: u32) {
 pub fn convert_options(spec: &ProjectSpec, selection: &[SelectedObject]) -> ConvertOptions {
     let schema = resolved(spec);
     let rules = |list: &[v1::NameRule]| list.iter().map(|r| (r.from.clone(), r.to.clone())).collect();
-    let mut renames = Renames::default();
+    let mut renames = NameMapping::default();
     for object in selection {
         if let (Some(s), Some(d)) = (&object.source, &object.destination) {
             renames.databases.insert(s.database.clone(), d.database.clone());
@@ -92,7 +92,7 @@ pub fn convert_options(spec: &ProjectSpec, selection: &[SelectedObject]) -> Conv
 }
 
 /// The columns that move, as schema migration needs them. Types were checked with the spec.
-fn column_choice(shape: TableShape) -> ColumnChoice {
+fn column_choice(shape: TableTransform) -> ColumnProjection {
     let read = shape.columns_read();
     let added = shape.added.into_iter().filter_map(|added| {
         let ty = added_column_type(&added.ty).ok()?;
@@ -102,7 +102,7 @@ fn column_choice(shape: TableShape) -> ColumnChoice {
             ..ColumnDefinition::new(added.name, data_type(&ty)?)
         })
     });
-    ColumnChoice {
+    ColumnProjection {
         only: shape.columns,
         omitted: shape.omitted,
         added: added.collect(),

@@ -1,8 +1,8 @@
-//! The section `verify`.
+//! The `verify` section of a spec: verification options.
 
 use oms_meta::has_step;
 use oms_proto::v1::{self, Concurrency, OnExistingRows, ProjectSpec, StepKind};
-use oms_verify::{Pacing, Preset, VerifyOptions};
+use oms_verify::{ReadRateLimit, VerifyOptions, VerifyPreset};
 
 use super::or;
 
@@ -25,12 +25,12 @@ pub fn resolved(spec: &ProjectSpec, changing: bool) -> v1::VerifyOptions {
 pub fn config(spec: &ProjectSpec, changing: bool) -> VerifyOptions {
     let verify = resolved(spec, changing);
     let preset = match verify.concurrency() {
-        Concurrency::Stable => Preset::Stable,
+        Concurrency::Stable => VerifyPreset::Stable,
         // The others are refused in specs.
         Concurrency::Normal | Concurrency::Unspecified | Concurrency::Auto | Concurrency::Custom => {
-            Preset::Normal
+            VerifyPreset::Normal
         }
-        Concurrency::Fast => Preset::Fast,
+        Concurrency::Fast => VerifyPreset::Fast,
     };
     VerifyOptions {
         workers: preset.workers(),
@@ -39,7 +39,7 @@ pub fn config(spec: &ProjectSpec, changing: bool) -> VerifyOptions {
         ignore_destination_only: spec
             .full
             .is_some_and(|f| f.on_existing_rows() == OnExistingRows::Ignore),
-        pacing: Pacing {
+        pacing: ReadRateLimit {
             rows_per_second: Some(verify.max_rows_per_second).filter(|n| *n > 0),
             bytes_per_second: Some(verify.max_bytes_per_second).filter(|n| *n > 0),
         },

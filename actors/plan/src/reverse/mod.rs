@@ -1,8 +1,9 @@
-//! From a project to the one that brings its changes back. The argument is in `node/docs/design/reverse-and-loops.md`.
+//! Derives the reverse replication project of a forward project. See `node/docs/design/reverse-and-loops.md`.
 //!
-//! Pure: what is made is a function of the project's record. A switchover calls [`reverse_record`] with the position at which
-//! the forward direction has stopped ([`ReverseStart::At`]) and proposes `CreateProject` with the record. The id is made of
-//! [`WantedReverse::own`]: asked again with the same one after a crash, the metadata refuses the second as existing.
+//! Pure: the result is a function of the forward project's record. A switchover calls [`reverse_record`] with the
+//! position at which the forward direction has stopped ([`ReverseStart::At`]) and proposes `CreateProject` with the
+//! record. The id is derived from [`ReverseProjectRequest::own`], so if the call is repeated with the same value after
+//! a crash, the metadata rejects the second project as a duplicate.
 
 use std::collections::BTreeMap;
 
@@ -76,9 +77,9 @@ impl ReverseStart {
     }
 }
 
-/// What a reverse project shall be, as far as its project does not say it.
+/// The settings of a reverse project that are not derived from its forward project.
 #[derive(Clone, Debug)]
-pub struct WantedReverse {
+pub struct ReverseProjectRequest {
     /// Its name; empty: that of its project and ` (reverse)`.
     pub name: String,
     /// Its labels.
@@ -106,7 +107,7 @@ pub struct WantedReverse {
 pub fn reverse_record(
     forward: &ProjectRecord,
     kinds: (&Capabilities, &Capabilities),
-    wanted: WantedReverse,
+    wanted: ReverseProjectRequest,
 ) -> Result<ProjectRecord, Vec<String>> {
     let project = forward.public.clone().unwrap_or_default();
     let spec = project.spec.clone().unwrap_or_default();
@@ -211,7 +212,7 @@ fn mirrored_rule(rule: ConflictOptions) -> ConflictOptions {
 fn check_reversible(
     spec: &ProjectSpec,
     (source, destination): (&Capabilities, &Capabilities),
-    wanted: &WantedReverse,
+    wanted: &ReverseProjectRequest,
     problems: &mut Vec<String>,
 ) {
     if destination.messages.is_some() || spec.publishes() {

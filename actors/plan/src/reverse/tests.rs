@@ -45,8 +45,8 @@ fn forward(spec: ProjectSpec, selection: Vec<SelectedObject>) -> ProjectRecord {
     }
 }
 
-fn wanted(start: ReverseStart) -> WantedReverse {
-    WantedReverse {
+fn wanted(start: ReverseStart) -> ReverseProjectRequest {
+    ReverseProjectRequest {
         name: String::new(),
         labels: Vec::new(),
         own: "1".into(),
@@ -63,7 +63,7 @@ fn at() -> ReverseStart {
         scn: 7,
         shape: "0f".into(),
         defined: None,
-        proof: oms_core::Proof::default(),
+        proof: oms_core::ContinuityProof::default(),
     }))
 }
 
@@ -83,7 +83,7 @@ fn a_destination_that_folds_case_is_read_under_the_names_that_it_has() {
         ProjectSpec::default(),
         vec![object(("Shop", "Album"), ("Store", "Album"))],
     );
-    let folding = WantedReverse {
+    let folding = ReverseProjectRequest {
         lower_case: true,
         ..wanted(at())
     };

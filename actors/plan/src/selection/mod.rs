@@ -1,4 +1,4 @@
-//! From the names and rules of a spec to the objects that move, and what moves of each.
+//! Resolves a spec's names and match rules to the selected objects, with their row filters and column mappings.
 
 mod new_tables;
 mod pattern;
@@ -7,7 +7,7 @@ mod rule;
 mod transforms;
 
 pub use new_tables::NewTables;
-pub use resolve::{Resolved, databases, resolve};
-pub(crate) use rule::Rule;
+pub use resolve::{ResolvedObjects, databases, resolve};
+pub(crate) use rule::MatchRule;
 pub(crate) use transforms::check_transforms;
 pub use transforms::{check_against, check_expression_level, transforms};

@@ -1,17 +1,17 @@
-//! Where tables go that did not exist when the project was created.
+//! Selects and maps tables that are created after the project.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{Failure, TableName, codes};
 use oms_proto::v1::ProjectSpec;
 
-use super::{resolve::destination, rule::Rule};
+use super::{resolve::destination, rule::MatchRule};
 
-/// What a spec says of tables that come later: rules select what they match, a whole database selects
-/// all that is not excluded, and a list of names selects nothing else.
+/// The selection rules for tables created later: match rules select what they match, a whole database selects
+/// everything that is not excluded, and a list of names selects no new table.
 pub struct NewTables {
-    include: Vec<Rule>,
-    exclude: Vec<Rule>,
+    include: Vec<MatchRule>,
+    exclude: Vec<MatchRule>,
     /// Databases that are selected as a whole: their name at the destination and what is excluded.
     whole: BTreeMap<String, (String, BTreeSet<String>)>,
 }
@@ -21,7 +21,7 @@ impl NewTables {
     pub fn of(spec: &ProjectSpec) -> Result<Self, Failure> {
         let rules = spec.rules.clone().unwrap_or_default();
         let parse = |texts: &[String]| {
-            let rules: Result<Vec<Rule>, _> = texts.iter().map(|text| Rule::parse(text)).collect();
+            let rules: Result<Vec<MatchRule>, _> = texts.iter().map(|text| MatchRule::parse(text)).collect();
             rules.map_err(|e| Failure::new(codes::api::INVALID_ARGUMENT, format!("rules: {e}")))
         };
         let whole = spec.databases.iter().filter(|d| d.is_whole()).map(|d| {
@@ -44,8 +44,9 @@ impl NewTables {
         if let Some((to, exclude)) = self.whole.get(&table.database) {
             return (!exclude.contains(&table.table)).then(|| TableName::new(to, &table.table));
         }
-        let matches = |rule: &&Rule| rule.database == table.database && rule.pattern.matches(&table.table);
-        let matching: Vec<&Rule> = self.include.iter().filter(matches).collect();
+        let matches =
+            |rule: &&MatchRule| rule.database == table.database && rule.pattern.matches(&table.table);
+        let matching: Vec<&MatchRule> = self.include.iter().filter(matches).collect();
         if matching.is_empty() || self.exclude.iter().any(|rule| matches(&rule)) {
             return None;
         }

@@ -1,4 +1,4 @@
-//! Shell patterns over names.
+//! Shell-style glob patterns for object names.
 
 use std::fmt;
 
@@ -30,7 +30,7 @@ impl Part {
     }
 }
 
-/// What is wrong with a pattern, and at which character, from 0.
+/// A syntax error in a pattern, with its zero-based character offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PatternError {
     pub(crate) at: usize,

@@ -1,4 +1,4 @@
-//! From names or rules to objects.
+//! Resolves a spec's names or match rules against the objects in the source's catalog.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,18 +9,18 @@ use oms_proto::{
     v1::{DatabaseSelection, MatchRules, ProjectSpec, UnselectedObject},
 };
 
-use super::rule::Rule;
+use super::rule::MatchRule;
 
-/// What a spec selects, and what it leaves behind in the databases that it names.
+/// The selected and the unselected objects of the databases that a spec names.
 #[derive(Debug, Default)]
-pub struct Resolved {
+pub struct ResolvedObjects {
     /// What moves, in the order of databases in the spec and of names in them.
     pub selected: Vec<SelectedObject>,
     /// What stays, each with the reason.
     pub unselected: Vec<UnselectedObject>,
 }
 
-impl Resolved {
+impl ResolvedObjects {
     fn select(&mut self, database: &str, object: &CatalogObject, to: (String, String)) {
         if matches!(&object.object_type, ObjectType::Other(kind) if kind == "SEQUENCE") {
             return self.leave(
@@ -65,7 +65,7 @@ pub fn databases(spec: &ProjectSpec) -> Vec<String> {
         .rules
         .iter()
         .flat_map(|r| &r.include)
-        .filter_map(|text| Rule::parse(text).ok())
+        .filter_map(|text| MatchRule::parse(text).ok())
     {
         if !names.contains(&rule.database) {
             names.push(rule.database);
@@ -86,10 +86,10 @@ const SHOWN: usize = 20;
 pub fn resolve(
     spec: &ProjectSpec,
     existing: &BTreeMap<String, Vec<CatalogObject>>,
-) -> Result<Resolved, Failure> {
+) -> Result<ResolvedObjects, Failure> {
     let mut missing = Vec::new();
     let mut problems = Vec::new();
-    let mut resolved = Resolved::default();
+    let mut resolved = ResolvedObjects::default();
     for database in &spec.databases {
         match existing.get(&database.name) {
             Some(objects) => by_name(database, objects, &mut resolved, &mut missing),
@@ -160,7 +160,7 @@ fn collisions(selected: &[SelectedObject], merge: bool) -> Vec<String> {
 fn by_name(
     database: &DatabaseSelection,
     objects: &[CatalogObject],
-    resolved: &mut Resolved,
+    resolved: &mut ResolvedObjects,
     missing: &mut Vec<String>,
 ) {
     let target = |rename: &str, name: &str| {
@@ -213,12 +213,12 @@ fn by_name(
 fn by_rules(
     rules: &MatchRules,
     existing: &BTreeMap<String, Vec<CatalogObject>>,
-    resolved: &mut Resolved,
+    resolved: &mut ResolvedObjects,
     missing: &mut Vec<String>,
     problems: &mut Vec<String>,
 ) -> Result<(), Failure> {
     let parse = |texts: &[String]| {
-        let rules: Result<Vec<Rule>, _> = texts.iter().map(|text| Rule::parse(text)).collect();
+        let rules: Result<Vec<MatchRule>, _> = texts.iter().map(|text| MatchRule::parse(text)).collect();
         rules.map_err(|e| Failure::new(codes::api::INVALID_ARGUMENT, format!("rules: {e}")))
     };
     let include = parse(&rules.include)?;
@@ -245,7 +245,7 @@ fn by_rules(
                     *gone += usize::from(!excluded.is_empty());
                 }
             }
-            let matching: Vec<&Rule> = matching.into_iter().map(|(_, rule)| rule).collect();
+            let matching: Vec<&MatchRule> = matching.into_iter().map(|(_, rule)| rule).collect();
             match (matching.is_empty(), excluded.first()) {
                 (true, _) => resolved.leave(database, object, "no rule matches"),
                 (false, Some((_, rule))) => {
@@ -281,13 +281,13 @@ fn by_rules(
 #[derive(Default)]
 struct Index<'r> {
     /// Rules for one object, by its database and name, each with its place.
-    exact: BTreeMap<(&'r str, String), Vec<(usize, &'r Rule)>>,
+    exact: BTreeMap<(&'r str, String), Vec<(usize, &'r MatchRule)>>,
     /// Rules with wildcards, by their database.
-    wild: BTreeMap<&'r str, Vec<(usize, &'r Rule)>>,
+    wild: BTreeMap<&'r str, Vec<(usize, &'r MatchRule)>>,
 }
 
 impl<'r> Index<'r> {
-    fn of(rules: &'r [Rule]) -> Self {
+    fn of(rules: &'r [MatchRule]) -> Self {
         let mut index = Self::default();
         for place in rules.iter().enumerate() {
             let database = place.1.database.as_str();
@@ -300,7 +300,7 @@ impl<'r> Index<'r> {
     }
 
     /// The rules that match an object, with their places, in their order.
-    fn matching<'q>(&self, database: &'q str, name: &str) -> Vec<(usize, &'r Rule)>
+    fn matching<'q>(&self, database: &'q str, name: &str) -> Vec<(usize, &'r MatchRule)>
     where
         'r: 'q,
     {
@@ -316,16 +316,16 @@ impl<'r> Index<'r> {
 /// Where the rules that match an object send it: those without a wildcard decide, if there are any. Two rules that
 /// contradict each other, otherwise.
 pub(super) fn destination<'r>(
-    matching: &[&'r Rule],
+    matching: &[&'r MatchRule],
     name: &str,
-) -> Result<(String, String), (&'r Rule, &'r Rule)> {
-    let exact: Vec<&Rule> = matching
+) -> Result<(String, String), (&'r MatchRule, &'r MatchRule)> {
+    let exact: Vec<&MatchRule> = matching
         .iter()
         .copied()
         .filter(|rule| rule.exact().is_some())
         .collect();
     let deciding = if exact.is_empty() { matching } else { &exact };
-    let mut decided: Option<(&Rule, (String, String))> = None;
+    let mut decided: Option<(&MatchRule, (String, String))> = None;
     for rule in deciding {
         let to = rule.destination(name);
         match &decided {

@@ -1,4 +1,4 @@
-//! Match rules: objects by patterns.
+//! Parses match rules, which select and rename objects by pattern.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use super::pattern::Pattern;
 /// backquote in it); outside of backquotes a backslash takes the next character literally, which a name needs that
 /// holds a dot, `=`, a backquote, a backslash or a wildcard.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Rule {
+pub(crate) struct MatchRule {
     /// As the user wrote it.
     pub(crate) text: String,
     /// The database at the source.
@@ -24,7 +24,7 @@ pub(crate) struct Rule {
 /// Two rules in one text would be taken for one strange name.
 const ONE_LINE: &str = "a rule is one line; quote a name that holds a line break";
 
-/// What is wrong with a rule.
+/// A syntax error in a match rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RuleError {
     /// The character, from 1.
@@ -38,7 +38,7 @@ impl fmt::Display for RuleError {
     }
 }
 
-impl Rule {
+impl MatchRule {
     /// Reads a rule.
     pub(crate) fn parse(text: &str) -> Result<Self, RuleError> {
         let chars: Vec<char> = text.chars().collect();
@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     fn parsed(text: &str) -> (String, Option<String>, Option<(String, String)>) {
-        let rule = Rule::parse(text).unwrap();
+        let rule = MatchRule::parse(text).unwrap();
         (rule.database.clone(), rule.exact(), rule.target)
     }
 
@@ -245,8 +245,11 @@ mod tests {
             parsed(r"a\.b.c\=d=e.f\.g"),
             ("a.b".into(), Some("c=d".into()), to("e", "f.g"))
         );
-        assert!(Rule::parse("a.x[.=]y").unwrap().pattern.matches("x.y"));
-        assert!(!Rule::parse("a.X*").unwrap().pattern.matches("xy"), "case counts");
+        assert!(MatchRule::parse("a.x[.=]y").unwrap().pattern.matches("x.y"));
+        assert!(
+            !MatchRule::parse("a.X*").unwrap().pattern.matches("xy"),
+            "case counts"
+        );
     }
 
     #[test]
@@ -271,7 +274,7 @@ mod tests {
             ("a.x[yz", 7),
             ("a.b\\", 4),
         ] {
-            let error = Rule::parse(text).unwrap_err();
+            let error = MatchRule::parse(text).unwrap_err();
             assert_eq!(error.column, column, "{text:?}: {error}");
         }
     }
@@ -280,7 +283,7 @@ mod tests {
         #[test]
         fn any_two_names_can_be_written(database in "\\PC{1,8}", table in "\\PC{1,8}", to in "\\PC{1,8}") {
             let quoted = |name: &str| format!("`{}`", name.replace('`', "``"));
-            let rule = Rule::parse(&format!("{}.{}={}.{}", quoted(&database), quoted(&table), quoted(&to), quoted(&table)));
+            let rule = MatchRule::parse(&format!("{}.{}={}.{}", quoted(&database), quoted(&table), quoted(&to), quoted(&table)));
             let rule = rule.unwrap();
             proptest::prop_assert_eq!(&rule.database, &database);
             proptest::prop_assert!(rule.pattern.matches(&table));
@@ -289,7 +292,7 @@ mod tests {
 
         #[test]
         fn no_text_makes_the_reader_fail(text in "[ab.=*?`!\\\\\\[\\]\\- ]{0,16}") {
-            let _ = Rule::parse(&text);
+            let _ = MatchRule::parse(&text);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Which rows, columns and changes of tables a spec chooses.
+//! Builds and validates a spec's row filters, column mappings and filters on kinds of change.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,7 +10,7 @@ use oms_proto::{
     v1::{DatabaseSelection, DmlSelection, PartialRows, ProjectSpec, StepKind, TableSelection},
 };
 use oms_transform::{
-    AddedColumn, ChangeKinds, Shape, TableShape, added_column_type, check_syntax, uses_like,
+    AddedColumn, ChangeKinds, CompiledTransform, TableTransform, added_column_type, check_syntax, uses_like,
 };
 
 use crate::server_charsets;
@@ -33,8 +33,8 @@ fn kinds(dml: &DmlSelection) -> ChangeKinds {
 }
 
 /// What is chosen of a table of the list, where the project applies `changes` by itself.
-fn shape(table: &TableSelection, changes: ChangeKinds, follows: bool) -> TableShape {
-    TableShape {
+fn shape(table: &TableSelection, changes: ChangeKinds, follows: bool) -> TableTransform {
+    TableTransform {
         filter: (!table.filter.is_empty()).then(|| table.filter.clone()),
         columns: table.columns.clone(),
         omitted: table.omit_columns.clone(),
@@ -64,7 +64,7 @@ fn project_kinds(spec: &ProjectSpec) -> ChangeKinds {
 }
 
 /// What is chosen of the selected tables, by their names at the source. Tables that move as they are are not among them.
-pub fn transforms(spec: &ProjectSpec, selection: &[SelectedObject]) -> BTreeMap<TableName, TableShape> {
+pub fn transforms(spec: &ProjectSpec, selection: &[SelectedObject]) -> BTreeMap<TableName, TableTransform> {
     let changes = project_kinds(spec);
     let mut listed: BTreeMap<(&str, &str), &TableSelection> = BTreeMap::new();
     for database in &spec.databases {
@@ -81,9 +81,9 @@ pub fn transforms(spec: &ProjectSpec, selection: &[SelectedObject]) -> BTreeMap<
             let table = listed.get(&(s.database.as_str(), s.table.as_str()));
             let shape = match table {
                 Some(table) => shape(table, changes, spec.replicates_ddl()),
-                None => TableShape {
+                None => TableTransform {
                     changes,
-                    ..TableShape::default()
+                    ..TableTransform::default()
                 },
             };
             (TableName::new(&s.database, &s.table), shape)
@@ -177,7 +177,7 @@ pub fn check_against(
     spec: &ProjectSpec,
     selection: &[SelectedObject],
     tables: Vec<TableSchema>,
-) -> Result<BTreeMap<TableName, Shape>, Failure> {
+) -> Result<BTreeMap<TableName, CompiledTransform>, Failure> {
     let mut problems = Vec::new();
     for database in &spec.databases {
         for table in &database.tables {
@@ -201,7 +201,7 @@ pub fn check_against(
     let mut shapes = BTreeMap::new();
     for table in tables {
         // Nothing has been dropped yet: what is missing is a slip.
-        let choice = choices.get(&table.name).map(|choice| TableShape {
+        let choice = choices.get(&table.name).map(|choice| TableTransform {
             follows: false,
             ..choice.clone()
         });
@@ -212,7 +212,7 @@ pub fn check_against(
                 "{name}: has no key, so that changes can only be applied if all of them are; `dml` cannot leave any out"
             ));
         }
-        match Shape::new(choice, Arc::new(table), texts) {
+        match CompiledTransform::new(choice, Arc::new(table), texts) {
             Ok(shape) => {
                 shapes.insert(name, shape);
             }

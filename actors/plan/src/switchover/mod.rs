@@ -1,4 +1,4 @@
-//! What a switchover covers.
+//! The scope of a switchover, read from the metadata.
 
 pub mod items;
 
@@ -11,7 +11,7 @@ use oms_proto::{
 
 use crate::{all_mappings, mappings};
 
-/// What the metadata says of a project that switches over.
+/// The metadata of a project that its switchover needs.
 #[derive(Clone, Debug)]
 pub struct SwitchoverScope {
     /// The project.

@@ -1,4 +1,4 @@
-//! A component's journal at the brokers.
+//! Reads a component's journal from the brokers, claims it and appends to it.
 
 use std::{
     sync::Arc,
@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 
 use super::{
     Partition,
-    record::{Entries, NOWHERE, Record, Stamp, apply, fold, whole},
+    record::{ClaimStamp, JournalEntries, JournalRecord, NOWHERE, apply, fold, whole},
 };
 
 /// Changes of so many bytes may follow a complete state, or as many as that has itself.
@@ -26,24 +26,27 @@ const LATEST: i64 = 32;
 /// How often somebody else may claim between our reading and our writing.
 const TRIES: u32 = 8;
 
-/// What a journal says.
+/// The state read from a journal.
 #[derive(Clone, Debug)]
-pub struct Kept {
+pub struct JournalState {
     /// Who wrote last.
-    pub by: Stamp,
+    pub by: ClaimStamp,
     /// Its entries by name.
-    pub entries: Entries,
+    pub entries: JournalEntries,
     /// Where the next record goes, and where the latest complete state begins.
     next: i64,
     base: i64,
 }
 
 /// Records from a place on that count, and the place behind the last record.
-async fn records_from(partition: &dyn Partition, mut from: i64) -> Result<(Vec<Record>, i64), Failure> {
+async fn records_from(
+    partition: &dyn Partition,
+    mut from: i64,
+) -> Result<(Vec<JournalRecord>, i64), Failure> {
     let mut records = Vec::new();
     while let Some((messages, next)) = partition.read(from).await? {
         for (offset, body) in messages {
-            let record: Record = serde_json::from_slice(&body).map_err(|_| {
+            let record: JournalRecord = serde_json::from_slice(&body).map_err(|_| {
                 let what = format!("topic `{}` has a record that cannot be read", partition.topic());
                 Failure::new(codes::apply::INTERNAL, what)
             })?;
@@ -57,7 +60,7 @@ async fn records_from(partition: &dyn Partition, mut from: i64) -> Result<(Vec<R
 }
 
 /// Reads what a journal says.
-pub async fn read(partition: &dyn Partition) -> Result<Kept, Failure> {
+pub async fn read(partition: &dyn Partition) -> Result<JournalState, Failure> {
     let (first, end) = partition.bounds().await?;
     let first = first.max(0);
     let mut reach = LATEST;
@@ -69,9 +72,9 @@ pub async fn read(partition: &dyn Partition) -> Result<Kept, Failure> {
                 reach = reach.saturating_mul(8);
                 continue;
             }
-            return Ok(Kept {
-                by: Stamp::default(),
-                entries: Entries::new(),
+            return Ok(JournalState {
+                by: ClaimStamp::default(),
+                entries: JournalEntries::new(),
                 next,
                 base: NOWHERE,
             });
@@ -88,7 +91,7 @@ pub async fn read(partition: &dyn Partition) -> Result<Kept, Failure> {
         // Records that came meanwhile are read, too.
         let by = records.last().map_or(by, |r| r.by);
         let base = records.last().map_or(NOWHERE, |r| r.base);
-        return Ok(Kept {
+        return Ok(JournalState {
             by,
             entries: fold(records),
             next,
@@ -97,18 +100,18 @@ pub async fn read(partition: &dyn Partition) -> Result<Kept, Failure> {
     }
 }
 
-/// A journal that is written under a claim. Who finds that another claimed later writes no more.
+/// Appends to a journal under a claim. Stops writing once it finds a later claim.
 #[derive(Debug)]
-pub struct Book {
+pub struct JournalWriter {
     partition: Arc<dyn Partition>,
-    by: Stamp,
+    by: ClaimStamp,
     /// One record at a time.
     pages: Mutex<Pages>,
 }
 
 #[derive(Debug)]
 struct Pages {
-    entries: Entries,
+    entries: JournalEntries,
     next: i64,
     base: i64,
     /// Bytes of the latest complete state, and of the changes behind it.
@@ -128,12 +131,16 @@ enum Lost {
     Failed(Failure),
 }
 
-impl Book {
+impl JournalWriter {
     /// Claims, on top of what the journal says.
     ///
     /// # Errors
     /// `OMS-APPLY-0004` when a higher epoch has claimed.
-    pub async fn claim(partition: Arc<dyn Partition>, mut kept: Kept, epoch: Epoch) -> Result<Self, Failure> {
+    pub async fn claim(
+        partition: Arc<dyn Partition>,
+        mut kept: JournalState,
+        epoch: Epoch,
+    ) -> Result<Self, Failure> {
         for _ in 0..TRIES {
             if kept.by.epoch > epoch {
                 return Err(fenced(kept.by));
@@ -155,7 +162,7 @@ impl Book {
                 sure: now,
                 void: false,
             };
-            let by = Stamp {
+            let by = ClaimStamp {
                 epoch,
                 number: ClaimNumber(number),
             };
@@ -176,12 +183,12 @@ impl Book {
     }
 
     /// Who has claimed.
-    pub fn by(&self) -> Stamp {
+    pub fn by(&self) -> ClaimStamp {
         self.by
     }
 
     /// The entries as they are now.
-    pub async fn entries(&self) -> Entries {
+    pub async fn entries(&self) -> JournalEntries {
         self.pages.lock().await.entries.clone()
     }
 
@@ -242,7 +249,7 @@ impl Book {
             write_whole(&*self.partition, self.by, &mut pages).await
         } else {
             pages.changes += size;
-            let record = Record {
+            let record = JournalRecord {
                 at: pages.next,
                 base: pages.base,
                 by: self.by,
@@ -275,11 +282,11 @@ fn now_ms() -> u64 {
     now.map_or(0, |t| u64::try_from(t.as_millis()).unwrap_or(u64::MAX))
 }
 
-fn fenced(by: Stamp) -> Failure {
+fn fenced(by: ClaimStamp) -> Failure {
     Failure::new(codes::apply::FENCED, format!("claimed as {by}"))
 }
 
-async fn write_whole(partition: &dyn Partition, by: Stamp, pages: &mut Pages) -> Result<(), Lost> {
+async fn write_whole(partition: &dyn Partition, by: ClaimStamp, pages: &mut Pages) -> Result<(), Lost> {
     let base = pages.next;
     for record in whole(&pages.entries, by, (pages.next, pages.base)) {
         append(partition, pages, &record).await?;
@@ -291,7 +298,7 @@ async fn write_whole(partition: &dyn Partition, by: Stamp, pages: &mut Pages) ->
     Ok(())
 }
 
-async fn append(partition: &dyn Partition, pages: &mut Pages, record: &Record) -> Result<(), Lost> {
+async fn append(partition: &dyn Partition, pages: &mut Pages, record: &JournalRecord) -> Result<(), Lost> {
     let body = serde_json::to_vec(record)
         .map_err(|e| Failure::new(codes::apply::INTERNAL, "writing a record").with_source(e))
         .map_err(Lost::Failed)?;

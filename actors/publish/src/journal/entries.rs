@@ -1,4 +1,4 @@
-//! Lanes' states and notes as entries of a journal.
+//! Stores apply workers' states and the component's notes as journal entries.
 
 use std::collections::BTreeMap;
 

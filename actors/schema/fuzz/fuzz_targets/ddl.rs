@@ -1,4 +1,4 @@
-//! Any text is a statement or is refused in words; it never panics.
+//! Fuzzes the DDL parser: any text parses or yields an error message, and never causes a panic.
 #![no_main]
 
 #[path = "../any_ddl.rs"]

@@ -1,12 +1,13 @@
-//! Character sets and collations.
+//! Maps source character sets and collations to those of the destination.
 
 use serde::{Deserialize, Serialize};
 
 use crate::DestinationTraits;
 
-/// Rules of the user, in order; the first that matches is taken. A rule that names a character set
-/// or collation is always followed. `*` matches what the destination does not have. What no rule
-/// matches becomes the closest that the destination has.
+/// The user's mapping rules for character sets and collations. The first matching rule applies.
+///
+/// A rule that names a character set or collation always applies. `*` matches those that the destination lacks.
+/// Anything that no rule matches maps to the destination's closest equivalent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CharsetRules {
     /// (from, to) of character sets.
@@ -15,9 +16,9 @@ pub struct CharsetRules {
     pub collations: Vec<(String, String)>,
 }
 
-/// A character set and collation at the destination.
+/// The destination character set and collation to which those of the source are mapped.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Mapped {
+pub(super) struct MappedCharset {
     pub(super) charset: String,
     pub(super) collation: String,
     /// Whether strings that differ at the source may be equal at the destination.
@@ -93,7 +94,12 @@ fn rest_rule(rules: &[(String, String)]) -> Option<&str> {
 }
 
 impl CharsetRules {
-    pub(super) fn map(&self, charset: &str, collation: &str, destination: &DestinationTraits) -> Mapped {
+    pub(super) fn map(
+        &self,
+        charset: &str,
+        collation: &str,
+        destination: &DestinationTraits,
+    ) -> MappedCharset {
         let new_charset = self.map_charset(charset, destination);
         let new_collation = self.map_collation(charset, collation, &new_charset, destination);
         // The collations of utf8mb3 and utf8mb4 of one name order the characters of utf8mb3 alike.
@@ -111,7 +117,7 @@ impl CharsetRules {
         let equivalent = same
             || binary && is_no_pad(collation) == is_no_pad(&new_collation)
             || general(collation) && general(&new_collation);
-        Mapped {
+        MappedCharset {
             equivalent,
             charset: new_charset,
             collation: new_collation,

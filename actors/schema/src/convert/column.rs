@@ -1,12 +1,12 @@
-//! Columns.
+//! Converts column definitions for the destination.
 
 use oms_core::codes;
 
 use super::{
-    charset::{Mapped, grows},
+    charset::{MappedCharset, grows},
     expression,
-    report::Report,
-    table::Work,
+    report::ConversionReport,
+    table::ConversionContext,
 };
 use crate::{
     CheckDefinition, ColumnDefinition, DataType, DefaultValue, Flavor, GeneratedColumn, TableDefinition,
@@ -14,10 +14,10 @@ use crate::{
 };
 
 pub(super) fn convert(
-    work: &Work<'_>,
+    work: &ConversionContext<'_>,
     column: &ColumnDefinition,
     table: &mut TableDefinition,
-    report: &mut Report,
+    report: &mut ConversionReport,
 ) {
     let label = format!("column {}", syntax::identifier(&column.name));
     let mut new = column.clone();
@@ -30,7 +30,12 @@ pub(super) fn convert(
     table.columns.push(new);
 }
 
-fn data_type(work: &Work<'_>, new: &mut ColumnDefinition, label: &str, report: &mut Report) {
+fn data_type(
+    work: &ConversionContext<'_>,
+    new: &mut ColumnDefinition,
+    label: &str,
+    report: &mut ConversionReport,
+) {
     let supports = &work.destination.supports;
     let from = new.ty.to_string();
     let becomes = match &new.ty {
@@ -65,11 +70,11 @@ fn data_type(work: &Work<'_>, new: &mut ColumnDefinition, label: &str, report: &
 }
 
 fn charset(
-    work: &Work<'_>,
+    work: &ConversionContext<'_>,
     old: &ColumnDefinition,
     new: &mut ColumnDefinition,
     label: &str,
-    report: &mut Report,
+    report: &mut ConversionReport,
 ) {
     if !new.ty.is_character() {
         (new.charset, new.collation) = (None, None);
@@ -120,12 +125,12 @@ fn members_collide(ty: &DataType, collation: &str) -> bool {
 }
 
 fn note_charset(
-    work: &Work<'_>,
+    work: &ConversionContext<'_>,
     column: &ColumnDefinition,
     (charset, collation): (&str, &str),
-    mapped: &Mapped,
+    mapped: &MappedCharset,
     label: &str,
-    report: &mut Report,
+    report: &mut ConversionReport,
 ) {
     let is_alias = |a: &str, b: &str| a.replace("utf8mb3", "utf8") == b.replace("utf8mb3", "utf8");
     if !is_alias(charset, &mapped.charset) {
@@ -145,7 +150,12 @@ fn note_charset(
     }
 }
 
-fn generated(work: &Work<'_>, new: &mut ColumnDefinition, label: &str, report: &mut Report) {
+fn generated(
+    work: &ConversionContext<'_>,
+    new: &mut ColumnDefinition,
+    label: &str,
+    report: &mut ConversionReport,
+) {
     let supports = &work.destination.supports;
     if new.row_period.is_some() || new.system_versioning == Some(true) {
         report.refuse_construct(format!("{label} belongs to system versioning"));
@@ -185,7 +195,7 @@ fn generated(work: &Work<'_>, new: &mut ColumnDefinition, label: &str, report: &
 
 /// Writes out the generated columns in an expression, each converted to its column's type as
 /// storing it would.
-fn inline(work: &Work<'_>, expression: &str, seen: &mut Vec<String>) -> Result<String, String> {
+fn inline(work: &ConversionContext<'_>, expression: &str, seen: &mut Vec<String>) -> Result<String, String> {
     let mut failure = None;
     let replaced = std::cell::RefCell::new(Vec::new());
     let result = syntax::replace_columns(expression, &|name| {
@@ -248,7 +258,12 @@ pub(super) fn cast_target(ty: &DataType) -> Option<String> {
     })
 }
 
-fn default(work: &Work<'_>, new: &mut ColumnDefinition, label: &str, report: &mut Report) {
+fn default(
+    work: &ConversionContext<'_>,
+    new: &mut ColumnDefinition,
+    label: &str,
+    report: &mut ConversionReport,
+) {
     let supports = &work.destination.supports;
     let Some(value) = new.default.take() else { return };
     let is_large = new.ty.is_large();
@@ -275,11 +290,11 @@ fn default(work: &Work<'_>, new: &mut ColumnDefinition, label: &str, report: &mu
 }
 
 fn expression_default(
-    work: &Work<'_>,
+    work: &ConversionContext<'_>,
     new: &ColumnDefinition,
     text: &str,
     label: &str,
-    report: &mut Report,
+    report: &mut ConversionReport,
 ) -> Option<DefaultValue> {
     let supports = &work.destination.supports;
     if expression::uses_sequence(text) && supports.sequences {
@@ -342,7 +357,12 @@ fn expression_default(
     Some(DefaultValue::Expression(adapted))
 }
 
-fn attributes(work: &Work<'_>, new: &mut ColumnDefinition, label: &str, report: &mut Report) {
+fn attributes(
+    work: &ConversionContext<'_>,
+    new: &mut ColumnDefinition,
+    label: &str,
+    report: &mut ConversionReport,
+) {
     let supports = &work.destination.supports;
     for words in std::mem::take(&mut new.storage) {
         report.dropped(label, "how the column is kept", words);
@@ -374,11 +394,11 @@ fn attributes(work: &Work<'_>, new: &mut ColumnDefinition, label: &str, report: 
 }
 
 fn check(
-    work: &Work<'_>,
+    work: &ConversionContext<'_>,
     new: &mut ColumnDefinition,
     table: &mut TableDefinition,
     label: &str,
-    report: &mut Report,
+    report: &mut ConversionReport,
 ) {
     let Some(condition) = new.check.take() else { return };
     if work.destination.flavor == Flavor::MariaDb {

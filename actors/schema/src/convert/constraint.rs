@@ -1,13 +1,13 @@
-//! Checks and foreign keys.
+//! Converts CHECK constraints and foreign keys for the destination.
 
-use super::{expression, report::Report, table::Work};
+use super::{expression, report::ConversionReport, table::ConversionContext};
 use crate::{CheckDefinition, Flavor, ForeignKeyDefinition, ReferenceAction, TableName, syntax};
 
 /// `None` if it is left out.
 pub(super) fn check(
-    work: &Work<'_>,
+    work: &ConversionContext<'_>,
     check: &CheckDefinition,
-    report: &mut Report,
+    report: &mut ConversionReport,
 ) -> Option<CheckDefinition> {
     let supports = &work.destination.supports;
     let label = match &check.name {
@@ -46,9 +46,9 @@ pub(crate) fn is_generated_check_name(name: &str) -> bool {
 
 /// `None` if it is left out. The referenced table has its destination name in the result.
 pub(super) fn foreign_key(
-    work: &Work<'_>,
+    work: &ConversionContext<'_>,
     key: &ForeignKeyDefinition,
-    report: &mut Report,
+    report: &mut ConversionReport,
 ) -> Option<ForeignKeyDefinition> {
     let label = format!("foreign key {}", syntax::identifier(&key.name));
     let uses_default = [key.on_delete, key.on_update].contains(&Some(ReferenceAction::SetDefault));

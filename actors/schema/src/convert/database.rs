@@ -1,8 +1,8 @@
-//! Databases.
+//! Converts a database definition for the destination.
 
 use oms_core::{ObjectKind, ObjectName};
 
-use super::{ConvertOptions, Converted, Statement, report::Report};
+use super::{ConvertOptions, ConvertedObject, DestinationStatement, report::ConversionReport};
 use crate::{DatabaseDefinition, DestinationTraits, SourceTraits};
 
 /// Converts a database. Its statement does nothing where the database exists.
@@ -11,8 +11,8 @@ pub fn convert_database(
     source: &SourceTraits,
     destination: &DestinationTraits,
     options: &ConvertOptions,
-) -> Converted {
-    let mut report = Report::default();
+) -> ConvertedObject {
+    let mut report = ConversionReport::default();
     let mut new = definition.clone();
     new.name = options.renames.database(&definition.name);
     let charset = definition.charset.clone().unwrap_or_else(|| "utf8mb4".to_owned());
@@ -45,8 +45,8 @@ pub fn convert_database(
         part: String::new(),
     };
     let (notes, outcome) = report.finish();
-    Converted {
-        statements: vec![Statement {
+    ConvertedObject {
+        statements: vec![DestinationStatement {
             object,
             sql: new.to_sql(),
         }],

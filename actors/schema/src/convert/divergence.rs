@@ -2,9 +2,9 @@
 //!
 //! The differences between servers were measured on MySQL 8.0, MariaDB 10.11 and seekdb 1.4.
 
-use oms_core::Generated;
+use oms_core::GeneratedKind;
 
-use super::{CharsetRules, charset::same_bytes, report::Report, time_zone};
+use super::{CharsetRules, charset::same_bytes, report::ConversionReport, time_zone};
 use crate::{
     ColumnDefinition, DataType, DestinationTraits, Flavor, ReferenceAction, SourceTraits, TableDefinition,
     syntax,
@@ -60,7 +60,7 @@ const VOLATILE: &[&str] = &[
     "database",
 ];
 
-/// A reason for other values.
+/// A reason why the destination may evaluate an expression differently from the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Divergence<'t> {
     /// It reads the bytes of a column whose character set is converted.
@@ -185,7 +185,7 @@ impl<'t> Divergences<'t> {
         &self,
         keep_generated: bool,
         computed: &[&str],
-        report: &mut Report,
+        report: &mut ConversionReport,
     ) -> Vec<(&'t ColumnDefinition, Divergence<'t>)> {
         let mut copied = Vec::new();
         for column in &self.table.columns {
@@ -225,7 +225,11 @@ impl<'t> Divergences<'t> {
         let mut next = 0;
         while let Some(&column) = read.get(next) {
             next += 1;
-            if let Some(generated) = column.generated.as_ref().filter(|g| g.kept == Generated::Virtual) {
+            if let Some(generated) = column
+                .generated
+                .as_ref()
+                .filter(|g| g.kept == GeneratedKind::Virtual)
+            {
                 if VOLATILE
                     .iter()
                     .any(|function| syntax::has_function(&generated.expression, function))

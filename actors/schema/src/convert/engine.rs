@@ -1,22 +1,26 @@
-//! Tables of other storage engines than InnoDB.
+//! Converts or rejects tables whose storage engine is not InnoDB.
 
-use oms_core::{Engine, codes};
+use oms_core::{StorageEngineClass, codes};
 
-use super::{report::Report, table::Work};
+use super::{report::ConversionReport, table::ConversionContext};
 use crate::{Flavor, IndexDefinition, IndexKind, IndexPart, IndexPartKey, TableDefinition, syntax};
 
 /// Makes a table whose columns and keys are converted a transactional one, or refuses its engine.
-pub(super) fn convert(work: &Work<'_>, new: &mut TableDefinition, report: &mut Report) {
+pub(super) fn convert(
+    work: &ConversionContext<'_>,
+    new: &mut TableDefinition,
+    report: &mut ConversionReport,
+) {
     let Some(engine) = work.table.options.engine.as_deref() else {
         return;
     };
-    match Engine::of(engine) {
-        Engine::Transactional => {}
-        Engine::Unsupported => report.refuse(
+    match StorageEngineClass::of(engine) {
+        StorageEngineClass::Transactional => {}
+        StorageEngineClass::Unsupported => report.refuse(
             codes::schema::ENGINE_NOT_SUPPORTED,
             format!("the engine is {engine}"),
         ),
-        Engine::TableLocks => {
+        StorageEngineClass::TableLocks => {
             let to = new.options.engine.as_deref().unwrap_or("OceanBase's own");
             report.changed("table", "engine; the table becomes transactional", engine, to);
             for index in new.indexes.iter().filter(|i| i.kind == IndexKind::FullText) {
@@ -33,7 +37,7 @@ pub(super) fn convert(work: &Work<'_>, new: &mut TableDefinition, report: &mut R
 }
 
 /// MyISAM and Aria count an AUTO_INCREMENT column that is first in no key per value of the columns before it.
-fn auto_increment(work: &Work<'_>, new: &mut TableDefinition, report: &mut Report) {
+fn auto_increment(work: &ConversionContext<'_>, new: &mut TableDefinition, report: &mut ConversionReport) {
     let Some(column) = new.columns.iter().find(|c| c.auto_increment) else {
         return;
     };

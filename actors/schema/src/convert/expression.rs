@@ -1,4 +1,4 @@
-//! Expressions for another server.
+//! Rewrites SQL expressions for the destination server.
 
 use crate::{DestinationTraits, Flavor, syntax};
 

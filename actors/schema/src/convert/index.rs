@@ -1,16 +1,16 @@
-//! Indexes.
+//! Converts index definitions for the destination.
 
-use super::{expression, key_length, report::Report, table::Work};
+use super::{expression, key_length, report::ConversionReport, table::ConversionContext};
 use crate::{
     DataType, IndexAlgorithm, IndexDefinition, IndexKind, IndexPart, IndexPartKey, TableDefinition, syntax,
 };
 
 /// `None` if it is left out.
 pub(super) fn convert(
-    work: &Work<'_>,
+    work: &ConversionContext<'_>,
     index: &IndexDefinition,
     converted: &TableDefinition,
-    report: &mut Report,
+    report: &mut ConversionReport,
 ) -> Option<IndexDefinition> {
     let supports = &work.destination.supports;
     let label = match index.kind {
@@ -60,11 +60,16 @@ pub(super) fn convert(
     Some(new)
 }
 
-fn clause(work: &Work<'_>, index: &IndexDefinition) -> String {
+fn clause(work: &ConversionContext<'_>, index: &IndexDefinition) -> String {
     crate::definition::index_clause(index, work.source.flavor)
 }
 
-fn parser(work: &Work<'_>, new: &mut IndexDefinition, label: &str, report: &mut Report) {
+fn parser(
+    work: &ConversionContext<'_>,
+    new: &mut IndexDefinition,
+    label: &str,
+    report: &mut ConversionReport,
+) {
     if let Some(parser) = new.parser.clone()
         && !work
             .destination
@@ -77,14 +82,20 @@ fn parser(work: &Work<'_>, new: &mut IndexDefinition, label: &str, report: &mut 
     }
 }
 
-fn column_type<'a>(work: &'a Work<'_>, part: &IndexPart) -> Option<&'a DataType> {
+fn column_type<'a>(work: &'a ConversionContext<'_>, part: &IndexPart) -> Option<&'a DataType> {
     match &part.key {
         IndexPartKey::Column(name) => work.table.column(name).map(|c| &c.ty),
         IndexPartKey::Expression(_) => None,
     }
 }
 
-fn note_float(work: &Work<'_>, part: &IndexPart, label: &str, index: &IndexDefinition, report: &mut Report) {
+fn note_float(
+    work: &ConversionContext<'_>,
+    part: &IndexPart,
+    label: &str,
+    index: &IndexDefinition,
+    report: &mut ConversionReport,
+) {
     if index.is_unique()
         && let Some(ty @ DataType::Real { .. }) = column_type(work, part)
     {
@@ -93,7 +104,7 @@ fn note_float(work: &Work<'_>, part: &IndexPart, label: &str, index: &IndexDefin
 }
 
 /// Whether a part is a whole TEXT or BLOB.
-fn over_large(work: &Work<'_>, index: &IndexDefinition) -> bool {
+fn over_large(work: &ConversionContext<'_>, index: &IndexDefinition) -> bool {
     index.parts.iter().any(|part| {
         part.prefix.is_none()
             && matches!(
@@ -104,10 +115,10 @@ fn over_large(work: &Work<'_>, index: &IndexDefinition) -> bool {
 }
 
 fn unique_over_large(
-    work: &Work<'_>,
+    work: &ConversionContext<'_>,
     index: &IndexDefinition,
     label: &str,
-    report: &mut Report,
+    report: &mut ConversionReport,
 ) -> Option<IndexDefinition> {
     let all_not_null = index.whole_columns().is_some_and(|columns| {
         columns
@@ -128,7 +139,7 @@ fn unique_over_large(
     None
 }
 
-fn spatial_is_nullable(work: &Work<'_>, index: &IndexDefinition) -> bool {
+fn spatial_is_nullable(work: &ConversionContext<'_>, index: &IndexDefinition) -> bool {
     index.parts.iter().any(|part| match &part.key {
         IndexPartKey::Column(name) => work.table.column(name).is_none_or(|c| c.nullable),
         IndexPartKey::Expression(_) => true,
@@ -142,7 +153,12 @@ pub(super) fn is_multivalued(expression: &str) -> bool {
 }
 
 /// Adapts expressions; false if the index is left out.
-fn expressions(work: &Work<'_>, new: &mut IndexDefinition, label: &str, report: &mut Report) -> bool {
+fn expressions(
+    work: &ConversionContext<'_>,
+    new: &mut IndexDefinition,
+    label: &str,
+    report: &mut ConversionReport,
+) -> bool {
     let supports = &work.destination.supports;
     let original = clause(work, new);
     for part in &mut new.parts {
@@ -175,7 +191,12 @@ fn expressions(work: &Work<'_>, new: &mut IndexDefinition, label: &str, report: 
 }
 
 /// A primary key that the destination refuses becomes a unique key over the same columns.
-fn primary(work: &Work<'_>, new: &mut IndexDefinition, converted: &TableDefinition, report: &mut Report) {
+fn primary(
+    work: &ConversionContext<'_>,
+    new: &mut IndexDefinition,
+    converted: &TableDefinition,
+    report: &mut ConversionReport,
+) {
     let supports = &work.destination.supports;
     let has_prefix = new.parts.iter().any(|part| part.prefix.is_some());
     let has_generated = new.parts.iter().any(|part| match &part.key {

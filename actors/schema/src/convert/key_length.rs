@@ -1,6 +1,6 @@
-//! How long keys may be.
+//! Fits indexes to the destination's maximum key length.
 
-use super::{report::Report, table::Work};
+use super::{report::ConversionReport, table::ConversionContext};
 use crate::{
     DataType, Flavor, IndexDefinition, IndexKind, IndexPart, IndexPartKey, TableDefinition,
     compare::character_bytes,
@@ -15,7 +15,11 @@ fn longest(flavor: Flavor) -> u64 {
 }
 
 /// Bytes of a character of a column of texts, 1 of one of bytes; `None`: its values are short.
-fn unit(work: &Work<'_>, converted: &TableDefinition, part: &IndexPart) -> Option<(u64, Option<u32>)> {
+fn unit(
+    work: &ConversionContext<'_>,
+    converted: &TableDefinition,
+    part: &IndexPart,
+) -> Option<(u64, Option<u32>)> {
     let IndexPartKey::Column(name) = &part.key else {
         return None;
     };
@@ -37,11 +41,11 @@ fn unit(work: &Work<'_>, converted: &TableDefinition, part: &IndexPart) -> Optio
 /// Shortens what a key that only serves to find rows has of its longest columns; one that restricts rows cannot be
 /// shortened.
 pub(super) fn fit(
-    work: &Work<'_>,
+    work: &ConversionContext<'_>,
     new: &mut IndexDefinition,
     converted: &TableDefinition,
     label: &str,
-    report: &mut Report,
+    report: &mut ConversionReport,
 ) {
     if matches!(new.kind, IndexKind::FullText | IndexKind::Spatial) {
         return;

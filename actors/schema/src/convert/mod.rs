@@ -1,4 +1,4 @@
-//! From a definition of the source to statements for the destination.
+//! Converts source object definitions to DDL for the destination.
 
 mod charset;
 mod column;
@@ -27,19 +27,19 @@ pub use table::convert_table;
 pub(crate) use table::{convert_existing_table, write_statements};
 pub use view::convert_view;
 
-use crate::{Renames, TableDefinition};
+use crate::{NameMapping, TableDefinition};
 
 /// A statement for the destination, under the session settings of
 /// [`crate::DestinationTraits::session_statements`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Statement {
+pub struct DestinationStatement {
     /// What it creates, by its name at the destination.
     pub object: ObjectName,
     /// The statement. All names in it are complete; no default database is needed.
     pub sql: String,
 }
 
-/// Something that is not at the destination as it is at the source.
+/// A difference between an object at the source and its converted form at the destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConversionNote {
     /// The part of the object: ``column `a` ``, ``key `k` ``, `table`.
@@ -55,10 +55,10 @@ pub struct ConversionNote {
     pub lossy: bool,
 }
 
-/// What a conversion does to a part of an object, from the harmless to the worst.
+/// How much a conversion affects a part of an object, ordered from harmless to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Severity {
+pub enum NoteSeverity {
     /// It stays as it is.
     Exact,
     /// It becomes something else that serves the same purpose, or had no effect on contents.
@@ -69,7 +69,7 @@ pub enum Severity {
     NotMoved,
 }
 
-impl Severity {
+impl NoteSeverity {
     /// Its name for people.
     pub fn name(self) -> &'static str {
         match self {
@@ -83,12 +83,12 @@ impl Severity {
 
 impl ConversionNote {
     /// How much it matters.
-    pub fn severity(&self) -> Severity {
+    pub fn severity(&self) -> NoteSeverity {
         match (self.lossy, self.to.is_empty()) {
-            (true, true) => Severity::NotMoved,
-            (true, false) => Severity::Lossy,
-            (false, _) if self.is_change() => Severity::Equivalent,
-            (false, _) => Severity::Exact,
+            (true, true) => NoteSeverity::NotMoved,
+            (true, false) => NoteSeverity::Lossy,
+            (false, _) if self.is_change() => NoteSeverity::Equivalent,
+            (false, _) => NoteSeverity::Exact,
         }
     }
 
@@ -100,47 +100,47 @@ impl ConversionNote {
 
 /// Why an object cannot be created as it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct ConversionRefusal {
     /// The public code.
     pub code: ErrorCode,
     /// The reason, naming the construct.
     pub reason: String,
 }
 
-/// How a conversion ended.
+/// Whether an object is compatible, was changed by the conversion, or is unsupported.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum ConversionOutcome {
     /// The destination's object means the same.
     Compatible,
     /// It was changed; the notes say how.
     Converted,
     /// It cannot be created. There are no statements.
-    NotSupported(Refusal),
+    NotSupported(ConversionRefusal),
 }
 
-/// A converted object.
+/// The result of converting an object: its destination statements, notes and outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Converted {
+pub struct ConvertedObject {
     /// What is to be executed, in order.
-    pub statements: Vec<Statement>,
+    pub statements: Vec<DestinationStatement>,
     /// Foreign keys of the table, in the order of `definition`: to be executed when all tables are there.
-    pub foreign_keys: Vec<Statement>,
+    pub foreign_keys: Vec<DestinationStatement>,
     /// Checks of the table that are created on their own ([`CheckPolicy::AtSwitchover`]).
-    pub checks: Vec<Statement>,
+    pub checks: Vec<DestinationStatement>,
     /// Indexes that wait until the rows are there ([`IndexPolicy::AfterData`]).
-    pub deferred: Vec<Statement>,
+    pub deferred: Vec<DestinationStatement>,
     /// Indexes, checks and triggers that depend on the session's time zone, and therefore wait for the switchover.
     /// So do the triggers of other generated columns that take the source's values. The statements of one object follow each other.
-    pub zone_dependent: Vec<Statement>,
+    pub zone_dependent: Vec<DestinationStatement>,
     /// What was changed.
     pub notes: Vec<ConversionNote>,
     /// How it ended.
-    pub outcome: Outcome,
+    pub outcome: ConversionOutcome,
     /// Of a table: the definition it is to have at the destination, under its name there.
     pub definition: Option<TableDefinition>,
 }
 
-/// When secondary indexes that restrict nothing are created.
+/// When secondary indexes that enforce no constraint are created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum IndexPolicy {
@@ -178,11 +178,11 @@ pub enum CheckPolicy {
     AtSwitchover,
 }
 
-/// What the user decided.
+/// The user's options for schema conversion.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConvertOptions {
     /// Names at the destination.
-    pub renames: Renames,
+    pub renames: NameMapping,
     /// Character sets and collations.
     pub charsets: CharsetRules,
     /// When indexes are created.
@@ -191,7 +191,7 @@ pub struct ConvertOptions {
     pub foreign_keys: ForeignKeyPolicy,
     /// Which columns move, of tables where that is not all of them as they are; by names at the source.
     #[serde(default)]
-    pub columns: Vec<(crate::TableName, crate::ColumnChoice)>,
+    pub columns: Vec<(crate::TableName, crate::ColumnProjection)>,
     /// When checks are created.
     pub checks: CheckPolicy,
     /// Generated columns stay generated, even if the destination may compute other values.

@@ -1,10 +1,14 @@
-//! Partitions.
+//! Converts a table's partitioning for the destination.
 
-use super::{expression, report::Report, table::Work};
+use super::{expression, report::ConversionReport, table::ConversionContext};
 use crate::{PartitionMethod, PartitionValues, Partitioning};
 
 /// `None` if the table is not partitioned at the destination.
-pub(super) fn convert(work: &Work<'_>, old: &Partitioning, report: &mut Report) -> Option<Partitioning> {
+pub(super) fn convert(
+    work: &ConversionContext<'_>,
+    old: &Partitioning,
+    report: &mut ConversionReport,
+) -> Option<Partitioning> {
     let supports = &work.destination.supports;
     let mut new = old.clone();
     if let PartitionMethod::SystemTime(_) = old.method {
@@ -79,7 +83,7 @@ fn all_options(p: &mut Partitioning) -> impl Iterator<Item = &mut Vec<(String, S
     })
 }
 
-fn extras(new: &mut Partitioning, report: &mut Report) {
+fn extras(new: &mut Partitioning, report: &mut ConversionReport) {
     if std::mem::take(&mut new.linear) {
         report.changed("table", "spreading of partitions", "LINEAR", "not linear");
     }
@@ -108,7 +112,7 @@ fn extras(new: &mut Partitioning, report: &mut Report) {
 }
 
 /// Directories of the source's host mean nothing at the destination.
-fn directories(new: &mut Partitioning, report: &mut Report) {
+fn directories(new: &mut Partitioning, report: &mut ConversionReport) {
     for options in all_options(new) {
         options.retain(|(name, value)| {
             let elsewhere = matches!(

@@ -1,16 +1,17 @@
-//! What happened during one conversion.
+//! Collects the notes and refusals of one conversion.
 
 use oms_core::{ErrorCode, codes};
 
-use super::{ConversionNote, Outcome, Refusal};
+use super::{ConversionNote, ConversionOutcome, ConversionRefusal};
 
+/// Accumulates the notes and refusals of one conversion.
 #[derive(Default)]
-pub(super) struct Report {
+pub(super) struct ConversionReport {
     notes: Vec<ConversionNote>,
-    refusals: Vec<Refusal>,
+    refusals: Vec<ConversionRefusal>,
 }
 
-impl Report {
+impl ConversionReport {
     fn note(
         &mut self,
         object: &str,
@@ -68,7 +69,7 @@ impl Report {
     }
 
     pub(super) fn refuse(&mut self, code: ErrorCode, reason: impl Into<String>) {
-        self.refusals.push(Refusal {
+        self.refusals.push(ConversionRefusal {
             code,
             reason: reason.into(),
         });
@@ -78,9 +79,9 @@ impl Report {
         self.refuse(codes::schema::CONSTRUCT_NOT_SUPPORTED, reason);
     }
 
-    pub(super) fn finish(self) -> (Vec<ConversionNote>, Outcome) {
+    pub(super) fn finish(self) -> (Vec<ConversionNote>, ConversionOutcome) {
         let outcome = match self.refusals.first() {
-            Some(first) => Outcome::NotSupported(Refusal {
+            Some(first) => ConversionOutcome::NotSupported(ConversionRefusal {
                 code: first.code,
                 reason: self
                     .refusals
@@ -89,8 +90,8 @@ impl Report {
                     .collect::<Vec<_>>()
                     .join("; "),
             }),
-            None if self.notes.iter().any(ConversionNote::is_change) => Outcome::Converted,
-            None => Outcome::Compatible,
+            None if self.notes.iter().any(ConversionNote::is_change) => ConversionOutcome::Converted,
+            None => ConversionOutcome::Compatible,
         };
         (self.notes, outcome)
     }

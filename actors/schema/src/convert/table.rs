@@ -1,10 +1,11 @@
-//! Tables.
+//! Converts a table definition for the destination.
 
 use oms_core::{ObjectKind, ObjectName};
 
 use super::{
-    CheckPolicy, ConvertOptions, Converted, Divergences, ForeignKeyPolicy, IndexPolicy, Outcome, Statement,
-    charset::Mapped, column, constraint, engine, index, partition, report::Report, time_zone,
+    CheckPolicy, ConversionOutcome, ConvertOptions, ConvertedObject, DestinationStatement, Divergences,
+    ForeignKeyPolicy, IndexPolicy, charset::MappedCharset, column, constraint, engine, index, partition,
+    report::ConversionReport, time_zone,
 };
 use crate::{
     CheckDefinition, DestinationTraits, Flavor, IndexDefinition, IndexKind, IndexPartKey, SourceTraits,
@@ -12,18 +13,18 @@ use crate::{
     definition::{check_clause, foreign_key_clause, index_clause},
 };
 
-/// What the parts of a conversion look at.
-pub(super) struct Work<'a> {
+/// The inputs shared by all stages of one table's conversion.
+pub(super) struct ConversionContext<'a> {
     pub(super) table: &'a TableDefinition,
     pub(super) database: &'a str,
     pub(super) source: &'a SourceTraits,
     pub(super) destination: &'a DestinationTraits,
     pub(super) options: &'a ConvertOptions,
     /// Of the table at the destination.
-    pub(super) charset: Mapped,
+    pub(super) charset: MappedCharset,
 }
 
-impl Work<'_> {
+impl ConversionContext<'_> {
     pub(super) fn source_default(&self) -> impl Fn(&str) -> String {
         |charset| self.source.default_collation(charset)
     }
@@ -45,7 +46,7 @@ pub fn convert_table(
     source: &SourceTraits,
     destination: &DestinationTraits,
     options: &ConvertOptions,
-) -> Converted {
+) -> ConvertedObject {
     convert_existing_table(definition, database, source, destination, options, &[])
 }
 
@@ -57,8 +58,8 @@ pub(crate) fn convert_existing_table(
     destination: &DestinationTraits,
     options: &ConvertOptions,
     computed: &[&str],
-) -> Converted {
-    let mut report = Report::default();
+) -> ConvertedObject {
+    let mut report = ConversionReport::default();
     let divergences = Divergences {
         table: definition,
         source,
@@ -71,7 +72,7 @@ pub(crate) fn convert_existing_table(
     let definition = &definition;
     let (charset, collation) = definition.effective_charset(&|charset| source.default_collation(charset));
     let charset = options.charsets.map(&charset, &collation, destination);
-    let work = Work {
+    let work = ConversionContext {
         table: definition,
         database,
         source,
@@ -132,7 +133,7 @@ pub(crate) fn convert_existing_table(
     converted
 }
 
-fn table_options(work: &Work<'_>, new: &mut TableDefinition, report: &mut Report) {
+fn table_options(work: &ConversionContext<'_>, new: &mut TableDefinition, report: &mut ConversionReport) {
     let old = &work.table.options;
     for (name, value) in &old.storage {
         report.dropped("table", &format!("option {name}"), value);
@@ -160,13 +161,13 @@ fn table_options(work: &Work<'_>, new: &mut TableDefinition, report: &mut Report
 }
 
 fn finish(
-    work: &Work<'_>,
+    work: &ConversionContext<'_>,
     name: TableName,
     definition: TableDefinition,
     notes: Vec<super::ConversionNote>,
-    outcome: Outcome,
-) -> Converted {
-    let mut converted = Converted {
+    outcome: ConversionOutcome,
+) -> ConvertedObject {
+    let mut converted = ConvertedObject {
         statements: Vec::new(),
         foreign_keys: Vec::new(),
         checks: Vec::new(),
@@ -176,7 +177,7 @@ fn finish(
         outcome,
         definition: None,
     };
-    if !matches!(converted.outcome, Outcome::NotSupported(_)) {
+    if !matches!(converted.outcome, ConversionOutcome::NotSupported(_)) {
         write_statements(&mut converted, &definition, &name, work.destination, work.options);
     }
     converted.definition = Some(definition);
@@ -185,7 +186,7 @@ fn finish(
 
 /// Writes the statements of a definition under its destination name.
 pub(crate) fn write_statements(
-    converted: &mut Converted,
+    converted: &mut ConvertedObject,
     definition: &TableDefinition,
     name: &TableName,
     destination: &DestinationTraits,
@@ -205,7 +206,7 @@ pub(crate) fn write_statements(
         let checks = std::mem::take(&mut body.checks);
         converted.checks = named_checks(&checks, &name.table)
             .into_iter()
-            .map(|check| Statement {
+            .map(|check| DestinationStatement {
                 sql: format!("ALTER TABLE {name} ADD {}", check_clause(&check)),
                 object: object(ObjectKind::Check, check.name.as_deref().unwrap_or_default()),
             })
@@ -223,19 +224,19 @@ pub(crate) fn write_statements(
         let later: Vec<IndexDefinition> = later;
         converted.deferred = later
             .iter()
-            .map(|index| Statement {
+            .map(|index| DestinationStatement {
                 object: object(ObjectKind::Index, &index.name),
                 sql: format!("ALTER TABLE {name} ADD {}", index_clause(index, flavor)),
             })
             .collect();
     }
-    converted.statements = vec![Statement {
+    converted.statements = vec![DestinationStatement {
         object: object(ObjectKind::Table, ""),
         sql: body.to_sql(name, flavor),
     }];
     converted.foreign_keys = keys
         .iter()
-        .map(|key| Statement {
+        .map(|key| DestinationStatement {
             object: object(ObjectKind::ForeignKey, &key.name),
             sql: format!("ALTER TABLE {name} ADD {}", foreign_key_clause(key)),
         })

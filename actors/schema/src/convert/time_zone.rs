@@ -1,22 +1,22 @@
-//! Parts of a table that depend on the time zone of the session that writes a row.
+//! Defers the parts of a table that depend on the time zone of the session that writes a row.
 //!
-//! Rows are written to the destination in UTC, and the zone in which a row was written at the source is not known. So the
-//! destination must not evaluate such an expression before its applications write: stored columns take the source's
-//! values, and keys, checks and the triggers that compute those columns wait for the switchover. Columns with a
+//! Rows are written to the destination in UTC, and the zone in which a row was written at the source is unknown. So the
+//! destination must not evaluate such an expression until applications write to it: stored columns take the source's
+//! values, and indexes, checks and the triggers that compute those columns are created at switchover. Columns with a
 //! [`Divergence`] are converted in the same way.
 
-use oms_core::{Generated, ObjectKind, ObjectName};
+use oms_core::{GeneratedKind, ObjectKind, ObjectName};
 
 use super::{
-    CheckPolicy, Divergence, Statement, constraint, expression, index,
-    report::Report,
-    table::{Work, named_checks},
+    CheckPolicy, DestinationStatement, Divergence, constraint, expression, index,
+    report::ConversionReport,
+    table::{ConversionContext, named_checks},
 };
 use crate::{
     CheckDefinition, ColumnDefinition, DataType, DestinationTraits, Flavor, IndexDefinition, IndexKind,
     IndexPartKey, TableDefinition, TableName,
     definition::{check_clause, column_clause, index_clause},
-    syntax::{self, Operand},
+    syntax::{self, ZoneDependence},
 };
 
 const WAITS: &str = "it depends on the session's time zone";
@@ -24,8 +24,11 @@ const WAITS: &str = "it depends on the session's time zone";
 impl TableDefinition {
     /// The stored generated columns whose value depends on the time zone of the session that writes the row.
     pub fn zone_dependent_columns(&self) -> Vec<&ColumnDefinition> {
-        let stored =
-            |c: &&ColumnDefinition| c.generated.as_ref().is_some_and(|g| g.kept == Generated::Stored);
+        let stored = |c: &&ColumnDefinition| {
+            c.generated
+                .as_ref()
+                .is_some_and(|g| g.kept == GeneratedKind::Stored)
+        };
         let columns = self.columns.iter().filter(stored);
         columns.filter(|c| column_depends(self, c, 0)).collect()
     }
@@ -41,18 +44,23 @@ pub(super) fn column_depends(table: &TableDefinition, column: &ColumnDefinition,
 }
 
 fn depends(table: &TableDefinition, expression: &str, depth: usize) -> bool {
-    let is_virtual =
-        |c: &ColumnDefinition| c.generated.as_ref().is_some_and(|g| g.kept == Generated::Virtual);
+    let is_virtual = |c: &ColumnDefinition| {
+        c.generated
+            .as_ref()
+            .is_some_and(|g| g.kept == GeneratedKind::Virtual)
+    };
     syntax::uses_time_zone(expression, &|name| match table.column(name) {
-        Some(c) if is_virtual(c) && (depth >= DEPTH || column_depends(table, c, depth + 1)) => Operand::Local,
-        Some(c) if matches!(c.ty, DataType::Timestamp(_)) => Operand::Instant,
-        _ => Operand::Other,
+        Some(c) if is_virtual(c) && (depth >= DEPTH || column_depends(table, c, depth + 1)) => {
+            ZoneDependence::Local
+        }
+        Some(c) if matches!(c.ty, DataType::Timestamp(_)) => ZoneDependence::Instant,
+        _ => ZoneDependence::Other,
     })
 }
 
-/// What was taken out of a table.
+/// The generation expressions, indexes and checks that are removed from a table until switchover.
 #[derive(Default)]
-pub(super) struct Postponed {
+pub(super) struct DeferredTableParts {
     /// Columns that became ordinary ones, each with the expression that a trigger gives it.
     columns: Vec<(String, String)>,
     indexes: Vec<IndexDefinition>,
@@ -65,10 +73,10 @@ pub(super) fn split(
     divergent: &[(&ColumnDefinition, Divergence<'_>)],
     destination: &DestinationTraits,
     checks: CheckPolicy,
-    report: &mut Report,
-) -> (TableDefinition, Postponed) {
+    report: &mut ConversionReport,
+) -> (TableDefinition, DeferredTableParts) {
     let mut rest = table.clone();
-    let mut postponed = Postponed::default();
+    let mut postponed = DeferredTableParts::default();
     let divergence = |column: &ColumnDefinition| divergent.iter().find(|d| d.0 == column).map(|d| d.1);
     let zone_dependent = table.zone_dependent_columns();
     let copied: Vec<&ColumnDefinition> = table
@@ -177,15 +185,15 @@ fn of_new_row(
     })
 }
 
-impl Postponed {
+impl DeferredTableParts {
     /// The statements that the switchover runs. `converted` is the destination's table.
     pub(super) fn statements(
         &self,
-        work: &Work<'_>,
+        work: &ConversionContext<'_>,
         name: &TableName,
         converted: &TableDefinition,
-        report: &mut Report,
-    ) -> Vec<Statement> {
+        report: &mut ConversionReport,
+    ) -> Vec<DestinationStatement> {
         let mut list = Vec::new();
         let mut add = |kind, part: &str, sql| {
             let object = ObjectName {
@@ -194,7 +202,7 @@ impl Postponed {
                 table: name.table.clone(),
                 part: part.to_owned(),
             };
-            list.push(Statement { object, sql });
+            list.push(DestinationStatement { object, sql });
         };
         // OceanBase computes a virtual column in the time zone in which it was defined, which is UTC so far.
         let in_utc = |c: &&ColumnDefinition| {

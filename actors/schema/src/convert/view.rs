@@ -1,8 +1,8 @@
-//! Views.
+//! Converts a view definition for the destination.
 
 use oms_core::{ObjectKind, ObjectName};
 
-use super::{ConvertOptions, Converted, Statement, expression, report::Report};
+use super::{ConvertOptions, ConvertedObject, DestinationStatement, expression, report::ConversionReport};
 use crate::{DestinationTraits, SchemaError, TableName, ViewCheck, ViewDefinition, syntax};
 
 /// Converts a view of a source database. All tables in it are named in full.
@@ -14,8 +14,8 @@ pub fn convert_view(
     database: &str,
     destination: &DestinationTraits,
     options: &ConvertOptions,
-) -> Result<Converted, SchemaError> {
-    let mut report = Report::default();
+) -> Result<ConvertedObject, SchemaError> {
+    let mut report = ConversionReport::default();
     let name = options.renames.table(&TableName::new(database, &definition.name));
     let mut body = definition.renamed_body(database, &options.renames)?;
     match expression::adapt(&body, destination) {
@@ -59,13 +59,13 @@ pub fn convert_view(
         part: String::new(),
     };
     let (notes, outcome) = report.finish();
-    let refused = matches!(outcome, super::Outcome::NotSupported(_));
+    let refused = matches!(outcome, super::ConversionOutcome::NotSupported(_));
     let statements = if refused {
         Vec::new()
     } else {
-        vec![Statement { object, sql }]
+        vec![DestinationStatement { object, sql }]
     };
-    Ok(Converted {
+    Ok(ConvertedObject {
         statements,
         foreign_keys: Vec::new(),
         checks: Vec::new(),

@@ -1,17 +1,17 @@
-//! ALTER TABLE, CREATE INDEX and DROP INDEX.
+//! Converts ALTER TABLE, CREATE INDEX and DROP INDEX for the destination.
 
 use oms_core::TableName;
 
 use super::{
     ConvertedDdl, DdlOutcome, DdlRequest, DdlSession, DdlStep, Part,
-    alteration::{Alteration, Versions},
+    alteration::{TableAlteration, TableVersions},
     auto_increment, chosen, clock, dependents,
-    diff::{self, Change, Origins, Rank},
+    diff::{self, ChangeOrder, ColumnOrigins, TableChange},
     existing_rows, foreign_keys, non_strict, partition, recode, refuse, rename, table, time_zone, values,
 };
 use crate::{
-    AlterClause, AlterTable, ConversionNote, Converted, Flavor, Refusal, TableDefinition, TableOption,
-    definition::collation_name, syntax, track,
+    AlterClause, AlterTable, ConversionNote, ConversionRefusal, ConvertedObject, Flavor, TableDefinition,
+    TableOption, definition::collation_name, syntax, track,
 };
 
 pub(super) fn table(r: &DdlRequest<'_>, alter: &AlterTable) -> Part {
@@ -55,8 +55,8 @@ fn changes(
     r: &DdlRequest<'_>,
     alter: &AlterTable,
     (last, to): (&TableName, &TableName),
-    old: &Converted,
-    new: &Converted,
+    old: &ConvertedObject,
+    new: &ConvertedObject,
 ) -> Part {
     let (Some(before), Some(after)) = (&old.definition, &new.definition) else {
         return refuse(format!("the definition of {} is not known", alter.table));
@@ -73,14 +73,14 @@ fn changes(
     let (origins, renamed) = origins(alter, at_source)?;
     let (mut origins, renamed) = chosen::seen(r, &alter.table, last, origins, renamed)?;
     let versions = (
-        Versions {
+        TableVersions {
             before: at_source,
             after: then,
         },
-        Versions { before, after },
+        TableVersions { before, after },
     );
     dependents::replace_generated(flavor, versions, &mut origins);
-    let alteration = Alteration::new(r, alter, to, versions, &origins);
+    let alteration = TableAlteration::new(r, alter, to, versions, &origins);
     let (steps, notes) = steps(&alteration, origins, &renamed)?;
     let mut result = ConvertedDdl::ignored("it changes nothing that the destination keeps");
     if !steps.is_empty() {
@@ -107,10 +107,10 @@ fn changes(
 
 /// The steps for everything but partitions, guards first, and notes about what they leave unlike the source.
 fn steps(
-    a: &Alteration<'_>,
-    mut origins: Origins,
+    a: &TableAlteration<'_>,
+    mut origins: ColumnOrigins,
     renamed: &[(String, String)],
-) -> Result<(Vec<DdlStep>, Vec<ConversionNote>), Refusal> {
+) -> Result<(Vec<DdlStep>, Vec<ConversionNote>), ConversionRefusal> {
     let (r, flavor) = (&a.r, a.r.destination.flavor);
     for column in &a.columns {
         if let Some(old) = column.old {
@@ -149,7 +149,10 @@ fn steps(
 }
 
 /// Changes of keys, foreign keys and checks. `renamed` has the old and new names of columns.
-fn keys(a: &Alteration<'_>, renamed: &[(String, String)]) -> Result<Vec<Change>, Refusal> {
+fn keys(
+    a: &TableAlteration<'_>,
+    renamed: &[(String, String)],
+) -> Result<Vec<TableChange>, ConversionRefusal> {
     let (alter, after, flavor) = (a.alter, a.destination.after, a.r.destination.flavor);
     let mut before = a.destination.before.clone();
     // A column whose name another takes is dropped by a statement of its own, which takes it out of its keys.
@@ -228,7 +231,7 @@ fn left_out(clause: &AlterClause, why: &str) -> ConversionNote {
 fn origins(
     alter: &AlterTable,
     before: &TableDefinition,
-) -> Result<(Origins, Vec<(String, String)>), Refusal> {
+) -> Result<(ColumnOrigins, Vec<(String, String)>), ConversionRefusal> {
     let mut renamed: Vec<(String, String)> = Vec::new();
     let mut added: Vec<String> = Vec::new();
     for clause in &track::effective_clauses(&alter.clauses, before) {
@@ -260,7 +263,7 @@ fn origins(
             ));
         }
     }
-    let mut origins: Origins = renamed
+    let mut origins: ColumnOrigins = renamed
         .iter()
         .map(|(old, new)| (new.clone(), Some(old.clone())))
         .collect();
@@ -268,9 +271,9 @@ fn origins(
     Ok((origins, renamed))
 }
 
-fn options(alter: &AlterTable, before: &TableDefinition, after: &TableDefinition) -> Vec<Change> {
+fn options(alter: &AlterTable, before: &TableDefinition, after: &TableDefinition) -> Vec<TableChange> {
     let mut list = Vec::new();
-    let mut add = |clause: String| list.push(Change::new(Rank::Option, clause, Vec::new()));
+    let mut add = |clause: String| list.push(TableChange::new(ChangeOrder::Option, clause, Vec::new()));
     let (old, new) = (&before.options, &after.options);
     if old.comment != new.comment {
         add(format!("COMMENT={}", syntax::text(&new.comment)));
@@ -303,8 +306,8 @@ fn rename(r: &DdlRequest<'_>, old: &TableName, last: &TableName) -> Part {
     let mut result = ConvertedDdl::ignored("the table keeps its name at the destination");
     if !rename::is_same(r, old, &new) {
         let facts = vec![
-            super::DdlFact::new(old, super::DdlPart::Table, false),
-            super::DdlFact::new(&new, super::DdlPart::Table, true),
+            super::DdlPostcondition::new(old, super::DdlPart::Table, false),
+            super::DdlPostcondition::new(&new, super::DdlPart::Table, true),
         ];
         result = ConvertedDdl::step(format!("RENAME TABLE {old} TO {new}"), false, facts);
         result.expected.push((old.clone(), None));

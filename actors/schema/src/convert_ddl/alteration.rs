@@ -1,26 +1,26 @@
-//! One ALTER TABLE, column by column, at the source and at the destination.
+//! The effect of one ALTER TABLE on each column, at the source and at the destination.
 
 use oms_core::TableName;
 
-use super::{DdlRequest, diff::Origins};
+use super::{DdlRequest, diff::ColumnOrigins};
 use crate::{AlterTable, ColumnDefinition, DataType, TableDefinition, syntax};
 
 /// A table before and after a statement.
 #[derive(Clone, Copy)]
-pub(super) struct Versions<'a> {
+pub(super) struct TableVersions<'a> {
     pub(super) before: &'a TableDefinition,
     pub(super) after: &'a TableDefinition,
 }
 
-/// What an ALTER TABLE does to a table.
-pub(super) struct Alteration<'a> {
+/// The effect of an ALTER TABLE on a table, at the source and at the destination.
+pub(super) struct TableAlteration<'a> {
     pub(super) r: DdlRequest<'a>,
     pub(super) alter: &'a AlterTable,
     /// The table's name at the destination.
     pub(super) to: &'a TableName,
-    pub(super) source: Versions<'a>,
+    pub(super) source: TableVersions<'a>,
     /// With the character sets of all columns written out.
-    pub(super) destination: Versions<'a>,
+    pub(super) destination: TableVersions<'a>,
     /// All columns that the destination has after the statement.
     pub(super) columns: Vec<AlteredColumn<'a>>,
 }
@@ -34,13 +34,13 @@ pub(super) struct AlteredColumn<'a> {
     pub(super) source_new: Option<&'a ColumnDefinition>,
 }
 
-impl<'a> Alteration<'a> {
+impl<'a> TableAlteration<'a> {
     pub(super) fn new(
         r: &DdlRequest<'a>,
         alter: &'a AlterTable,
         to: &'a TableName,
-        (source, destination): (Versions<'a>, Versions<'a>),
-        origins: &Origins,
+        (source, destination): (TableVersions<'a>, TableVersions<'a>),
+        origins: &ColumnOrigins,
     ) -> Self {
         let choice = r.options.choice(&alter.table);
         let at_source = |table: &'a TableDefinition, column: &ColumnDefinition| {

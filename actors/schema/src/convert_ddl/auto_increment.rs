@@ -1,10 +1,10 @@
-//! Columns that become AUTO_INCREMENT or are added so. The source numbers the rows that hold 0 or NULL there, in the
-//! order of InnoDB's clustered index.
+//! Numbers existing rows when an AUTO_INCREMENT column is added or a column becomes one. The source numbers the rows
+//! that hold 0 or NULL in that column, in the order of InnoDB's clustered index.
 
 use super::{
-    DdlFact, DdlPart, DdlSession, DdlStep,
-    alteration::{Alteration, AlteredColumn, same},
-    diff::{Change, Origins, Rank},
+    DdlPart, DdlPostcondition, DdlSession, DdlStep,
+    alteration::{AlteredColumn, TableAlteration, same},
+    diff::{ChangeOrder, ColumnOrigins, TableChange},
     existing_rows::{COPY_AGAIN, kept_times},
 };
 use crate::{
@@ -16,11 +16,11 @@ use crate::{
 /// MariaDB number as the source does; OceanBase keeps 0 and has another order, so an UPDATE numbers there. `before` and
 /// `origins` get the column that is added for it.
 pub(super) fn number(
-    a: &Alteration<'_>,
-    (before, origins): (&mut TableDefinition, &mut Origins),
+    a: &TableAlteration<'_>,
+    (before, origins): (&mut TableDefinition, &mut ColumnOrigins),
     session: &mut DdlSession,
     guards: &mut Vec<DdlStep>,
-) -> Vec<Change> {
+) -> Vec<TableChange> {
     let begins = |c: &&AlteredColumn<'_>| c.new.auto_increment && c.old.is_none_or(|old| !old.auto_increment);
     let Some(column) = a.columns.iter().find(begins) else {
         return Vec::new();
@@ -59,9 +59,9 @@ pub(super) fn number(
             nullable: false,
             ..ColumnDefinition::new(name, column.new.ty.clone())
         };
-        let fact = DdlFact::new(a.to, DdlPart::Column(name.clone()), true);
+        let fact = DdlPostcondition::new(a.to, DdlPart::Column(name.clone()), true);
         let clause = format!("ADD COLUMN {}", column_clause(&plain, flavor));
-        list.push(Change::new(Rank::Prepare, clause, vec![fact]));
+        list.push(TableChange::new(ChangeOrder::Prepare, clause, vec![fact]));
         before.columns.push(plain);
         origins.retain(|(other, _)| !same(other, name));
     }
@@ -92,12 +92,12 @@ pub(super) fn number(
         kept_times(before, name, "t."),
         unnumbered("t."),
     );
-    list.push(Change::statement(Rank::Prepare, sql, Vec::new()));
+    list.push(TableChange::statement(ChangeOrder::Prepare, sql, Vec::new()));
     list
 }
 
 /// Where the source's counter began, if that is known.
-fn first_number(a: &Alteration<'_>) -> Option<u64> {
+fn first_number(a: &TableAlteration<'_>) -> Option<u64> {
     let said = a.alter.clauses.iter().rev().find_map(|clause| match clause {
         AlterClause::Option(TableOption::AutoIncrement(next)) => Some(*next),
         _ => None,
@@ -112,7 +112,7 @@ fn first_number(a: &Alteration<'_>) -> Option<u64> {
 }
 
 /// The columns by which the source reads the rows, if the destination has the same rows and sorts them alike.
-fn row_order(a: &Alteration<'_>) -> Option<Vec<String>> {
+fn row_order(a: &TableAlteration<'_>) -> Option<Vec<String>> {
     let table = a.source.before;
     let is_innodb = (table.options.engine.as_deref()).is_none_or(|e| e.eq_ignore_ascii_case("InnoDB"));
     let sorts = a

@@ -1,9 +1,9 @@
-//! Tables of which only some rows or columns move: what a statement means for what is seen of them.
+//! Converts ALTER TABLE on a table that has a row filter or a column projection.
 
 use oms_core::TableName;
 
-use super::{DdlRequest, diff::Origins, refuse};
-use crate::{ColumnDefinition, DataType, Refusal, TableDefinition, syntax};
+use super::{DdlRequest, diff::ColumnOrigins, refuse};
+use crate::{ColumnDefinition, ConversionRefusal, DataType, TableDefinition, syntax};
 
 /// Old and new names of columns.
 type Renamed = Vec<(String, String)>;
@@ -13,9 +13,9 @@ pub(super) fn seen(
     r: &DdlRequest<'_>,
     table: &TableName,
     last: &TableName,
-    origins: Origins,
+    origins: ColumnOrigins,
     renamed: Renamed,
-) -> Result<(Origins, Renamed), Refusal> {
+) -> Result<(ColumnOrigins, Renamed), ConversionRefusal> {
     let Some(choice) = r.options.choice(table) else {
         return Ok((origins, renamed));
     };
@@ -41,9 +41,9 @@ fn same_values(
     r: &DdlRequest<'_>,
     table: &TableName,
     last: &TableName,
-    origins: &Origins,
+    origins: &ColumnOrigins,
     read: &[String],
-) -> Result<(), Refusal> {
+) -> Result<(), ConversionRefusal> {
     let (Some(before), Some(after)) = (r.before.table(table), r.after.table(last)) else {
         return Ok(());
     };

@@ -1,6 +1,7 @@
-//! What rows that are there get in a column that is added with the current time as default: the source gave them the time
-//! of its statement, and so does the destination while its clock is set to that. OceanBase does not look at the session's
-//! clock then; there the time is the column's default at first.
+//! Fills existing rows when a column is added with the current time as its default.
+//!
+//! The source gave those rows the time of its statement. The destination does the same if its session clock is set to
+//! that time. OceanBase ignores the session clock here, so the column is first added with that time as its default.
 
 use std::collections::BTreeSet;
 

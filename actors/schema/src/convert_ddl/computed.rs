@@ -1,8 +1,9 @@
-//! Values that a statement computes for existing rows by an expression which the destination may evaluate differently.
+//! Corrects or guards expressions that a statement evaluates for existing rows, where the destination may evaluate them
+//! differently from the source.
 
 use super::{
     DdlStep,
-    alteration::{Alteration, AlteredColumn},
+    alteration::{AlteredColumn, TableAlteration},
     existing_rows::COPY_AGAIN,
     recode::{self, Recoding},
 };
@@ -24,7 +25,7 @@ const NEWER_CASES: &str = "\u{180}\u{19a}\u{19e}\u{220}\u{23a}-\u{2af}\u{370}-\u
 /// An expression that gives the source's values at the destination, if the source's own does not. Guards are added for the rows for
 /// which there is none.
 pub(super) fn corrected(
-    a: &Alteration<'_>,
+    a: &TableAlteration<'_>,
     column: &AlteredColumn<'_>,
     expression: &str,
     guards: &mut Vec<DdlStep>,

@@ -1,10 +1,10 @@
-//! What keeps OceanBase from changing a column: prefix and functional keys, checks, and the column's own expression. They
-//! are dropped before the change and created again after it.
+//! Handles the objects that prevent OceanBase from changing a column: prefix and functional indexes, checks, and the
+//! column's own expression. They are dropped before the change and recreated after it.
 
 use super::{
-    DdlFact, DdlPart,
-    alteration::{Alteration, AlteredColumn, Versions, same, same_generation},
-    diff::{Change, Origins, Rank},
+    DdlPart, DdlPostcondition,
+    alteration::{AlteredColumn, TableAlteration, TableVersions, same, same_generation},
+    diff::{ChangeOrder, ColumnOrigins, TableChange},
 };
 use crate::{
     DataType, Flavor, IndexKind, IndexPart, IndexPartKey, TableDefinition,
@@ -16,8 +16,8 @@ use crate::{
 /// or ceases to compute them. Their values follow from the other columns.
 pub(super) fn replace_generated(
     flavor: Flavor,
-    (source, destination): (Versions<'_>, Versions<'_>),
-    origins: &mut Origins,
+    (source, destination): (TableVersions<'_>, TableVersions<'_>),
+    origins: &mut ColumnOrigins,
 ) {
     for new in &destination.after.columns {
         let is_marked = origins.iter().any(|(name, _)| same(name, &new.name));
@@ -38,7 +38,7 @@ pub(super) fn replace_generated(
 
 /// Drops and adds the keys and checks that the statement leaves as they are and that are in the way. `before` has the
 /// columns' new names in them.
-pub(super) fn recreate(a: &Alteration<'_>, before: &TableDefinition) -> Vec<Change> {
+pub(super) fn recreate(a: &TableAlteration<'_>, before: &TableDefinition) -> Vec<TableChange> {
     let (after, flavor) = (a.destination.after, a.r.destination.flavor);
     let any = |name: &str, test: &dyn Fn(&AlteredColumn<'_>) -> bool| {
         let mut named = a.columns.iter().filter(|c| same(&c.new.name, name));
@@ -54,20 +54,31 @@ pub(super) fn recreate(a: &Alteration<'_>, before: &TableDefinition) -> Vec<Chan
         IndexPartKey::Expression(text) => reads(text, &|c| c.is_renamed()),
     };
     let mut list = Vec::new();
-    let mut both = |part: DdlPart, (first, drop): (Rank, String), (then, add): (Rank, String)| {
-        list.push(Change::new(
-            first,
-            drop,
-            vec![DdlFact::new(a.to, part.clone(), false)],
-        ));
-        list.push(Change::new(then, add, vec![DdlFact::new(a.to, part, true)]));
-    };
+    let mut both =
+        |part: DdlPart, (first, drop): (ChangeOrder, String), (then, add): (ChangeOrder, String)| {
+            list.push(TableChange::new(
+                first,
+                drop,
+                vec![DdlPostcondition::new(a.to, part.clone(), false)],
+            ));
+            list.push(TableChange::new(
+                then,
+                add,
+                vec![DdlPostcondition::new(a.to, part, true)],
+            ));
+        };
     for index in before.indexes.iter().filter(|i| i.kind != IndexKind::Primary) {
         if after.indexes.contains(index) && index.parts.iter().any(is_in_the_way) {
             both(
                 DdlPart::Index(index.name.clone()),
-                (Rank::DropIndex, format!("DROP INDEX {}", identifier(&index.name))),
-                (Rank::AddIndex, format!("ADD {}", index_clause(index, flavor))),
+                (
+                    ChangeOrder::DropIndex,
+                    format!("DROP INDEX {}", identifier(&index.name)),
+                ),
+                (
+                    ChangeOrder::AddIndex,
+                    format!("ADD {}", index_clause(index, flavor)),
+                ),
             );
         }
     }
@@ -78,8 +89,11 @@ pub(super) fn recreate(a: &Alteration<'_>, before: &TableDefinition) -> Vec<Chan
         {
             both(
                 DdlPart::Check(name.clone()),
-                (Rank::DropCheck, format!("DROP CONSTRAINT {}", identifier(name))),
-                (Rank::AddCheck, format!("ADD {}", check_clause(check))),
+                (
+                    ChangeOrder::DropCheck,
+                    format!("DROP CONSTRAINT {}", identifier(name)),
+                ),
+                (ChangeOrder::AddCheck, format!("ADD {}", check_clause(check))),
             );
         }
     }

@@ -1,17 +1,17 @@
-//! What is to change between two definitions of a destination table.
+//! Computes the changes between two definitions of a destination table.
 
 use oms_core::TableName;
 
-use super::{ConvertedDdl, DdlFact, DdlOutcome, DdlPart, DdlRequest, DdlStep};
+use super::{ConvertedDdl, DdlOutcome, DdlPart, DdlPostcondition, DdlRequest, DdlStep};
 use crate::{
-    ColumnDefinition, Converted, Flavor, IndexDefinition, IndexKind, IndexPartKey, TableDefinition,
+    ColumnDefinition, ConvertedObject, Flavor, IndexDefinition, IndexKind, IndexPartKey, TableDefinition,
     definition::{check_clause, column_clause, foreign_key_clause, index_clause},
     syntax::identifier,
 };
 
-/// When a change happens relative to others, where they cannot happen at once.
+/// The execution order of table changes that cannot run in one statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rank {
+pub(super) enum ChangeOrder {
     DropForeignKey,
     DropCheck,
     DropIndex,
@@ -33,13 +33,13 @@ pub(super) enum Rank {
     Option,
 }
 
-/// One change of a table.
-pub(super) struct Change {
-    pub(super) rank: Rank,
+/// One change to a destination table: ALTER TABLE clauses or a whole statement.
+pub(super) struct TableChange {
+    pub(super) rank: ChangeOrder,
     /// Clauses of one ALTER TABLE, or a whole statement.
     pub(super) clause: String,
     /// What holds when it happened; empty if it may happen twice.
-    pub(super) facts: Vec<DdlFact>,
+    pub(super) facts: Vec<DdlPostcondition>,
     /// It must have happened before anything else of the statement begins.
     pub(super) alone: bool,
     /// It is a whole statement.
@@ -48,8 +48,8 @@ pub(super) struct Change {
     pub(super) non_strict: bool,
 }
 
-impl Change {
-    pub(super) fn new(rank: Rank, clause: String, facts: Vec<DdlFact>) -> Self {
+impl TableChange {
+    pub(super) fn new(rank: ChangeOrder, clause: String, facts: Vec<DdlPostcondition>) -> Self {
         Self {
             rank,
             clause,
@@ -61,9 +61,9 @@ impl Change {
     }
 
     /// A statement of its own, before or after the changes of columns as its rank says.
-    pub(super) fn statement(rank: Rank, sql: String, facts: Vec<DdlFact>) -> Self {
+    pub(super) fn statement(rank: ChangeOrder, sql: String, facts: Vec<DdlPostcondition>) -> Self {
         Self {
-            alone: rank < Rank::Column,
+            alone: rank < ChangeOrder::Column,
             is_statement: true,
             ..Self::new(rank, sql, facts)
         }
@@ -74,8 +74,8 @@ impl Change {
     }
 }
 
-/// Where each column of the new definition comes from: its name before, or nothing if it is new.
-pub(super) type Origins = Vec<(String, Option<String>)>;
+/// For each column of the new definition, its previous name, or `None` if the column is new.
+pub(super) type ColumnOrigins = Vec<(String, Option<String>)>;
 
 fn lower(name: &str) -> String {
     name.to_lowercase()
@@ -91,15 +91,15 @@ pub(super) fn columns(
     name: &TableName,
     old: &TableDefinition,
     new: &TableDefinition,
-    origins: &Origins,
-) -> Vec<Change> {
+    origins: &ColumnOrigins,
+) -> Vec<TableChange> {
     let origin = |column: &str| {
         origins
             .iter()
             .find(|(to, _)| lower(to) == lower(column))
             .map_or(Some(column.to_owned()), |(_, from)| from.clone())
     };
-    let fact = |column: &str, there| DdlFact::new(name, DdlPart::Column(column.to_owned()), there);
+    let fact = |column: &str, there| DdlPostcondition::new(name, DdlPart::Column(column.to_owned()), there);
     let mut list = Vec::new();
     let mut order: Vec<String> = Vec::new();
     for column in &old.columns {
@@ -111,10 +111,11 @@ pub(super) fn columns(
             Some(to) => order.push(lower(&to.name)),
             None => {
                 let clause = format!("DROP COLUMN {}", identifier(&column.name));
-                let mut change = Change::new(Rank::DropColumn, clause, vec![fact(&column.name, false)]);
+                let mut change =
+                    TableChange::new(ChangeOrder::DropColumn, clause, vec![fact(&column.name, false)]);
                 // One of the same name comes back: whether it is gone must be told in between.
                 if find(new, &column.name).is_some() {
-                    (change.rank, change.alone) = (Rank::DropColumnFirst, true);
+                    (change.rank, change.alone) = (ChangeOrder::DropColumnFirst, true);
                 }
                 list.push(change);
             }
@@ -127,8 +128,8 @@ pub(super) fn columns(
         let from = origin(&column.name).and_then(|from| find(old, &from));
         let Some(from) = from else {
             let place = place(&mut order, before, &column.name);
-            list.push(Change::new(
-                Rank::Column,
+            list.push(TableChange::new(
+                ChangeOrder::Column,
                 format!("ADD COLUMN {clause}{place}"),
                 vec![fact(&column.name, true)],
             ));
@@ -144,8 +145,8 @@ pub(super) fn columns(
             && column.nullable
             && key.iter().any(|part| lower(part) == lower(&from.name))
         {
-            list.push(Change::new(
-                Rank::Nullable,
+            list.push(TableChange::new(
+                ChangeOrder::Nullable,
                 format!("MODIFY COLUMN {clause}"),
                 Vec::new(),
             ));
@@ -173,26 +174,26 @@ pub(super) fn columns(
                 vec![fact(&column.name, true), fact(&from.name, false)]
             };
             if same && place.is_empty() {
-                list.push(Change::new(Rank::Column, words, facts));
+                list.push(TableChange::new(ChangeOrder::Column, words, facts));
                 continue;
             }
             // OceanBase does not rename a column and make it NOT NULL at once.
             if flavor == Flavor::OceanBase && from.nullable && !column.nullable {
-                list.push(Change::new(Rank::Column, words, facts));
-                list.push(Change::new(
-                    Rank::Column,
+                list.push(TableChange::new(ChangeOrder::Column, words, facts));
+                list.push(TableChange::new(
+                    ChangeOrder::Column,
                     format!("MODIFY COLUMN {clause}{place}"),
                     Vec::new(),
                 ));
                 continue;
             }
             let words = format!("CHANGE COLUMN {} {clause}{place}", identifier(&from.name));
-            list.push(Change::new(Rank::Column, words, facts));
+            list.push(TableChange::new(ChangeOrder::Column, words, facts));
         } else if flavor == Flavor::OceanBase && place.is_empty() && only_changes_collation(from, column) {
             recoded.push(format!("MODIFY COLUMN {clause}"));
         } else if !(same && place.is_empty()) {
-            list.push(Change::new(
-                Rank::Column,
+            list.push(TableChange::new(
+                ChangeOrder::Column,
                 format!("MODIFY COLUMN {clause}{place}"),
                 Vec::new(),
             ));
@@ -200,7 +201,11 @@ pub(super) fn columns(
     }
     // OceanBase rewrites the table for each statement that changes a collation, and takes these together.
     if !recoded.is_empty() {
-        list.push(Change::new(Rank::Column, recoded.join(", "), Vec::new()));
+        list.push(TableChange::new(
+            ChangeOrder::Column,
+            recoded.join(", "),
+            Vec::new(),
+        ));
     }
     list
 }
@@ -250,8 +255,8 @@ pub(super) fn indexes(
     old: &TableDefinition,
     new: &TableDefinition,
     renamed: &[(String, String)],
-) -> Vec<Change> {
-    let fact = |index: &str, there| DdlFact::new(name, DdlPart::Index(index.to_owned()), there);
+) -> Vec<TableChange> {
+    let fact = |index: &str, there| DdlPostcondition::new(name, DdlPart::Index(index.to_owned()), there);
     let named = |table: &TableDefinition, wanted: &str| -> Option<IndexDefinition> {
         let mut all = table.indexes.iter().filter(|i| i.kind != IndexKind::Primary);
         all.find(|i| lower(&i.name) == lower(wanted)).cloned()
@@ -271,8 +276,8 @@ pub(super) fn indexes(
             && named(new, to).is_some_and(|after| after.parts == index.parts)
         {
             index.name.clone_from(to);
-            list.push(Change::new(
-                Rank::AddIndex,
+            list.push(TableChange::new(
+                ChangeOrder::AddIndex,
                 format!("RENAME INDEX {} TO {}", identifier(from), identifier(to)),
                 vec![fact(from, false), fact(to, true)],
             ));
@@ -287,12 +292,16 @@ pub(super) fn indexes(
                 continue;
             }
             if *after == visible {
-                list.push(Change::new(Rank::AddIndex, visibility(flavor, after), Vec::new()));
+                list.push(TableChange::new(
+                    ChangeOrder::AddIndex,
+                    visibility(flavor, after),
+                    Vec::new(),
+                ));
                 continue;
             }
         }
         let clause = format!("DROP INDEX {}", identifier(&index.name));
-        let mut change = Change::new(Rank::DropIndex, clause, vec![fact(&index.name, false)]);
+        let mut change = TableChange::new(ChangeOrder::DropIndex, clause, vec![fact(&index.name, false)]);
         change.alone = after.is_some();
         list.push(change);
     }
@@ -303,8 +312,8 @@ pub(super) fn indexes(
             visible == *index
         });
         if !is_there {
-            list.push(Change::new(
-                Rank::AddIndex,
+            list.push(TableChange::new(
+                ChangeOrder::AddIndex,
                 format!("ADD {}", index_clause(index, flavor)),
                 vec![fact(&index.name, true)],
             ));
@@ -323,7 +332,12 @@ fn visibility(flavor: Flavor, index: &IndexDefinition) -> String {
     format!("ALTER INDEX {} {word}", identifier(&index.name))
 }
 
-fn primary(flavor: Flavor, name: &TableName, old: &TableDefinition, new: &TableDefinition) -> Option<Change> {
+fn primary(
+    flavor: Flavor,
+    name: &TableName,
+    old: &TableDefinition,
+    new: &TableDefinition,
+) -> Option<TableChange> {
     let (before, after) = (old.primary_key(), new.primary_key());
     if before == after {
         return None;
@@ -339,7 +353,8 @@ fn primary(flavor: Flavor, name: &TableName, old: &TableDefinition, new: &TableD
         });
         columns.collect()
     };
-    let part = |key: &IndexDefinition, there| DdlFact::new(name, DdlPart::PrimaryKey(over(key)), there);
+    let part =
+        |key: &IndexDefinition, there| DdlPostcondition::new(name, DdlPart::PrimaryKey(over(key)), there);
     let facts = match (before, after) {
         (_, Some(after)) => {
             clauses.push(format!("ADD {}", index_clause(after, flavor)));
@@ -350,7 +365,11 @@ fn primary(flavor: Flavor, name: &TableName, old: &TableDefinition, new: &TableD
         (Some(before), None) => vec![part(before, false)],
         (None, None) => Vec::new(),
     };
-    Some(Change::new(Rank::PrimaryKey, clauses.join(", "), facts))
+    Some(TableChange::new(
+        ChangeOrder::PrimaryKey,
+        clauses.join(", "),
+        facts,
+    ))
 }
 
 /// Changes of foreign keys and checks. The error names a check that cannot be named at the
@@ -359,13 +378,17 @@ pub(super) fn constraint_changes(
     name: &TableName,
     old: &TableDefinition,
     new: &TableDefinition,
-) -> std::result::Result<Vec<Change>, String> {
-    let key_fact = |key: &str, there| DdlFact::new(name, DdlPart::ForeignKey(key.to_owned()), there);
+) -> std::result::Result<Vec<TableChange>, String> {
+    let key_fact = |key: &str, there| DdlPostcondition::new(name, DdlPart::ForeignKey(key.to_owned()), there);
     let mut list = Vec::new();
     for key in &old.foreign_keys {
         if !new.foreign_keys.contains(key) {
             let clause = format!("DROP FOREIGN KEY {}", identifier(&key.name));
-            let mut change = Change::new(Rank::DropForeignKey, clause, vec![key_fact(&key.name, false)]);
+            let mut change = TableChange::new(
+                ChangeOrder::DropForeignKey,
+                clause,
+                vec![key_fact(&key.name, false)],
+            );
             change.alone = new
                 .foreign_keys
                 .iter()
@@ -375,8 +398,8 @@ pub(super) fn constraint_changes(
     }
     for key in &new.foreign_keys {
         if !old.foreign_keys.contains(key) {
-            list.push(Change::new(
-                Rank::AddForeignKey,
+            list.push(TableChange::new(
+                ChangeOrder::AddForeignKey,
                 format!("ADD {}", foreign_key_clause(key)),
                 vec![key_fact(&key.name, true)],
             ));
@@ -397,16 +420,16 @@ pub(super) fn constraint_changes(
             && again.expression == check.expression
         {
             let not = if again.enforced { "" } else { "NOT " };
-            list.push(Change::new(
-                Rank::AddCheck,
+            list.push(TableChange::new(
+                ChangeOrder::AddCheck,
                 format!("ALTER CHECK {} {not}ENFORCED", identifier(own)),
                 Vec::new(),
             ));
             continue;
         }
-        let fact = DdlFact::new(name, DdlPart::Check(own.clone()), false);
+        let fact = DdlPostcondition::new(name, DdlPart::Check(own.clone()), false);
         let clause = format!("DROP CONSTRAINT {}", identifier(own));
-        let mut change = Change::new(Rank::DropCheck, clause, vec![fact]);
+        let mut change = TableChange::new(ChangeOrder::DropCheck, clause, vec![fact]);
         change.alone = again.is_some();
         list.push(change);
     }
@@ -422,10 +445,10 @@ pub(super) fn constraint_changes(
             Some(own) => DdlPart::Check(own.clone()),
             None => DdlPart::Condition(check.expression.clone()),
         };
-        list.push(Change::new(
-            Rank::AddCheck,
+        list.push(TableChange::new(
+            ChangeOrder::AddCheck,
             format!("ADD {}", check_clause(check)),
-            vec![DdlFact::new(name, part, true)],
+            vec![DdlPostcondition::new(name, part, true)],
         ));
     }
     Ok(list)
@@ -435,8 +458,8 @@ pub(super) fn constraint_changes(
 pub(super) fn constraints(
     r: &DdlRequest<'_>,
     name: &TableName,
-    old: &Converted,
-    new: &Converted,
+    old: &ConvertedObject,
+    new: &ConvertedObject,
 ) -> ConvertedDdl {
     let mut result = ConvertedDdl::of(DdlOutcome::Converted);
     if let (Some(old), Some(new)) = (&old.definition, &new.definition)
@@ -448,13 +471,13 @@ pub(super) fn constraints(
 }
 
 /// Puts changes into statements: as few as the destination takes.
-pub(super) fn steps(flavor: Flavor, name: &TableName, mut changes: Vec<Change>) -> Vec<DdlStep> {
+pub(super) fn steps(flavor: Flavor, name: &TableName, mut changes: Vec<TableChange>) -> Vec<DdlStep> {
     changes.sort_by_key(|change| change.rank);
     let (alone, rest): (Vec<_>, Vec<_>) = changes
         .into_iter()
         .partition(|change| change.alone || flavor == Flavor::OceanBase);
     let (last, together): (Vec<_>, Vec<_>) = rest.into_iter().partition(|change| change.is_statement);
-    let step = |changes: &[Change]| {
+    let step = |changes: &[TableChange]| {
         let clauses: Vec<_> = changes.iter().map(|c| c.clause.as_str()).collect();
         let sql = match changes {
             [only] if only.is_statement => only.clause.clone(),

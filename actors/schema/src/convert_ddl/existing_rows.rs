@@ -1,15 +1,15 @@
-//! Values that a statement gives the rows of its table. The log does not hold them, so where the destination would give
-//! others an UPDATE writes the source's.
+//! Backfills the values that a statement gives a table's existing rows. The log does not contain them, so where the
+//! destination would produce different values, an UPDATE writes the source's.
 
 use super::{
     DdlStep,
-    alteration::{Alteration, AlteredColumn, same, same_generation, same_type},
+    alteration::{AlteredColumn, TableAlteration, same, same_generation, same_type},
     clock, computed,
-    diff::{Change, Rank},
+    diff::{ChangeOrder, TableChange},
     refuse,
 };
 use crate::{
-    ColumnDefinition, DataType, DefaultValue, Flavor, Refusal, TableDefinition,
+    ColumnDefinition, ConversionRefusal, DataType, DefaultValue, Flavor, TableDefinition,
     definition::column_clause,
     statement::{SqlMode, time_text},
     syntax,
@@ -47,7 +47,10 @@ pub(super) fn kept_times(table: &TableDefinition, written: &str, alias: &str) ->
 }
 
 /// Fills added columns whose default or expression the destination does not have.
-pub(super) fn of_new_columns(a: &Alteration<'_>, guards: &mut Vec<DdlStep>) -> Result<Vec<Change>, Refusal> {
+pub(super) fn of_new_columns(
+    a: &TableAlteration<'_>,
+    guards: &mut Vec<DdlStep>,
+) -> Result<Vec<TableChange>, ConversionRefusal> {
     let mut list = Vec::new();
     for column in &a.columns {
         let name = &column.new.name;
@@ -80,14 +83,14 @@ pub(super) fn of_new_columns(a: &Alteration<'_>, guards: &mut Vec<DdlStep>) -> R
         let value = syntax::strip_introducers(&value).unwrap_or(value);
         let kept = kept_times(a.destination.after, name, "");
         let sql = format!("UPDATE {} SET {} = {value}{kept}", a.to, syntax::identifier(name));
-        list.push(Change::statement(Rank::Fill, sql, Vec::new()));
+        list.push(TableChange::statement(ChangeOrder::Fill, sql, Vec::new()));
     }
     Ok(list)
 }
 
 /// The expression that the source evaluates for all rows: that of a generated column which is new or changes, or whose inputs do, or
 /// the default of a new column.
-fn evaluated<'c>(a: &Alteration<'_>, column: &'c AlteredColumn<'_>) -> Option<&'c str> {
+fn evaluated<'c>(a: &TableAlteration<'_>, column: &'c AlteredColumn<'_>) -> Option<&'c str> {
     let source = column.source_new?;
     match (&source.generated, &source.default) {
         (Some(generated), _) => column.computed_expression().or_else(|| {
@@ -137,11 +140,11 @@ fn missing_value(column: &AlteredColumn<'_>, evaluated: Option<&str>) -> Option<
 /// Replaces the NULLs of columns that become NOT NULL. The source gives a TIMESTAMP the time of the statement, and
 /// outside of strict mode other types their implicit default. `before` gets the changes that precede the UPDATE.
 pub(super) fn of_nulls(
-    a: &Alteration<'_>,
+    a: &TableAlteration<'_>,
     offset_s: Option<i32>,
     before: &mut TableDefinition,
     guards: &mut Vec<DdlStep>,
-) -> Vec<Change> {
+) -> Vec<TableChange> {
     let context = a.r.context;
     let mut list = Vec::new();
     for column in &a.columns {
@@ -181,11 +184,11 @@ pub(super) fn of_nulls(
                 ..ColumnDefinition::new(&old.name, column.new.ty.clone())
             };
             let clause = format!("MODIFY COLUMN {}", column_clause(now, a.r.destination.flavor));
-            list.push(Change::new(Rank::Prepare, clause, Vec::new()).alone());
+            list.push(TableChange::new(ChangeOrder::Prepare, clause, Vec::new()).alone());
         }
         let kept = kept_times(before, &old.name, "");
         let sql = format!("UPDATE {} SET {name} = {value}{kept} WHERE {name} IS NULL", a.to);
-        let mut update = Change::statement(Rank::Prepare, sql, Vec::new());
+        let mut update = TableChange::statement(ChangeOrder::Prepare, sql, Vec::new());
         // Strict mode refuses the member with the number 0.
         update.non_strict = matches!(source.ty, DataType::Enum(_));
         list.push(update);
@@ -204,7 +207,7 @@ fn has_own_default(column: &ColumnDefinition) -> bool {
 }
 
 /// Guards for a TIME that gets a date: each server takes the day on which it runs the statement.
-pub(super) fn of_times_without_a_date(a: &Alteration<'_>) -> Vec<DdlStep> {
+pub(super) fn of_times_without_a_date(a: &TableAlteration<'_>) -> Vec<DdlStep> {
     let guard = |column: &AlteredColumn<'_>| {
         let old = column.old.filter(|old| matches!(old.ty, DataType::Time(_)))?;
         let gets_date = matches!(
@@ -223,7 +226,7 @@ pub(super) fn of_times_without_a_date(a: &Alteration<'_>) -> Vec<DdlStep> {
 }
 
 /// Guards for values that the source made of a CHAR with its trailing spaces, which the destination reads without them.
-pub(super) fn of_padded_columns(a: &Alteration<'_>) -> Vec<DdlStep> {
+pub(super) fn of_padded_columns(a: &TableAlteration<'_>) -> Vec<DdlStep> {
     if !a.r.context.has(SqlMode::PadCharToFullLength) {
         return Vec::new();
     }

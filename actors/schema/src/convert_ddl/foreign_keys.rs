@@ -1,16 +1,16 @@
-//! Foreign keys whose columns or indexes a statement changes.
+//! Drops and recreates foreign keys whose columns or indexes a statement changes.
 //!
-//! MySQL 5.7 changes one side at a time while `foreign_key_checks` is off; other servers refuse that. The key is dropped
-//! before such a change, and added again by the statement after which both sides fit each other. Whether they do follows
-//! from the definitions alone, so nothing is remembered between the statements.
+//! MySQL 5.7 can change one side at a time while `foreign_key_checks` is off; other servers reject that. The key is
+//! dropped before such a change, and added again by the statement that makes both sides compatible. Compatibility
+//! follows from the definitions alone, so no state is kept between statements.
 
 use oms_core::TableName;
 
 use super::{
-    DdlFact, DdlPart, DdlRequest,
+    DdlPart, DdlPostcondition, DdlRequest,
     alter::said,
-    alteration::{Alteration, same, same_type},
-    diff::{Change, Rank},
+    alteration::{TableAlteration, same, same_type},
+    diff::{ChangeOrder, TableChange},
     table,
 };
 use crate::{
@@ -27,7 +27,7 @@ struct Link {
 }
 
 /// Adds the changes of foreign keys from and to the altered table. The notes name those that stay dropped.
-pub(super) fn recreate(a: &Alteration<'_>, list: &mut Vec<Change>) -> Vec<ConversionNote> {
+pub(super) fn recreate(a: &TableAlteration<'_>, list: &mut Vec<TableChange>) -> Vec<ConversionNote> {
     let (r, altered) = (&a.r, &a.alter.table);
     let mut notes = Vec::new();
     let is_like_source = r.source.flavor == r.destination.flavor && r.context.version >= 80_000;
@@ -55,16 +55,17 @@ pub(super) fn recreate(a: &Alteration<'_>, list: &mut Vec<Change>) -> Vec<Conver
             let is_in_the_way = child == *altered && changes(a, &old.key.columns)
                 || parent == *altered && changes(a, &old.key.referenced);
             let mut alter = |rank, clause: String, there| {
-                let fact = DdlFact::new(&new.child, DdlPart::ForeignKey(new.key.name.clone()), there);
+                let fact =
+                    DdlPostcondition::new(&new.child, DdlPart::ForeignKey(new.key.name.clone()), there);
                 let sql = format!("ALTER TABLE {} {clause}", new.child);
-                list.push(Change::statement(rank, sql, vec![fact]));
+                list.push(TableChange::statement(rank, sql, vec![fact]));
             };
             if is_in_the_way {
-                alter(Rank::DropForeignKey, drop, false);
+                alter(ChangeOrder::DropForeignKey, drop, false);
             }
             let clause = foreign_key_clause(&new.key);
             if new.fits && (is_in_the_way || !old.fits) {
-                alter(Rank::AddForeignKey, format!("ADD {clause}"), true);
+                alter(ChangeOrder::AddForeignKey, format!("ADD {clause}"), true);
             } else if is_in_the_way {
                 notes.push(ConversionNote {
                     object: format!("foreign key {} of {}", identifier(&new.key.name), new.child),
@@ -80,7 +81,7 @@ pub(super) fn recreate(a: &Alteration<'_>, list: &mut Vec<Change>) -> Vec<Conver
 }
 
 /// Whether the destination refuses the statement while a foreign key is on these columns of the altered table.
-fn changes(a: &Alteration<'_>, names: &[String]) -> bool {
+fn changes(a: &TableAlteration<'_>, names: &[String]) -> bool {
     let is_oceanbase = a.r.destination.flavor == Flavor::OceanBase;
     let column_changes = names.iter().filter_map(|name| a.former(name)).any(|column| {
         let counts = column

@@ -1,8 +1,8 @@
-//! From a statement of the log to statements for the destination.
+//! DDL replication: converts a statement from the source's log to statements for the destination.
 //!
-//! The definitions of the table before and after the statement, both converted as schema migration
-//! converts them, say what is to change at the destination; the clauses say which column became
-//! which. What cannot be told from that, or would not mean the same there, stops.
+//! The table's definitions before and after the statement are both converted as in schema migration. Their difference
+//! is what must change at the destination; the statement's clauses map old columns to new ones. Replication stops at a
+//! statement whose effect cannot be derived this way, or would differ at the destination.
 
 mod alter;
 mod alteration;
@@ -25,35 +25,38 @@ mod values;
 
 use oms_core::{TableName, codes};
 
-pub use step::{DdlFact, DdlPart, DdlSession, DdlStep};
+pub use step::{DdlPart, DdlPostcondition, DdlSession, DdlStep};
 
 use crate::{
-    AlterClause, AlterTable, ConversionNote, ConvertOptions, DdlStatement, DestinationTraits, OtherKind,
-    Refusal, SchemaTracker, SourceTraits, StatementContext, TableDefinition, convert_database, syntax,
+    AlterClause, AlterTable, ConversionNote, ConversionRefusal, ConvertOptions, DdlStatement,
+    DestinationTraits, OtherStatementKind, SchemaTracker, SourceTraits, StatementContext, TableDefinition,
+    convert_database, syntax,
 };
 
-/// Which objects a project moves, and where.
+/// Tells DDL conversion which objects a project replicates, and their destination names.
 pub trait DdlSelection {
-    /// The destination of a table that is moved, or would be if it existed; `None` for the others.
+    /// Returns the destination name of a table that is replicated, or would be if it existed; otherwise `None`.
     fn destination(&self, table: &TableName) -> Option<TableName>;
 
-    /// The destination of a database whose definition is followed.
+    /// Returns the destination name of a database whose DDL is replicated; otherwise `None`.
     fn database(&self, name: &str) -> Option<String>;
 
-    /// Why statements about a selected table cannot be carried over, if so: its destination belongs to another one.
+    /// Returns the reason, if any, why DDL on a selected table cannot be replicated: its destination table belongs to
+    /// another source table.
     fn obstacle(&self, table: &TableName) -> Option<String> {
         let _ = table;
         None
     }
 
-    /// Whether the same rows and columns are chosen of both tables, so that one can take the name of the other.
+    /// Returns whether both tables have the same row filter and column projection, so that one can be renamed to the
+    /// other.
     fn is_chosen_alike(&self, one: &TableName, other: &TableName) -> bool {
         let _ = (one, other);
         true
     }
 }
 
-/// A statement and everything that decides what becomes of it.
+/// The input of DDL conversion: a statement and everything that determines how it is converted.
 #[derive(Clone, Copy)]
 pub struct DdlRequest<'a> {
     /// The statement.
@@ -74,7 +77,7 @@ pub struct DdlRequest<'a> {
     pub selection: &'a dyn DdlSelection,
 }
 
-/// What becomes of a statement.
+/// Whether a statement is out of scope, ignored, converted or unsupported.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DdlOutcome {
     /// It is about nothing that is moved.
@@ -84,10 +87,10 @@ pub enum DdlOutcome {
     /// The steps say the same at the destination; the notes say what they do not.
     Converted,
     /// It cannot be carried over: the reader of the log stops in front of it.
-    Unsupported(Refusal),
+    Unsupported(ConversionRefusal),
 }
 
-/// A statement for the destination.
+/// The result of converting a statement: its outcome, destination steps and notes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConvertedDdl {
     /// What becomes of it.
@@ -101,7 +104,7 @@ pub struct ConvertedDdl {
 }
 
 /// What happens to a table before it is known to be everything.
-type Part = std::result::Result<ConvertedDdl, Refusal>;
+type Part = std::result::Result<ConvertedDdl, ConversionRefusal>;
 
 impl ConvertedDdl {
     fn of(outcome: DdlOutcome) -> Self {
@@ -121,7 +124,7 @@ impl ConvertedDdl {
         Self::of(DdlOutcome::Ignored(why.into()))
     }
 
-    fn step(sql: String, repeatable: bool, facts: Vec<DdlFact>) -> Self {
+    fn step(sql: String, repeatable: bool, facts: Vec<DdlPostcondition>) -> Self {
         let mut converted = Self::of(DdlOutcome::Converted);
         converted.steps.push(DdlStep::new(sql, repeatable, facts));
         converted
@@ -141,8 +144,8 @@ impl ConvertedDdl {
     }
 }
 
-fn refuse<T>(reason: impl Into<String>) -> std::result::Result<T, Refusal> {
-    Err(Refusal {
+fn refuse<T>(reason: impl Into<String>) -> std::result::Result<T, ConversionRefusal> {
+    Err(ConversionRefusal {
         code: codes::schema::CONSTRUCT_NOT_SUPPORTED,
         reason: reason.into(),
     })
@@ -229,7 +232,7 @@ fn convert(r: &DdlRequest<'_>) -> Part {
                 None => Ok(ConvertedDdl::nothing("sequences that are not selected")),
             }
         }
-        DdlStatement::Other(other) if other.kind == OtherKind::Rows => refuse(format!(
+        DdlStatement::Other(other) if other.kind == OtherStatementKind::Rows => refuse(format!(
             "{} changes rows in the form of a statement; the source must log rows",
             other.words
         )),

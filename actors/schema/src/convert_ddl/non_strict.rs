@@ -1,15 +1,15 @@
-//! Statements of sessions without strict mode, in which values that do not fit a column's new type are cut to fit.
+//! Handles DDL from sessions without strict mode, which truncate values that do not fit a column's new type.
 
 use super::{
     DdlStep,
-    alteration::{Alteration, AlteredColumn},
+    alteration::{AlteredColumn, TableAlteration},
     existing_rows::COPY_AGAIN,
 };
 use crate::{DataType, Flavor, syntax};
 
 /// Whether the destination runs the statement without strict mode, too: it does if it cuts values as the source did.
 /// Otherwise a value that does not fit stops the statement there. Guards are added for values that fit only there.
-pub(super) fn is_needed(a: &Alteration<'_>, guards: &mut Vec<DdlStep>) -> bool {
+pub(super) fn is_needed(a: &TableAlteration<'_>, guards: &mut Vec<DdlStep>) -> bool {
     if a.r.context.is_strict() {
         return false;
     }
@@ -51,7 +51,7 @@ fn cuts_alike((source, destination): (Flavor, Flavor), old: &DataType, new: &Dat
 }
 
 /// Stops at values that the source may have cut and the destination, whose column takes more, would keep.
-fn guard(a: &Alteration<'_>, column: &AlteredColumn<'_>) -> Option<DdlStep> {
+fn guard(a: &TableAlteration<'_>, column: &AlteredColumn<'_>) -> Option<DdlStep> {
     let (old, new) = (column.source_old?, column.source_new?);
     let name = syntax::identifier(&column.old?.name);
     let mut conditions = Vec::new();
@@ -82,7 +82,7 @@ fn guard(a: &Alteration<'_>, column: &AlteredColumn<'_>) -> Option<DdlStep> {
 
 /// Stops at numbers that become times. Servers disagree on which of them are dates, so the source may have made the zero date of
 /// one that the destination accepts.
-fn time_guard(a: &Alteration<'_>, column: &AlteredColumn<'_>) -> Option<DdlStep> {
+fn time_guard(a: &TableAlteration<'_>, column: &AlteredColumn<'_>) -> Option<DdlStep> {
     use DataType as T;
     let old = column.old?;
     let is_number = matches!(

@@ -1,8 +1,8 @@
-//! What ALTER TABLE does to partitions.
+//! Converts the partition clauses of ALTER TABLE for the destination.
 
 use oms_core::TableName;
 
-use super::{ConvertedDdl, DdlFact, DdlPart, DdlRequest, Part, refuse};
+use super::{ConvertedDdl, DdlPart, DdlPostcondition, DdlRequest, Part, refuse};
 use crate::{
     AlterClause, Flavor, PartitionMethod, PartitionNames, Partitioning, TableDefinition,
     definition::{partition_clause, partitioning_clause},
@@ -59,10 +59,10 @@ fn spreads(partitioning: &Partitioning) -> bool {
     )
 }
 
-fn facts(to: &TableName, names: &[&str], there: bool) -> Vec<DdlFact> {
+fn facts(to: &TableName, names: &[&str], there: bool) -> Vec<DdlPostcondition> {
     names
         .iter()
-        .map(|name| DdlFact::new(to, DdlPart::Partition((*name).to_owned()), there))
+        .map(|name| DdlPostcondition::new(to, DdlPart::Partition((*name).to_owned()), there))
         .collect()
 }
 
@@ -101,7 +101,7 @@ fn remove(r: &DdlRequest<'_>, to: &TableName, old: &TableDefinition) -> Part {
         // Later statements about columns and keys would meet partitions that the source has not.
         return refuse("partitions cannot be removed from a table of OceanBase");
     }
-    let facts = vec![DdlFact::new(to, DdlPart::Partitioning, false)];
+    let facts = vec![DdlPostcondition::new(to, DdlPart::Partitioning, false)];
     Ok(ConvertedDdl::step(
         format!("ALTER TABLE {to} REMOVE PARTITIONING"),
         false,
@@ -230,7 +230,7 @@ fn reorganize(
         .iter()
         .filter(|n| !into.iter().any(|i| i.eq_ignore_ascii_case(n)))
     {
-        facts.push(DdlFact::new(to, DdlPart::Partition(name.clone()), false));
+        facts.push(DdlPostcondition::new(to, DdlPart::Partition(name.clone()), false));
     }
     Ok(ConvertedDdl::step(
         format!(

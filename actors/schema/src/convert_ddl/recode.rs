@@ -1,14 +1,14 @@
-//! Text that becomes bytes, and bytes that become text, in a column whose character set is converted.
+//! Changes a column from text to binary, or from binary to text, when its character set differs at the destination.
 //!
-//! Both servers keep the bytes, but those of the text are not the same at both. So the destination's are converted first, by way of a
-//! staging column, which makes each UPDATE repeatable.
+//! Both servers keep the stored bytes, but the same text has different bytes on each. So the destination's bytes are
+//! transcoded first, through a staging column, which makes each UPDATE idempotent.
 
 use oms_charset::Decoder;
 
 use super::{
-    DdlFact, DdlPart, DdlStep,
-    alteration::{Alteration, AlteredColumn},
-    diff::{Change, Rank},
+    DdlPart, DdlPostcondition, DdlStep,
+    alteration::{AlteredColumn, TableAlteration},
+    diff::{ChangeOrder, TableChange},
     existing_rows::{COPY_AGAIN, kept_times},
 };
 use crate::{
@@ -118,10 +118,10 @@ fn charsets<'a>(column: &AlteredColumn<'a>) -> Option<[&'a str; 2]> {
 /// The steps that convert the bytes. `before` gets the binary types that the columns have afterwards. Where the destination cannot
 /// convert, a guard stops at the first value that needs it.
 pub(super) fn changes(
-    a: &Alteration<'_>,
+    a: &TableAlteration<'_>,
     before: &mut TableDefinition,
     guards: &mut Vec<DdlStep>,
-) -> Vec<Change> {
+) -> Vec<TableChange> {
     let mut list = Vec::new();
     for column in &a.columns {
         let (Some(old), Some([from, to])) = (column.old, charsets(column)) else {
@@ -143,12 +143,13 @@ pub(super) fn changes(
         };
         let (name, kept) = (syntax::identifier(&old.name), kept_times(before, &old.name, ""));
         let alter = |clause: String, staged: Option<bool>| {
-            let fact = staged.map(|there| DdlFact::new(a.to, DdlPart::Column(STAGING.to_owned()), there));
-            Change::new(Rank::Prepare, clause, Vec::from_iter(fact)).alone()
+            let fact =
+                staged.map(|there| DdlPostcondition::new(a.to, DdlPart::Column(STAGING.to_owned()), there));
+            TableChange::new(ChangeOrder::Prepare, clause, Vec::from_iter(fact)).alone()
         };
         let update = |column: &str, value: String, rows: String| {
-            Change::statement(
-                Rank::Prepare,
+            TableChange::statement(
+                ChangeOrder::Prepare,
                 format!("UPDATE {} SET {column} = {value}{kept} WHERE {rows}", a.to),
                 Vec::new(),
             )

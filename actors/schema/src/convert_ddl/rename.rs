@@ -1,8 +1,8 @@
-//! Tables that get another name.
+//! Converts table renames for the destination.
 
 use oms_core::{TableName, table_rules::folded};
 
-use super::{ConvertedDdl, DdlFact, DdlPart, DdlRequest, Part, alter, diff, refuse, table};
+use super::{ConvertedDdl, DdlPart, DdlPostcondition, DdlRequest, Part, alter, diff, refuse, table};
 use crate::{AlterTable, DdlStatement, Flavor, OnlineChange};
 
 pub(super) fn tables(r: &DdlRequest<'_>, pairs: &[(TableName, TableName)]) -> Part {
@@ -53,8 +53,8 @@ pub(super) fn tables(r: &DdlRequest<'_>, pairs: &[(TableName, TableName)]) -> Pa
             let (old, new) = (destination(r, from), destination(r, to));
             if !is_same(r, &old, &new) {
                 let facts = vec![
-                    DdlFact::new(&old, DdlPart::Table, false),
-                    DdlFact::new(&new, DdlPart::Table, true),
+                    DdlPostcondition::new(&old, DdlPart::Table, false),
+                    DdlPostcondition::new(&new, DdlPart::Table, true),
                 ];
                 result.and(ConvertedDdl::step(
                     format!("RENAME TABLE {old} TO {new}"),

@@ -1,4 +1,4 @@
-//! Statements for the destination, and how one tells whether they ran.
+//! The steps of a converted DDL statement, and the postconditions that tell whether a step has run.
 
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
@@ -7,8 +7,8 @@ use crate::{Flavor, IndexKind, TableDefinition, syntax};
 
 /// One statement for the destination.
 ///
-/// Steps are executed in order, and which of them is about to run is kept before it runs. After a
-/// crash [`DdlStep::has_run`] tells whether that one ran.
+/// Steps are executed in order, and the caller records which step is next before running it. After a crash,
+/// [`DdlStep::has_run`] tells whether that step ran.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DdlStep {
     /// The statement. All names are complete.
@@ -16,7 +16,7 @@ pub struct DdlStep {
     /// Whether running it twice does the same as running it once.
     pub repeatable: bool,
     /// What holds at the destination when it ran and does not before.
-    pub facts: Vec<DdlFact>,
+    pub facts: Vec<DdlPostcondition>,
     /// What the destination's clock must show while it runs, in microseconds since the epoch: rows that are there get
     /// that time.
     #[serde(default)]
@@ -29,7 +29,7 @@ pub struct DdlStep {
     pub guard: Option<String>,
 }
 
-/// Where the session of a step differs from the destination's usual one, which is strict and in UTC.
+/// The session settings of a step that differ from the destination's usual ones (strict mode, UTC).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DdlSession {
@@ -74,7 +74,7 @@ impl DdlSession {
 }
 
 impl DdlStep {
-    pub(super) fn new(sql: String, repeatable: bool, facts: Vec<DdlFact>) -> Self {
+    pub(super) fn new(sql: String, repeatable: bool, facts: Vec<DdlPostcondition>) -> Self {
         Self {
             sql,
             repeatable,
@@ -105,9 +105,9 @@ impl DdlStep {
     }
 }
 
-/// Something of the destination that can be looked up.
+/// A condition that can be checked at the destination: a table, or a part of it, exists or does not exist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DdlFact {
+pub struct DdlPostcondition {
     /// The table.
     pub table: TableName,
     /// The part of it.
@@ -140,7 +140,7 @@ pub enum DdlPart {
     Partitioning,
 }
 
-impl DdlFact {
+impl DdlPostcondition {
     pub(super) fn new(table: &TableName, part: DdlPart, there: bool) -> Self {
         Self {
             table: table.clone(),

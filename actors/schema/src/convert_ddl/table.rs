@@ -1,14 +1,16 @@
-//! Tables that come and go.
+//! Converts statements that create, drop or truncate tables.
 
 use std::collections::BTreeSet;
 
 use oms_core::TableName;
 
-use super::{ConvertedDdl, DdlFact, DdlOutcome, DdlPart, DdlRequest, DdlStep, Part, refuse, time_zone};
+use super::{
+    ConvertedDdl, DdlOutcome, DdlPart, DdlPostcondition, DdlRequest, DdlStep, Part, refuse, time_zone,
+};
 use crate::{
-    CheckPolicy, ConversionNote, ConvertOptions, Converted, DdlStatement, ForeignKeyPolicy, IndexPolicy,
-    Outcome, SchemaTracker, TableDefinition, choose::choose_columns, convert::is_generated_check_name,
-    convert_table, syntax,
+    CheckPolicy, ConversionNote, ConversionOutcome, ConvertOptions, ConvertedObject, DdlStatement,
+    ForeignKeyPolicy, IndexPolicy, SchemaTracker, TableDefinition, choose::choose_columns,
+    convert::is_generated_check_name, convert_table, syntax,
 };
 
 /// Why statements about a table mean nothing for the destination, if so.
@@ -29,7 +31,10 @@ pub(super) fn unselected(r: &DdlRequest<'_>, table: &TableName) -> Option<Conver
 }
 
 /// Refuses where the selection says that the table is not carried over as it is.
-pub(super) fn no_obstacle(r: &DdlRequest<'_>, table: &TableName) -> std::result::Result<(), crate::Refusal> {
+pub(super) fn no_obstacle(
+    r: &DdlRequest<'_>,
+    table: &TableName,
+) -> std::result::Result<(), crate::ConversionRefusal> {
     match r.selection.obstacle(table) {
         Some(reason) => refuse(format!("{table}: {reason}")),
         None => Ok(()),
@@ -42,7 +47,7 @@ pub(super) fn converted(
     tracker: &SchemaTracker,
     name: &TableName,
     to: &TableName,
-) -> std::result::Result<Converted, crate::Refusal> {
+) -> std::result::Result<ConvertedObject, crate::ConversionRefusal> {
     match tracker.table(name) {
         Some(definition) => converted_as(r, definition.clone(), name, to),
         None => refuse(format!("the definition of {name} is not known")),
@@ -54,7 +59,7 @@ fn converted_as(
     mut definition: TableDefinition,
     name: &TableName,
     to: &TableName,
-) -> std::result::Result<Converted, crate::Refusal> {
+) -> std::result::Result<ConvertedObject, crate::ConversionRefusal> {
     let chosen = match choose_columns(&mut definition, name, r.options) {
         Ok(notes) => notes,
         Err(reason) => return refuse(format!("{name}: {reason}")),
@@ -66,7 +71,7 @@ fn converted_as(
     }
     let options = options(r, name, to, &definition)?;
     let mut converted = convert_table(&definition, &name.database, r.source, r.destination, &options);
-    if let Outcome::NotSupported(refusal) = &converted.outcome {
+    if let ConversionOutcome::NotSupported(refusal) = &converted.outcome {
         return Err(refusal.clone());
     }
     if options.checks == CheckPolicy::AtSwitchover {
@@ -92,7 +97,7 @@ pub(super) fn chosen_alike(
     r: &DdlRequest<'_>,
     from: &TableName,
     to: &TableName,
-) -> std::result::Result<(), crate::Refusal> {
+) -> std::result::Result<(), crate::ConversionRefusal> {
     if r.selection.is_chosen_alike(from, to) {
         return Ok(());
     }
@@ -107,7 +112,7 @@ fn options(
     name: &TableName,
     to: &TableName,
     definition: &TableDefinition,
-) -> std::result::Result<ConvertOptions, crate::Refusal> {
+) -> std::result::Result<ConvertOptions, crate::ConversionRefusal> {
     let mut options = r.options.clone();
     options.indexes = IndexPolicy::WithTable;
     match options.foreign_keys {
@@ -194,7 +199,7 @@ pub(super) fn create(
         result.steps.push(DdlStep::new(
             statement.sql,
             false,
-            vec![DdlFact::new(&to, DdlPart::Table, true)],
+            vec![DdlPostcondition::new(&to, DdlPart::Table, true)],
         ));
     }
     for statement in converted.foreign_keys {
@@ -202,7 +207,7 @@ pub(super) fn create(
         result.steps.push(DdlStep::new(
             statement.sql,
             false,
-            vec![DdlFact::new(&to, part, true)],
+            vec![DdlPostcondition::new(&to, part, true)],
         ));
     }
     result.notes = renamed;

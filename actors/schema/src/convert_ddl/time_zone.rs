@@ -1,12 +1,12 @@
-//! What a statement owes to the time zone of its session. The destination's sessions are in UTC.
+//! Handles DDL whose result depends on the source session's time zone. Destination sessions use UTC.
 
 use super::{
     DdlStep,
-    alteration::{Alteration, AlteredColumn},
+    alteration::{AlteredColumn, TableAlteration},
     refuse,
 };
 use crate::{
-    ColumnDefinition, DataType, DefaultValue, PartitionDefinition, Refusal, StatementContext,
+    ColumnDefinition, ConversionRefusal, DataType, DefaultValue, PartitionDefinition, StatementContext,
     TableDefinition,
     statement::{UNIX_TIMESTAMP, instant, time_text, written_time},
     syntax,
@@ -23,7 +23,7 @@ pub(super) fn known_default(
     context: &StatementContext,
     old: Option<&ColumnDefinition>,
     new: &ColumnDefinition,
-) -> Result<(), Refusal> {
+) -> Result<(), ConversionRefusal> {
     if let Some(zone) = &context.time_zone
         && let DataType::Timestamp(digits) = new.ty
         && let Some(text) = new.default.as_ref().and_then(written_time)
@@ -44,7 +44,7 @@ pub(super) fn known_default(
 pub(super) fn known_bounds(
     context: &StatementContext,
     partitions: &[PartitionDefinition],
-) -> Result<(), Refusal> {
+) -> Result<(), ConversionRefusal> {
     let Some(zone) = &context.time_zone else {
         return Ok(());
     };
@@ -64,7 +64,10 @@ pub(super) fn known_bounds(
 
 /// The offset from UTC with which the destination must run a statement to compute the source's values; `None` if the
 /// values do not depend on it. Guards for times at which the zone had another offset are added.
-pub(super) fn offset(a: &Alteration<'_>, guards: &mut Vec<DdlStep>) -> Result<Option<i32>, Refusal> {
+pub(super) fn offset(
+    a: &TableAlteration<'_>,
+    guards: &mut Vec<DdlStep>,
+) -> Result<Option<i32>, ConversionRefusal> {
     let context = a.r.context;
     let Some(zone) = &context.time_zone else {
         return Ok(None);
@@ -104,7 +107,7 @@ pub(super) fn offset(a: &Alteration<'_>, guards: &mut Vec<DdlStep>) -> Result<Op
 }
 
 /// If the statement computes a column's values in the session's time zone: the columns whose times it converts.
-fn converted_columns(a: &Alteration<'_>, column: &AlteredColumn<'_>) -> Option<Vec<String>> {
+fn converted_columns(a: &TableAlteration<'_>, column: &AlteredColumn<'_>) -> Option<Vec<String>> {
     let timestamps = |expression: &str| {
         let words = syntax::words(expression).into_iter();
         let read = words.filter(|word| a.destination.before.column(word).is_some_and(is_timestamp));

@@ -1,8 +1,8 @@
-//! Changes of a column after which the destination's rows would hold other values than the source's. The log does not
-//! hold the rows that a statement changes, so what the destination makes of them must be the same.
+//! Rejects column changes that would leave different values at the destination than at the source. The log does not
+//! contain the rows that a DDL statement rewrites, so the destination must compute the same values itself.
 
 use super::refuse;
-use crate::{ColumnDefinition, DataType, Flavor, Refusal};
+use crate::{ColumnDefinition, ConversionRefusal, DataType, Flavor};
 
 /// Refuses a change of a column that both servers carry out in different ways. `source_cuts`: the source's session cut off
 /// fractions of a second.
@@ -11,7 +11,7 @@ pub(super) fn same_result(
     destination: Flavor,
     old: &ColumnDefinition,
     new: &ColumnDefinition,
-) -> Result<(), Refusal> {
+) -> Result<(), ConversionRefusal> {
     if destination == Flavor::OceanBase && old.ty == DataType::Json && new.ty != DataType::Json {
         return refuse(format!(
             "column {:?} becomes {}: OceanBase cannot change the type of a JSON column",

@@ -1,11 +1,11 @@
-//! Columns.
+//! Column definitions.
 
-use oms_core::Generated;
+use oms_core::GeneratedKind;
 use serde::{Deserialize, Serialize};
 
 use super::DataType;
 
-/// A column as it is written.
+/// The definition of a column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ColumnDefinition {
     /// Its name.
@@ -80,7 +80,7 @@ impl ColumnDefinition {
     }
 }
 
-/// A DEFAULT.
+/// The value of a column's DEFAULT clause.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DefaultValue {
@@ -98,13 +98,13 @@ pub enum DefaultValue {
     Expression(String),
 }
 
-/// GENERATED ALWAYS AS.
+/// The GENERATED ALWAYS AS clause of a column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GeneratedColumn {
     /// The expression, without the parentheses around it.
     pub expression: String,
     /// How it is kept.
-    pub kept: Generated,
+    pub kept: GeneratedKind,
 }
 
 /// Which end of a system-versioned row a column holds.

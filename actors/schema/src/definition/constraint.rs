@@ -1,4 +1,4 @@
-//! Foreign keys, checks and periods.
+//! Definitions of foreign keys, checks and periods.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,7 @@ pub struct ForeignKeyDefinition {
     pub on_update: Option<ReferenceAction>,
 }
 
-/// What happens to the referring rows.
+/// The ON DELETE or ON UPDATE action of a foreign key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReferenceAction {

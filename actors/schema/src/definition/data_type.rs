@@ -1,4 +1,4 @@
-//! Column types with everything that was written with them.
+//! Column data types with all their declared attributes.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::syntax;
 
-/// A width of integers.
+/// The storage size of an integer type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum IntegerKind {
@@ -45,7 +45,7 @@ impl IntegerKind {
     }
 }
 
-/// The type of a column as it is written.
+/// The declared type of a column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DataType {

@@ -1,10 +1,10 @@
-//! Databases.
+//! Database definitions.
 
 use serde::{Deserialize, Serialize};
 
 use crate::syntax;
 
-/// A database as it is written.
+/// The definition of a database.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseDefinition {
     /// Its name.

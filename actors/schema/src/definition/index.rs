@@ -1,8 +1,8 @@
-//! Indexes.
+//! Index definitions.
 
 use serde::{Deserialize, Serialize};
 
-/// An index as it is written.
+/// The definition of an index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexDefinition {
     /// Its kind.
@@ -82,7 +82,7 @@ impl IndexPart {
     }
 }
 
-/// What a part of an index is over.
+/// The column or expression that an index part covers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum IndexPartKey {
@@ -92,7 +92,7 @@ pub enum IndexPartKey {
     Expression(String),
 }
 
-/// USING.
+/// The USING clause of an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum IndexAlgorithm {

@@ -1,4 +1,4 @@
-//! The model of what `SHOW CREATE` says.
+//! The schema model: object definitions as `SHOW CREATE` prints them.
 
 mod column;
 mod constraint;
@@ -25,4 +25,4 @@ pub(crate) use print::{
     index_clause, partition_clause, partitioning_clause, references_clause,
 };
 pub use table::{TableDefinition, TableOptions};
-pub use view::{Renames, ViewCheck, ViewDefinition};
+pub use view::{NameMapping, ViewCheck, ViewDefinition};

@@ -1,4 +1,4 @@
-//! Partitions.
+//! Partitioning definitions.
 
 use serde::{Deserialize, Serialize};
 

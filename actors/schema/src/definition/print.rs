@@ -1,6 +1,6 @@
-//! Writing statements.
+//! Prints table definitions as SQL.
 
-use oms_core::{Generated, TableName};
+use oms_core::{GeneratedKind, TableName};
 
 use super::{
     CheckDefinition, ColumnDefinition, DataType, DefaultValue, ForeignKeyDefinition, IndexDefinition,
@@ -123,8 +123,8 @@ pub(crate) fn column_words(column: &ColumnDefinition, flavor: Flavor, ty: &str, 
     }
     if let Some(generated) = &column.generated {
         let kept = match generated.kept {
-            Generated::Virtual => "VIRTUAL",
-            Generated::Stored => "STORED",
+            GeneratedKind::Virtual => "VIRTUAL",
+            GeneratedKind::Stored => "STORED",
         };
         add(&format!("GENERATED ALWAYS AS ({}) {kept}", generated.expression));
     }

@@ -1,4 +1,4 @@
-//! From a written definition to what moving rows needs.
+//! Derives from a table definition the `TableSchema` that is used to read and write rows.
 
 use oms_core::{Cascade, CascadeAction, Column, Failure, Key, KeyPart, TableName, TableSchema, codes};
 

@@ -1,4 +1,4 @@
-//! Tables.
+//! Table definitions.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +7,7 @@ use super::{
     PeriodDefinition,
 };
 
-/// A table as it is written.
+/// The definition of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableDefinition {
     /// Its name.

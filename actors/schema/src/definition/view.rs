@@ -1,11 +1,11 @@
-//! Views.
+//! View definitions, and the mapping of source names to destination names.
 
 use std::collections::BTreeMap;
 
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
 
-/// A view as it is written.
+/// The definition of a view.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ViewDefinition {
     /// Its name.
@@ -34,9 +34,9 @@ pub enum ViewCheck {
     Local,
 }
 
-/// What databases and tables are called at the destination. What is not in it keeps its name.
+/// Maps source database and table names to destination names. Objects without an entry keep their names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Renames {
+pub struct NameMapping {
     /// Databases.
     pub databases: BTreeMap<String, String>,
     /// Tables and views; these go before the databases.
@@ -45,7 +45,7 @@ pub struct Renames {
     pub lower_case: bool,
 }
 
-impl Renames {
+impl NameMapping {
     /// The destination's name of a database.
     pub fn database(&self, name: &str) -> String {
         self.fold(self.databases.get(name).map_or(name, String::as_str))

@@ -1,4 +1,4 @@
-//! Making a plan.
+//! Builds the schema migration plan: converts all objects and orders them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +9,9 @@ use super::{
     constraint_names::ConstraintNames, order,
 };
 use crate::{
-    ColumnDefinition, ConversionNote, Converted, DatabaseDefinition, ForeignKeyDefinition, ForeignKeyPolicy,
-    IndexDefinition, Outcome, SchemaError, Statement, TableDefinition, ViewDefinition,
+    ColumnDefinition, ConversionNote, ConversionOutcome, ConvertedObject, DatabaseDefinition,
+    DestinationStatement, ForeignKeyDefinition, ForeignKeyPolicy, IndexDefinition, SchemaError,
+    TableDefinition, ViewDefinition,
     choose::choose_columns,
     convert::{convert_existing_table, write_statements},
     convert_database, convert_view, differences,
@@ -114,15 +115,15 @@ fn planned(record: ObjectRecord, after: Vec<ObjectName>) -> PlannedObject {
 }
 
 /// Puts the outcome of a conversion into a record.
-fn settle(record: &mut ObjectRecord, converted: &Converted) {
+fn settle(record: &mut ObjectRecord, converted: &ConvertedObject) {
     match &converted.outcome {
-        Outcome::NotSupported(refusal) => {
+        ConversionOutcome::NotSupported(refusal) => {
             record.not_supported(
                 ObjectError::new(refusal.code, &refusal.reason),
                 converted.notes.clone(),
             );
         }
-        Outcome::Compatible | Outcome::Converted => {
+        ConversionOutcome::Compatible | ConversionOutcome::Converted => {
             let statements = converted.statements.iter().map(|s| s.sql.clone()).collect();
             record.ready(statements, converted.notes.clone());
         }
@@ -256,8 +257,8 @@ impl Builder<'_> {
             options,
             &computed,
         );
-        if !chosen.is_empty() && converted.outcome == Outcome::Compatible {
-            converted.outcome = Outcome::Converted;
+        if !chosen.is_empty() && converted.outcome == ConversionOutcome::Compatible {
+            converted.outcome = ConversionOutcome::Converted;
         }
         converted.notes.splice(0..0, chosen);
         let Some(mut wanted) = converted.definition.take() else {
@@ -267,8 +268,8 @@ impl Builder<'_> {
         if !renamed.is_empty() {
             converted.notes.extend(renamed);
             write_statements(&mut converted, &wanted, &name, destination, options);
-            if converted.outcome == Outcome::Compatible {
-                converted.outcome = Outcome::Converted;
+            if converted.outcome == ConversionOutcome::Compatible {
+                converted.outcome = ConversionOutcome::Converted;
             }
         }
         let merged = self.tables.contains_key(&name);
@@ -282,7 +283,7 @@ impl Builder<'_> {
             });
         }
         settle(&mut record, &converted);
-        if !matches!(converted.outcome, Outcome::NotSupported(_)) {
+        if !matches!(converted.outcome, ConversionOutcome::NotSupported(_)) {
             self.judge_existing(&mut record, &name, &wanted, &converted.zone_dependent);
             if !merged {
                 let parts = wanted.foreign_keys.iter().zip(&converted.foreign_keys);
@@ -329,7 +330,11 @@ impl Builder<'_> {
 
     /// What waits for the switchover because it depends on the time zone. It is evaluated in the zone that the
     /// destination's applications get.
-    fn zone_dependent(&self, table: &ObjectRecord, statements: &[Statement]) -> Option<PlannedObject> {
+    fn zone_dependent(
+        &self,
+        table: &ObjectRecord,
+        statements: &[DestinationStatement],
+    ) -> Option<PlannedObject> {
         let mut part = self.part(&table.source, &statements.first()?.object);
         let mut list = vec!["SET time_zone = DEFAULT".to_owned()];
         list.extend(statements.iter().map(|s| s.sql.clone()));
@@ -359,7 +364,7 @@ impl Builder<'_> {
         record: &mut ObjectRecord,
         name: &TableName,
         wanted: &TableDefinition,
-        later: &[Statement],
+        later: &[DestinationStatement],
     ) {
         let destination = self.request.destination;
         let default = |charset: &str| {

@@ -1,4 +1,5 @@
-//! Names of constraints that are unique in a table at the source, and must be so in a database at the destination.
+//! Renames constraints whose names are unique per table at the source but must be unique per database at the
+//! destination.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
@@ -9,7 +10,8 @@ use crate::{ConversionNote, DestinationTraits, TableDefinition};
 /// Characters of a constraint's name.
 const LONGEST: usize = 64;
 
-/// The names that the planned tables have taken. The first table keeps a name; later ones get their own name in front of it.
+/// The constraint names used by the tables planned so far. The first table keeps a name; later tables prefix it with
+/// their own name.
 #[derive(Default)]
 pub(super) struct ConstraintNames {
     /// By kind, database and name in lower case: the table.

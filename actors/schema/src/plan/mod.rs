@@ -1,4 +1,4 @@
-//! All objects of a project: in which order, with which statements, in which state.
+//! The schema migration plan: a project's objects in execution order, with their statements and states.
 
 mod build;
 mod constraint_names;
@@ -16,7 +16,7 @@ pub use state::{ObjectOperation, ObjectState};
 
 use crate::{ConvertOptions, DestinationTraits, SourceTraits, TableDefinition};
 
-/// An object that the user selected, with what the source said about it.
+/// An object that the user selected, with the definition that the source returned for it.
 #[derive(Clone, Debug)]
 pub struct SourceObject {
     /// Its name at the source: a database, table or view.
@@ -25,7 +25,7 @@ pub struct SourceObject {
     pub definition: Result<String, ObjectError>,
 }
 
-/// What a plan is made from.
+/// The input of schema migration planning.
 #[derive(Debug)]
 pub struct PlanRequest<'a> {
     /// The selected objects in any order.
@@ -43,7 +43,7 @@ pub struct PlanRequest<'a> {
     pub existing_objects: &'a BTreeSet<ObjectName>,
 }
 
-/// An object and what must be there before it.
+/// An object of the plan and its dependencies.
 #[derive(Clone, Debug)]
 pub struct PlannedObject {
     /// What the user sees of it.
@@ -59,8 +59,8 @@ pub struct PlannedObject {
     pub definition: Option<TableDefinition>,
 }
 
-/// The objects of a project in the order of execution: databases, tables, foreign keys, views,
-/// what waits for the rows, and what waits for the switchover.
+/// The objects of a project in execution order: databases, tables, foreign keys, views, objects deferred until the rows
+/// are loaded, and objects deferred until switchover.
 #[derive(Clone, Debug, Default)]
 pub struct MigrationPlan {
     /// The objects.

@@ -1,4 +1,4 @@
-//! Putting objects behind what they need.
+//! Sorts objects topologically, so that each comes after its dependencies.
 
 /// Orders nodes `0..edges.len()` so that each comes behind those it needs (`edges[n]`), otherwise
 /// in their given order. Nodes that need each other in a circle come in the second list; those that

@@ -1,4 +1,4 @@
-//! What is kept of an object.
+//! The stored record of an object in schema migration.
 
 use oms_core::{ErrorCode, Failure, ObjectName};
 use serde::{Deserialize, Serialize};

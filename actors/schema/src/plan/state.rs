@@ -1,8 +1,8 @@
-//! States of an object.
+//! The states of an object in schema migration, and the user operations that each allows.
 
 use serde::{Deserialize, Serialize};
 
-/// Where an object is in the schema step.
+/// The state of an object in the schema step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ObjectState {
@@ -30,7 +30,7 @@ pub enum ObjectState {
     NotSupported,
 }
 
-/// What a user may do with an object.
+/// An operation that a user can request on an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ObjectOperation {

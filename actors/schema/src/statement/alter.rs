@@ -1,4 +1,4 @@
-//! ALTER TABLE.
+//! The syntax tree of ALTER TABLE.
 
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
@@ -278,7 +278,7 @@ pub enum PartitionNames {
     Named(Vec<String>),
 }
 
-/// What is done to partitions without changing what is in them.
+/// A partition maintenance operation, which leaves the partitions' rows unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MaintenanceVerb {

@@ -1,10 +1,10 @@
-//! Columns and foreign keys as they are written.
+//! The syntax tree of columns and foreign keys in DDL statements.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{CheckDefinition, ColumnDefinition, ForeignKeyDefinition};
 
-/// A column as it is written, before the rules of the server have filled in what is not said.
+/// A column as written in a statement, before the server's defaults are applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ColumnSpec {
     /// What is said. `nullable` is what [`ColumnSpec::null`] says, or else true.
@@ -38,7 +38,7 @@ impl ColumnSpec {
     }
 }
 
-/// A key behind a column.
+/// A key declared inline in a column definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ColumnKey {
@@ -48,7 +48,7 @@ pub enum ColumnKey {
     Unique,
 }
 
-/// Where a column goes.
+/// The position of an added or moved column.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ColumnPosition {

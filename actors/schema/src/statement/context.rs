@@ -1,4 +1,4 @@
-//! What a statement was run under.
+//! The server and session settings under which a statement ran.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Flavor;
 
-/// What the log says beside the text of a statement. Everything that changes what the text means.
+/// The metadata logged with a statement: everything that affects the meaning of its text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatementContext {
     /// The family of the server that wrote the log.

@@ -1,4 +1,4 @@
-//! CREATE statements.
+//! The syntax tree of CREATE statements.
 
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
@@ -80,7 +80,7 @@ pub enum TableOption {
     SystemVersioning,
 }
 
-/// What is said of a database.
+/// The options of a CREATE DATABASE or ALTER DATABASE.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseOptions {
     /// CHARACTER SET, if written.

@@ -1,4 +1,5 @@
-//! What a server keeps of a literal default. Servers differ in it, so the destination is given what the source kept.
+//! Normalizes a literal default to the value that the source stores. Servers differ in this, so the destination is
+//! given the source's stored value.
 
 use super::{StatementContext, instant, time_text};
 use crate::{ColumnDefinition, DataType, DefaultValue, Flavor};

@@ -1,4 +1,4 @@
-//! Statements as clients write them: the model that the parser gives and the printer takes.
+//! The syntax tree of DDL statements as clients write them: the parser's output and the printer's input.
 
 mod alter;
 mod column;
@@ -18,12 +18,12 @@ pub use column::{ColumnKey, ColumnPosition, ColumnSpec, ForeignKeySpec};
 pub(crate) use context::SqlMode;
 pub use context::StatementContext;
 pub use create::{CreateTable, CreateTableLike, CreateView, DatabaseOptions, TableElement, TableOption};
-pub use other::{OtherKind, OtherStatement, Trigger};
+pub use other::{OtherStatement, OtherStatementKind, TriggerSummary};
 pub(crate) use time_zone::{UNIX_TIMESTAMP, instant, time_text, written_time};
 
 use crate::IndexDefinition;
 
-/// A statement of the log. Names are complete: the default database has been put in front.
+/// A parsed statement from the log. Names are fully qualified, using the default database where necessary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DdlStatement {

@@ -9,26 +9,26 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OtherStatement {
     /// What it is about.
-    pub kind: OtherKind,
+    pub kind: OtherStatementKind,
     /// Its first words, upper case: `CREATE TRIGGER`, `GRANT`.
     pub words: String,
     /// What is known of a trigger that it creates.
-    pub trigger: Option<Trigger>,
+    pub trigger: Option<TriggerSummary>,
 }
 
-/// A new trigger: tools that copy a table while it is written to keep the copy up to date by triggers.
+/// A summary of a CREATE TRIGGER. Online schema change tools use triggers to keep their copy of a table up to date.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trigger {
+pub struct TriggerSummary {
     /// The table whose changes call it.
     pub table: TableName,
     /// Every name and word of what it does.
     pub names: BTreeSet<String>,
 }
 
-/// What such a statement is about.
+/// The kind of an [`OtherStatement`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum OtherKind {
+pub enum OtherStatementKind {
     /// Users, roles and privileges.
     Account,
     /// Functions, procedures, packages and libraries.

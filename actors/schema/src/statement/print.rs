@@ -1,4 +1,4 @@
-//! Writing statements.
+//! Prints DDL statements as SQL.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Writing ALTER TABLE.
+//! Prints ALTER TABLE as SQL.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Times that a statement writes out in the time zone of its session.
+//! Time literals in a statement that are interpreted in its session's time zone.
 
 use oms_core::{CivilDate, CivilDateTime, format_fraction};
 

@@ -1,6 +1,6 @@
-//! A place in a token list.
+//! The parser's cursor over a token list.
 
-use oms_sql::{Comments, Dialect};
+use oms_sql::{CommentSyntax, Dialect};
 
 use super::{
     quote,
@@ -56,7 +56,7 @@ impl<'a> Cursor<'a> {
             tokens,
             at: 0,
             end,
-            renders: dialect.comments != Comments::Printed,
+            renders: dialect.comments != CommentSyntax::Printed,
         };
         (cursor, error)
     }

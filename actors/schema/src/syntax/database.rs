@@ -1,4 +1,4 @@
-//! `SHOW CREATE DATABASE`.
+//! Parses the output of `SHOW CREATE DATABASE`.
 
 use super::cursor::Cursor;
 use crate::{DatabaseDefinition, SchemaError};

@@ -1,4 +1,4 @@
-//! Expressions: kept as text, changed token by token.
+//! Inspects and rewrites SQL expressions. They are kept as text and edited token by token.
 
 use super::token::{Token, TokenKind, tokenize};
 

@@ -1,4 +1,4 @@
-//! Reading what `SHOW CREATE` prints and what clients write.
+//! Parsers for `SHOW CREATE` output and for DDL written by clients.
 
 mod cursor;
 mod database;
@@ -25,4 +25,4 @@ pub(crate) use operations::{compares_strings, is_only_argument_of, json_decimals
 pub(crate) use quote::{identifier, text};
 pub(crate) use sequence::rename_sequences;
 pub(crate) use text_call::{replace_text_calls, text_arguments};
-pub(crate) use time_zone::{Operand, uses_time_zone};
+pub(crate) use time_zone::{ZoneDependence, uses_time_zone};

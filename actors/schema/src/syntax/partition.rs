@@ -1,4 +1,4 @@
-//! The partitions of `SHOW CREATE TABLE`.
+//! Parses the PARTITION BY clause.
 
 use super::{cursor::Cursor, options::option_value, token::TokenKind};
 use crate::{

@@ -1,4 +1,4 @@
-//! Writing names and texts.
+//! Quotes identifiers and string literals.
 
 /// A name in backticks.
 pub(crate) fn identifier(name: &str) -> String {

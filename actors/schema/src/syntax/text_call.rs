@@ -1,4 +1,4 @@
-//! Calls of a function with one text literal as argument.
+//! Finds function calls whose only argument is a string literal.
 
 use std::ops::Range;
 

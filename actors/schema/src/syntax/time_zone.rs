@@ -1,10 +1,10 @@
-//! Whether an expression depends on the session's time zone.
+//! Detects whether an expression depends on the session's time zone.
 
 use super::token::{TokenKind, tokenize};
 
-/// What a name in an expression stands for.
+/// How the value of a name in an expression depends on the session's time zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Operand {
+pub(crate) enum ZoneDependence {
     /// A TIMESTAMP column, which the server converts to the session's zone wherever it is used as a date or a time.
     Instant,
     /// A value that depends on the zone however it is used.
@@ -15,7 +15,7 @@ pub(crate) enum Operand {
 
 /// Whether the value of an expression may depend on the session's time zone. Only these uses of a TIMESTAMP are known not
 /// to: a test for NULL, `unix_timestamp` of it, and a comparison with another one.
-pub(crate) fn uses_time_zone(expression: &str, operand: &dyn Fn(&str) -> Operand) -> bool {
+pub(crate) fn uses_time_zone(expression: &str, operand: &dyn Fn(&str) -> ZoneDependence) -> bool {
     let tokens = tokenize(expression).unwrap_or_default();
     let kind = |at: usize| tokens.get(at).map(|t| &t.kind);
     let is_symbol =
@@ -24,7 +24,7 @@ pub(crate) fn uses_time_zone(expression: &str, operand: &dyn Fn(&str) -> Operand
     let operand_at = |at: usize| match kind(at) {
         Some(TokenKind::Quoted(name)) => operand(name),
         Some(TokenKind::Word(name)) if !is_symbol(at + 1, &["("]) => operand(name),
-        _ => Operand::Other,
+        _ => ZoneDependence::Other,
     };
     // Whether an operand beside this token is a whole side of a comparison.
     let is_edge = |at: usize| {
@@ -35,7 +35,8 @@ pub(crate) fn uses_time_zone(expression: &str, operand: &dyn Fn(&str) -> Operand
     let mut at = 0;
     while at < tokens.len() {
         let is_call = is_symbol(at + 1, &["("]);
-        let of_instant = is_call && operand_at(at + 2) == Operand::Instant && is_symbol(at + 3, &[")"]);
+        let of_instant =
+            is_call && operand_at(at + 2) == ZoneDependence::Instant && is_symbol(at + 3, &[")"]);
         if of_instant && is_word(at, &["unix_timestamp", "isnull"]) {
             at += 4;
             continue;
@@ -44,13 +45,13 @@ pub(crate) fn uses_time_zone(expression: &str, operand: &dyn Fn(&str) -> Operand
             return true;
         }
         match operand_at(at) {
-            Operand::Other => {}
-            Operand::Local => return true,
-            Operand::Instant if is_word(at + 1, &["is"]) => {}
-            Operand::Instant => {
+            ZoneDependence::Other => {}
+            ZoneDependence::Local => return true,
+            ZoneDependence::Instant if is_word(at + 1, &["is"]) => {}
+            ZoneDependence::Instant => {
                 let compared = is_edge(at.wrapping_sub(1))
                     && is_symbol(at + 1, &["=", "<", ">", "<=", ">=", "<>", "!=", "<=>"])
-                    && operand_at(at + 2) == Operand::Instant
+                    && operand_at(at + 2) == ZoneDependence::Instant
                     && is_edge(at + 3);
                 if !compared {
                     return true;

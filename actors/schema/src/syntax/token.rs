@@ -1,10 +1,10 @@
 //! Tokens of the DDL grammar: those of the lexer, with numbers and operators.
 
-use oms_sql::{Comments, Dialect, LexError, Lexer};
+use oms_sql::{CommentSyntax, Dialect, LexError, Lexer};
 
 use crate::SchemaError;
 
-/// What a token is. Texts and quoted names are decoded.
+/// The kind of a token. String literals and quoted identifiers are unescaped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum TokenKind {
     /// A word without quotes: a keyword, a function, a name.
@@ -96,7 +96,7 @@ impl Tokenizer<'_> {
         let kind = self.kind(start)?;
         let end = self.lexer.offset();
         let mut comment_edges = self.lexer.take_comment_edges();
-        if self.dialect.comments != Comments::Printed {
+        if self.dialect.comments != CommentSyntax::Printed {
             // Expressions are rendered again, without their comments.
             comment_edges = 0;
             let is_name = matches!(kind, TokenKind::Word(_) | TokenKind::Quoted(_));
@@ -120,7 +120,7 @@ impl Tokenizer<'_> {
         };
         let is_word = dialect.is_word_character(first);
         Ok(match first {
-            '"' if dialect.comments == Comments::Printed => return Err(not_understood("\"", start)),
+            '"' if dialect.comments == CommentSyntax::Printed => return Err(not_understood("\"", start)),
             quote if dialect.begins_string(quote) => TokenKind::Text(lexer.quoted().map_err(unreadable)?),
             '`' | '"' => TokenKind::Quoted(lexer.quoted().map_err(unreadable)?),
             '.' if self.name_ends == Some(start) => {
@@ -176,7 +176,7 @@ fn number_length(rest: &str) -> usize {
 
 /// Whether digits are the beginning of a name (`2020_orders`) and not of a number (`1e10`, `0xff`).
 fn begins_name(rest: &str, dialect: Dialect) -> bool {
-    if dialect.comments == Comments::Printed {
+    if dialect.comments == CommentSyntax::Printed {
         return false;
     }
     let digits = rest.bytes().take_while(u8::is_ascii_digit).count();

@@ -1,4 +1,4 @@
-//! `SHOW CREATE VIEW`.
+//! Parses the output of `SHOW CREATE VIEW`.
 
 use super::{
     cursor::Cursor,
@@ -6,7 +6,7 @@ use super::{
     view_functions,
     view_tables::{self, TableReference},
 };
-use crate::{Renames, SchemaError, TableName, ViewCheck, ViewDefinition};
+use crate::{NameMapping, SchemaError, TableName, ViewCheck, ViewDefinition};
 
 impl ViewDefinition {
     /// Reads what `SHOW CREATE VIEW` of MySQL or MariaDB prints.
@@ -92,7 +92,7 @@ impl ViewDefinition {
     ///
     /// # Errors
     /// `NotRenamable` when the text does not say safely which names are tables.
-    pub fn renamed_body(&self, database: &str, renames: &Renames) -> Result<String, SchemaError> {
+    pub fn renamed_body(&self, database: &str, renames: &NameMapping) -> Result<String, SchemaError> {
         let found = view_tables::find(&self.body)?;
         check_ambiguity(&found, database, renames)?;
         let mut edits: Vec<(usize, usize, String)> = Vec::new();
@@ -158,7 +158,11 @@ impl ViewDefinition {
 
 /// Two tables of the same name in different databases, both without an alias, can no longer be
 /// told apart when the database is left out before their columns.
-fn check_ambiguity(found: &[TableReference], database: &str, renames: &Renames) -> Result<(), SchemaError> {
+fn check_ambiguity(
+    found: &[TableReference],
+    database: &str,
+    renames: &NameMapping,
+) -> Result<(), SchemaError> {
     for (i, a) in found.iter().enumerate() {
         for b in found.iter().skip(i + 1) {
             let (x, y) = (a.resolve(database), b.resolve(database));

@@ -1,10 +1,10 @@
-//! Which names in a query or a routine are stored functions.
+//! Finds calls of stored functions in a query or a routine.
 
 use super::token::{TokenKind, tokenize};
 use crate::{SchemaError, TableName};
 
 /// A call of a stored function in a view's query.
-pub(super) struct Call {
+pub(super) struct StoredFunctionCall {
     /// The function, in the view's database where the text names none.
     pub(super) name: TableName,
     /// Bytes of the name.
@@ -14,7 +14,7 @@ pub(super) struct Call {
 
 /// Servers print the names of stored functions in backticks, directly before the parenthesis, and those of their own
 /// functions without. Lists of columns after the names of derived and common tables have a blank before them.
-pub(super) fn find(body: &str, database: &str) -> Result<Vec<Call>, SchemaError> {
+pub(super) fn find(body: &str, database: &str) -> Result<Vec<StoredFunctionCall>, SchemaError> {
     let tokens = tokenize(body)?;
     let common = super::view_tables::common_tables(&tokens);
     let mut calls = Vec::new();
@@ -33,7 +33,7 @@ pub(super) fn find(body: &str, database: &str) -> Result<Vec<Call>, SchemaError>
             _ if common.contains(name) => continue,
             _ => (database, token.start),
         };
-        calls.push(Call {
+        calls.push(StoredFunctionCall {
             name: TableName::new(database, name),
             start,
             end: token.end,

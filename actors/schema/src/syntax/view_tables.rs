@@ -1,8 +1,8 @@
-//! Which names in a query are tables.
+//! Finds the table references in a view's query.
 //!
-//! Servers print the query of a view in one canonical form, in which tables stand only after FROM
-//! and JOIN. This walks the parentheses of that form and keeps, for each, whether it is a query, a
-//! list of joined tables or anything else.
+//! Servers print a view's query in one canonical form, in which tables appear only after FROM and JOIN. This module
+//! walks the parentheses of that form and records, for each, whether it encloses a query, a list of joined tables or
+//! anything else.
 
 use super::token::{Token, TokenKind, tokenize};
 use crate::{SchemaError, TableName};
@@ -221,7 +221,7 @@ impl Walk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Renames, ViewDefinition};
+    use crate::{NameMapping, ViewDefinition};
 
     fn tables(body: &str) -> Vec<String> {
         find(body)
@@ -260,7 +260,7 @@ mod tests {
              `e`.`b`.`n` AS `n`,'`a`' AS `t` from (`a` join `e`.`b` on((`a`.`id` = `e`.`b`.`n`))) WITH CASCADED CHECK OPTION",
         )
         .unwrap();
-        let renames = Renames {
+        let renames = NameMapping {
             databases: [("d".into(), "new".into())].into(),
             tables: vec![(TableName::new("e", "b"), TableName::new("new", "b2"))],
             lower_case: false,
@@ -273,10 +273,10 @@ mod tests {
             body: "select 1 from (`x`.`a` join `y`.`a`)".into(),
             ..view
         };
-        assert!(twice.renamed_body("d", &Renames::default()).is_ok());
-        let renames = Renames {
+        assert!(twice.renamed_body("d", &NameMapping::default()).is_ok());
+        let renames = NameMapping {
             databases: [("x".into(), "y2".into())].into(),
-            ..Renames::default()
+            ..NameMapping::default()
         };
         assert!(twice.renamed_body("d", &renames).is_err());
     }

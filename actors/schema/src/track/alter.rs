@@ -1,8 +1,8 @@
-//! ALTER TABLE.
+//! Applies ALTER TABLE to the tracked schema.
 //!
-//! Servers do not apply clauses from left to right. Everything that is dropped, changed or renamed is looked up in the table as it
-//! was. Then columns are added and moved, in the order of their clauses; the old keys are bound to the resulting columns; and new
-//! keys come last.
+//! Servers do not apply clauses from left to right. Everything that is dropped, changed or renamed is looked up in the
+//! table as it was before the statement. Then columns are added and moved, in the order of their clauses; the old keys
+//! are bound to the resulting columns; and new keys come last.
 
 use oms_core::TableName;
 

@@ -1,4 +1,4 @@
-//! Changing columns of a definition.
+//! Applies column changes to a tracked table definition.
 
 use oms_core::TableName;
 

@@ -1,16 +1,16 @@
-//! Comparing a definition that was followed with one that a server shows.
+//! Compares a tracked table definition with the one that a server reports.
 
 use crate::{
-    CheckDefinition, ColumnDefinition, DataType, DefaultValue, Difference, ForeignKeyDefinition,
-    IndexDefinition, IndexKind, IndexPartKey, PartitionMethod, PartitionValues, Partitioning,
-    ReferenceAction, TableDefinition, syntax,
+    CheckDefinition, ColumnDefinition, DataType, DefaultValue, ForeignKeyDefinition, IndexDefinition,
+    IndexKind, IndexPartKey, PartitionMethod, PartitionValues, Partitioning, ReferenceAction,
+    SchemaDifference, TableDefinition, syntax,
 };
 
 /// What differs between two definitions of a table that should be the same, of which one may be as a
 /// server shows it. Ways of writing the same thing are no difference: blanks and parentheses of
 /// expressions, numbers of defaults, aliases of character sets, orders of keys, display widths,
 /// options that say how the table is kept. Empty: they are the same.
-pub fn layout_differences(expected: &TableDefinition, shown: &TableDefinition) -> Vec<Difference> {
+pub fn layout_differences(expected: &TableDefinition, shown: &TableDefinition) -> Vec<SchemaDifference> {
     let mut list = Vec::new();
     let names = |t: &TableDefinition| t.columns.iter().map(|c| c.name.clone()).collect::<Vec<_>>();
     note(
@@ -59,9 +59,9 @@ pub fn layout_differences(expected: &TableDefinition, shown: &TableDefinition) -
     list
 }
 
-fn note(list: &mut Vec<Difference>, object: &str, expected: String, shown: String) {
+fn note(list: &mut Vec<SchemaDifference>, object: &str, expected: String, shown: String) {
     if expected != shown {
-        list.push(Difference {
+        list.push(SchemaDifference {
             object: object.to_owned(),
             reason: format!("{shown} instead of {expected}"),
         });
@@ -74,16 +74,16 @@ fn sorted<T>(items: &[T], text: impl Fn(&T) -> String) -> Vec<String> {
     list
 }
 
-fn pairs(list: &mut Vec<Difference>, what: &str, texts: &mut (Vec<String>, Vec<String>)) {
+fn pairs(list: &mut Vec<SchemaDifference>, what: &str, texts: &mut (Vec<String>, Vec<String>)) {
     let (expected, shown) = (texts.0.clone(), texts.1.clone());
     for text in expected.iter().filter(|t| !shown.contains(t)) {
-        list.push(Difference {
+        list.push(SchemaDifference {
             object: format!("{what} {text}"),
             reason: "is not shown".to_owned(),
         });
     }
     for text in shown.iter().filter(|t| !expected.contains(t)) {
-        list.push(Difference {
+        list.push(SchemaDifference {
             object: format!("{what} {text}"),
             reason: "is not expected".to_owned(),
         });

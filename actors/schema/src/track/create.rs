@@ -1,4 +1,4 @@
-//! CREATE TABLE.
+//! Applies CREATE TABLE to the tracked schema.
 
 use std::collections::BTreeSet;
 

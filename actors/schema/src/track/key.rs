@@ -1,4 +1,4 @@
-//! Keys and constraints: names that the server gives, indexes that it makes.
+//! Adds keys and constraints to a tracked table, with the names and implicit indexes that the server generates.
 
 use oms_core::TableName;
 

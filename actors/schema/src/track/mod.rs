@@ -1,4 +1,4 @@
-//! The schema of the source at a place of its log: definition before + statement = definition after.
+//! Tracks the source's schema along its log, by applying each DDL statement to the definitions before it.
 
 mod alter;
 mod column;
@@ -31,11 +31,10 @@ use crate::{
 
 type Result<T> = std::result::Result<T, SchemaError>;
 
-/// Databases with their tables as they are at one place of a log.
+/// The source's databases and tables at one log position.
 ///
-/// It is filled from what the source shows once ([`SchemaTracker::load_database`],
-/// [`SchemaTracker::load_table`]) and then follows the statements of the log in order, without
-/// asking the source. Only databases that were loaded or created are followed.
+/// It is loaded once from the source ([`SchemaTracker::load_database`], [`SchemaTracker::load_table`]) and then applies
+/// the log's statements in order, without querying the source. Only databases that were loaded or created are tracked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SchemaTracker {
     rules: TrackerRules,

@@ -1,13 +1,13 @@
-//! Online schema changes of gh-ost and pt-online-schema-change: they fill a table beside the one that
-//! is changed and rename both at the end.
+//! Tracks online schema changes by gh-ost and pt-online-schema-change. These tools fill a shadow table and finally swap
+//! it with the original by renaming both.
 
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
 
 use super::SchemaTracker;
-use crate::{AlterTable, CreateTable, TableDefinition, Trigger};
+use crate::{AlterTable, CreateTable, TableDefinition, TriggerSummary};
 
-/// A table of such a tool, by its name.
+/// A helper table of an online schema change tool, recognized by its name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnlineTable {
@@ -56,7 +56,7 @@ impl OnlineTable {
     }
 }
 
-/// An online change that is going on.
+/// An online schema change in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OnlineChange {
     /// The table that is changed, in the same database.
@@ -90,11 +90,11 @@ impl SchemaTracker {
     }
 
     /// Whether a trigger writes to a table that is being filled for an online change.
-    pub fn fills(&self, trigger: &Trigger) -> bool {
+    pub fn fills(&self, trigger: &TriggerSummary) -> bool {
         self.filled_by(trigger).is_some()
     }
 
-    fn filled_by(&self, trigger: &Trigger) -> Option<String> {
+    fn filled_by(&self, trigger: &TriggerSummary) -> Option<String> {
         let changes = &self.databases.get(&trigger.table.database)?.changes;
         let mut of_table = changes
             .iter()
@@ -103,7 +103,7 @@ impl SchemaTracker {
         Some(shadow.clone())
     }
 
-    pub(super) fn note_trigger(&mut self, trigger: &Trigger) {
+    pub(super) fn note_trigger(&mut self, trigger: &TriggerSummary) {
         if let Some(shadow) = self.filled_by(trigger)
             && let Some(database) = self.databases.get_mut(&trigger.table.database)
             && let Some(change) = database.changes.get_mut(&shadow)

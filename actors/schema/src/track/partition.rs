@@ -1,4 +1,4 @@
-//! Partitions.
+//! Applies partition clauses to a tracked table definition.
 
 use oms_core::TableName;
 

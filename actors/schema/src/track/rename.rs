@@ -1,4 +1,4 @@
-//! Renaming tables, and what refers to them.
+//! Applies renames to the tracked schema, and updates the foreign keys that refer to the renamed tables and columns.
 
 use oms_core::TableName;
 

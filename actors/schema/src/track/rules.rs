@@ -1,4 +1,4 @@
-//! What a server fills in where a statement says nothing.
+//! Server-specific defaults for what a DDL statement leaves unspecified.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ColumnDefinition, ColumnSpec, DataType, DefaultValue, Flavor, IntegerKind, syntax::tier_of};
 
-/// The rules of the server that wrote the log.
+/// The DDL defaults and behaviour of the server that wrote the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrackerRules {
     /// Its family.

@@ -1,4 +1,4 @@
-//! What servers do to columns in an ALTER TABLE beyond what its clauses say.
+//! Implicit column changes that servers make in an ALTER TABLE, beyond those in its clauses.
 
 use oms_core::TableName;
 

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::TableName;
 use oms_schema::{
-    ColumnChoice, ConvertOptions, ConvertedDdl, DatabaseDefinition, DdlRequest, DdlSelection, DdlStatement,
-    DestinationTraits, Flavor, Renames, SchemaTracker, SourceTraits, StatementContext, TrackerRules,
-    convert_ddl,
+    ColumnProjection, ConvertOptions, ConvertedDdl, DatabaseDefinition, DdlRequest, DdlSelection,
+    DdlStatement, DestinationTraits, Flavor, NameMapping, SchemaTracker, SourceTraits, StatementContext,
+    TrackerRules, convert_ddl,
 };
 
 /// Tables of the source in front of each cell.
@@ -468,7 +468,7 @@ pub(crate) fn source_of(flavor: Flavor) -> SourceTraits {
         ("utf8mb3", "utf8mb3_general_ci"),
     ];
     SourceTraits {
-        logged_generated: vec![oms_core::Generated::Stored, oms_core::Generated::Virtual],
+        logged_generated: vec![oms_core::GeneratedKind::Stored, oms_core::GeneratedKind::Virtual],
         flavor,
         default_collations: pairs
             .iter()
@@ -492,17 +492,17 @@ pub(crate) fn destination(flavor: Flavor) -> DestinationTraits {
 
 pub(crate) fn options() -> ConvertOptions {
     ConvertOptions {
-        renames: Renames {
+        renames: NameMapping {
             databases: [("d".to_owned(), "dest".to_owned())].into(),
-            ..Renames::default()
+            ..NameMapping::default()
         },
         columns: vec![(
             TableName::new("d", "s"),
-            ColumnChoice {
+            ColumnProjection {
                 omitted: vec!["secret".into(), "note".into()],
                 renamed: vec![("total".into(), "amount".into())],
                 read: vec!["state".into()],
-                ..ColumnChoice::default()
+                ..ColumnProjection::default()
             },
         )],
         ..ConvertOptions::default()

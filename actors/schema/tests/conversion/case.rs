@@ -1,6 +1,8 @@
 //! One construct, converted for one destination.
 
-use oms_schema::{ConvertOptions, Converted, Flavor, Outcome, TableDefinition, convert_table};
+use oms_schema::{
+    ConversionOutcome, ConvertOptions, ConvertedObject, Flavor, TableDefinition, convert_table,
+};
 
 use crate::conversion::support;
 
@@ -9,7 +11,7 @@ pub(crate) fn converted(
     destination: &str,
     body: &str,
     options: &ConvertOptions,
-) -> Converted {
+) -> ConvertedObject {
     let definition = TableDefinition::parse(&format!("CREATE TABLE `t` ({body}"))
         .unwrap_or_else(|e| panic!("{body}: {e}"));
     let source = support::source_traits("mysql-9.7", source);
@@ -22,7 +24,7 @@ pub(crate) fn converted(
     )
 }
 
-pub(crate) fn sql(converted: &Converted) -> String {
+pub(crate) fn sql(converted: &ConvertedObject) -> String {
     let mut text = String::new();
     for statement in converted
         .statements
@@ -70,9 +72,9 @@ pub(crate) fn check(cases: &[Case]) {
         );
         let text = sql(&result);
         let expected = if lossy.is_some() {
-            Outcome::Converted
+            ConversionOutcome::Converted
         } else {
-            Outcome::Compatible
+            ConversionOutcome::Compatible
         };
         let is_right = text.contains(present)
             && !text.contains(absent)

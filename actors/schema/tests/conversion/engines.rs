@@ -1,6 +1,6 @@
 //! Tables without transactions, and tables of bytes.
 
-use oms_schema::{ConvertOptions, Severity};
+use oms_schema::{ConvertOptions, NoteSeverity};
 
 use crate::conversion::case::{MA, MY, converted, sql};
 
@@ -15,7 +15,10 @@ fn tables_without_transactions_become_innodb() {
         "{text}"
     );
     assert!(!text.contains("FIXED") && !text.contains("CHECKSUM"), "{text}");
-    let lossy = result.notes.iter().filter(|n| n.severity() == Severity::Lossy);
+    let lossy = result
+        .notes
+        .iter()
+        .filter(|n| n.severity() == NoteSeverity::Lossy);
     let parts: Vec<&str> = lossy.map(|n| n.object.as_str()).collect();
     assert_eq!(parts, ["key `t`", "column `n`"]);
 

@@ -1,6 +1,6 @@
 //! Keys and indexes that a destination refuses or takes differently, and when they are created.
 
-use oms_schema::{CharsetRules, ConvertOptions, ForeignKeyPolicy, IndexPolicy, Outcome};
+use oms_schema::{CharsetRules, ConversionOutcome, ConvertOptions, ForeignKeyPolicy, IndexPolicy};
 
 use crate::conversion::case::{MA, MY, TAIL, check, converted, sql};
 
@@ -191,8 +191,9 @@ fn options_decide_what_waits() {
             ..ConvertOptions::default()
         };
         let result = converted(MY, "mysql-9.7", &body, &options);
-        let names =
-            |list: &[oms_schema::Statement]| list.iter().map(|s| s.object.part.clone()).collect::<Vec<_>>();
+        let names = |list: &[oms_schema::DestinationStatement]| {
+            list.iter().map(|s| s.object.part.clone()).collect::<Vec<_>>()
+        };
         (
             names(&result.deferred),
             names(&result.foreign_keys),
@@ -203,19 +204,19 @@ fn options_decide_what_waits() {
     use ForeignKeyPolicy::{AfterData, AfterTables, Omit};
     assert_eq!(
         with(IndexPolicy::WithTable, AfterTables),
-        (of(&[]), of(&["f"]), Outcome::Compatible)
+        (of(&[]), of(&["f"]), ConversionOutcome::Compatible)
     );
     assert_eq!(
         with(IndexPolicy::AfterData, AfterTables),
-        (of(&["kc"]), of(&["f"]), Outcome::Compatible)
+        (of(&["kc"]), of(&["f"]), ConversionOutcome::Compatible)
     );
     assert_eq!(
         with(IndexPolicy::AfterData, AfterData),
-        (of(&["kb", "kc"]), of(&["f"]), Outcome::Compatible)
+        (of(&["kb", "kc"]), of(&["f"]), ConversionOutcome::Compatible)
     );
     assert_eq!(
         with(IndexPolicy::AfterData, Omit),
-        (of(&["kb", "kc"]), of(&[]), Outcome::Converted)
+        (of(&["kb", "kc"]), of(&[]), ConversionOutcome::Converted)
     );
 }
 
@@ -244,7 +245,7 @@ fn keys_that_grow_too_long_are_shortened_or_refused() {
     );
     let unique = converted(MY, "mysql-9.7", &body("UNIQUE KEY `u` (`a`)"), &options);
     assert!(
-        matches!(&unique.outcome, Outcome::NotSupported(r) if r.reason.contains("has up to 6000 bytes")),
+        matches!(&unique.outcome, ConversionOutcome::NotSupported(r) if r.reason.contains("has up to 6000 bytes")),
         "{:?}",
         unique.outcome
     );
@@ -255,7 +256,7 @@ fn keys_that_grow_too_long_are_shortened_or_refused() {
     ] {
         let fits = converted(MY, destination, &body(key), &options);
         assert!(
-            !matches!(fits.outcome, Outcome::NotSupported(_)),
+            !matches!(fits.outcome, ConversionOutcome::NotSupported(_)),
             "{destination}: {:?}",
             fits.outcome
         );

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{ObjectKind, ObjectName, TableName, TableSchema, codes};
 use oms_schema::{
-    CheckPolicy, ConvertOptions, Flavor, ForeignKeyPolicy, IndexPolicy, MigrationPlan, ObjectError,
-    ObjectState, PlanRequest, PlannedObject, Renames, Severity, SourceObject, TableDefinition, plan,
+    CheckPolicy, ConvertOptions, Flavor, ForeignKeyPolicy, IndexPolicy, MigrationPlan, NameMapping,
+    NoteSeverity, ObjectError, ObjectState, PlanRequest, PlannedObject, SourceObject, TableDefinition, plan,
 };
 
 use crate::conversion::support::{self, object};
@@ -179,9 +179,9 @@ fn several_tables_go_to_one_if_they_are_alike() {
         .map(|name| (TableName::new("corpus", name), to.clone()))
         .to_vec();
     let options = ConvertOptions {
-        renames: Renames {
+        renames: NameMapping {
             tables: renames,
-            ..Renames::default()
+            ..NameMapping::default()
         },
         ..ConvertOptions::default()
     };
@@ -257,7 +257,7 @@ fn names_are_mapped_and_folded_and_missing_databases_created() {
         table("Orders", "`a` int"),
         view("V", "select `Orders`.`a` AS `a` from `Orders`"),
     ];
-    let renames = Renames {
+    let renames = NameMapping {
         databases: [("corpus".into(), "New".into())].into(),
         tables: vec![(
             TableName::new("corpus", "Orders"),
@@ -359,7 +359,11 @@ fn constraints_wait_for_the_switchover_with_their_statements() {
         .iter()
         .map(|n| n.severity())
         .max();
-    assert_eq!(worst, Some(Severity::NotMoved), "the check of JSON is left out");
+    assert_eq!(
+        worst,
+        Some(NoteSeverity::NotMoved),
+        "the check of JSON is left out"
+    );
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! What cannot be converted, and what is not understood.
 
 use oms_core::codes;
-use oms_schema::{ConvertOptions, Outcome, TableDefinition};
+use oms_schema::{ConversionOutcome, ConvertOptions, TableDefinition};
 
 use crate::conversion::case::{MA, MY, TAIL, converted};
 
@@ -62,7 +62,7 @@ fn what_cannot_be_is_refused_with_a_code() {
     ] {
         let result = converted(source, destination, &body, &ConvertOptions::default());
         match &result.outcome {
-            Outcome::NotSupported(refusal) => assert_eq!(refusal.code, code, "{body}"),
+            ConversionOutcome::NotSupported(refusal) => assert_eq!(refusal.code, code, "{body}"),
             other => panic!("{body}: {other:?}"),
         }
         assert!(

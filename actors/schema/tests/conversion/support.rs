@@ -94,7 +94,7 @@ pub(crate) fn source_traits(source: &str, flavor: Flavor) -> SourceTraits {
         ("big5", "big5_chinese_ci"),
     ]);
     SourceTraits {
-        logged_generated: vec![oms_core::Generated::Stored, oms_core::Generated::Virtual],
+        logged_generated: vec![oms_core::GeneratedKind::Stored, oms_core::GeneratedKind::Virtual],
         flavor,
         default_collations,
     }

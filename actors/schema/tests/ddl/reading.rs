@@ -1,7 +1,7 @@
 //! Every statement of the lists is understood, and read as what it means.
 
 use oms_core::TableName;
-use oms_schema::{DdlStatement, Flavor, OtherKind, StatementContext};
+use oms_schema::{DdlStatement, Flavor, OtherStatementKind, StatementContext};
 
 use crate::ddl::any_ddl;
 
@@ -162,29 +162,35 @@ fn a_table_without_database_needs_a_default_one() {
 #[test]
 fn other_statements_are_known_by_kind() {
     for (text, kind) in [
-        ("GRANT SELECT ON a.b TO c", OtherKind::Account),
-        ("ALTER USER a ACCOUNT LOCK", OtherKind::Account),
+        ("GRANT SELECT ON a.b TO c", OtherStatementKind::Account),
+        ("ALTER USER a ACCOUNT LOCK", OtherStatementKind::Account),
         (
             "CREATE DEFINER=`a`@`b` TRIGGER x BEFORE INSERT ON t FOR EACH ROW SET @x=1",
-            OtherKind::Trigger,
+            OtherStatementKind::Trigger,
         ),
         (
             "CREATE OR REPLACE DEFINER=CURRENT_USER() PROCEDURE p() BEGIN END",
-            OtherKind::Routine,
+            OtherStatementKind::Routine,
         ),
-        ("CREATE AGGREGATE FUNCTION f RETURNS int", OtherKind::Routine),
+        (
+            "CREATE AGGREGATE FUNCTION f RETURNS int",
+            OtherStatementKind::Routine,
+        ),
         (
             "ALTER DEFINER=`a`@`b` EVENT e ON SCHEDULE EVERY 1 DAY",
-            OtherKind::Event,
+            OtherStatementKind::Event,
         ),
-        ("CREATE SERVER s FOREIGN DATA WRAPPER mysql", OtherKind::Server),
-        ("SET GLOBAL x = 1", OtherKind::Setting),
-        ("ANALYZE TABLE t", OtherKind::Maintenance),
-        ("XA COMMIT 'x'", OtherKind::Transaction),
-        ("REPLACE INTO t VALUES (1)", OtherKind::Rows),
-        ("/* nothing */", OtherKind::Query),
+        (
+            "CREATE SERVER s FOREIGN DATA WRAPPER mysql",
+            OtherStatementKind::Server,
+        ),
+        ("SET GLOBAL x = 1", OtherStatementKind::Setting),
+        ("ANALYZE TABLE t", OtherStatementKind::Maintenance),
+        ("XA COMMIT 'x'", OtherStatementKind::Transaction),
+        ("REPLACE INTO t VALUES (1)", OtherStatementKind::Rows),
+        ("/* nothing */", OtherStatementKind::Query),
         // What the tokenizer cannot read does not matter behind the kind.
-        ("INSERT INTO t VALUES (\\N, 'open", OtherKind::Rows),
+        ("INSERT INTO t VALUES (\\N, 'open", OtherStatementKind::Rows),
     ] {
         match DdlStatement::parse(text, &mysql()).unwrap() {
             DdlStatement::Other(other) => assert_eq!(other.kind, kind, "{text}"),

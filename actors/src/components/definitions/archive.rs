@@ -1,4 +1,4 @@
-//! The schema history, in records at the destination.
+//! Stores the schema history in records at the destination.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::{
     baseline::{Baseline, CatalogTables},
     entry::DdlEntry,
-    followed::Followed,
+    followed::HistoryState,
 };
 use crate::DdlPosition;
 
@@ -42,9 +42,9 @@ const KEPT: u64 = 10_000;
 /// Version of the texts.
 const VERSION: u32 = 1;
 
-/// The definitions behind a statement of the history.
+/// The table definitions after one statement of the schema history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Snapshot {
+pub(super) struct SchemaSnapshot {
     pub(super) version: u32,
     /// The last statement that is in it.
     pub(super) number: u64,
@@ -107,7 +107,7 @@ pub(super) mod pairs {
     }
 }
 
-impl Snapshot {
+impl SchemaSnapshot {
     /// The beginning of a history.
     pub(super) fn new(tracker: SchemaTracker, read_at: Position) -> Self {
         Self {
@@ -205,13 +205,13 @@ async fn joined<T: DeserializeOwned>(
         .map_err(|e| damaged(format!("{list} {first}: {e}")))
 }
 
-/// Reads the history of a project, from any node.
+/// Reads a project's schema history, from any node.
 #[derive(Clone, Debug)]
-pub struct History {
+pub struct SchemaHistoryReader {
     reader: Arc<dyn RecordReader>,
 }
 
-impl History {
+impl SchemaHistoryReader {
     /// Of the component's records.
     pub fn new(reader: Arc<dyn RecordReader>) -> Self {
         Self { reader }
@@ -265,31 +265,31 @@ impl CatalogTables {
     }
 }
 
-/// Reads and writes them under a claim.
-pub(super) struct Archive {
+/// Reads and writes the records of the schema history under a claim.
+pub(super) struct HistoryArchive {
     reader: Arc<dyn RecordReader>,
     writer: Arc<dyn RecordWriter>,
 }
 
-impl Archive {
+impl HistoryArchive {
     /// Of the component's records.
     pub(super) fn new(reader: Arc<dyn RecordReader>, writer: Arc<dyn RecordWriter>) -> Self {
         Self { reader, writer }
     }
 
     /// The history after its last statement.
-    pub(super) async fn load(&self) -> Result<Option<Followed>, Failure> {
-        let Some(snapshot) = joined::<Snapshot>(&*self.reader, DEFINITIONS, 0).await? else {
+    pub(super) async fn load(&self) -> Result<Option<HistoryState>, Failure> {
+        let Some(snapshot) = joined::<SchemaSnapshot>(&*self.reader, DEFINITIONS, 0).await? else {
             return Ok(None);
         };
         if snapshot.version != VERSION {
             return Err(damaged("the definitions were written by another version"));
         }
         // With the last statement that is in them: the log may begin before it, and it is known by its place.
-        let entries = History::new(self.reader.clone())
+        let entries = SchemaHistoryReader::new(self.reader.clone())
             .entries(snapshot.number, usize::MAX)
             .await?;
-        let mut state = Followed::new(snapshot);
+        let mut state = HistoryState::new(snapshot);
         for entry in entries {
             state.advance(entry)?;
         }
@@ -297,7 +297,7 @@ impl Archive {
     }
 
     /// Saves the definitions in one transaction.
-    pub(super) async fn save(&self, snapshot: &Snapshot) -> Result<(), Failure> {
+    pub(super) async fn save(&self, snapshot: &SchemaSnapshot) -> Result<(), Failure> {
         // Older nodes read the definitions of DDL replication, and only its statements are listed.
         let (records, kept) = match snapshot.manual {
             true => (compressed_parts(DEFINITIONS, snapshot)?, SAVE_AFTER),

@@ -1,4 +1,4 @@
-//! Takes definitions that were read later back to the position of the schema history.
+//! Checks table definitions read at a later position against the DDL logged since the schema history's position.
 
 use std::collections::BTreeMap;
 
@@ -7,20 +7,20 @@ use oms_core::{Failure, Position, TableName, TableSchema, codes};
 use oms_schema::SchemaTracker;
 
 use super::{
-    baseline::for_each_ddl, followed::Followed, history_source::Refusal, parsed_ddl::ParsedDdl,
+    baseline::for_each_ddl, followed::HistoryState, history_source::DecodeRefusal, parsed_ddl::ParsedDdl,
     verdict::shortened,
 };
 
 /// Statements that are kept of one table. With more, its earlier definition counts as unknown.
 const KEPT: usize = 64;
 
-/// The DDL between the history's position and a reading of the source, by the table that it may redefine.
-pub(super) struct Backlog(BTreeMap<TableName, Vec<ParsedDdl>>);
+/// The DDL between the history's position and a later read of the source's catalog, by the table that it may alter.
+pub(super) struct DdlBacklog(BTreeMap<TableName, Vec<ParsedDdl>>);
 
-impl Backlog {
+impl DdlBacklog {
     /// Reads the log in `range` for statements about `tables` that the history does not hold yet.
     pub(super) async fn read(
-        history: &Followed,
+        history: &HistoryState,
         log: &dyn EventSource,
         range: (&Position, &Position),
         tables: &[TableName],
@@ -53,9 +53,9 @@ impl Backlog {
     }
 
     /// Why the definition that was read is not that of the history's position; `None`: it is.
-    pub(super) fn refusal(&self, table: &TableName) -> Option<Refusal> {
+    pub(super) fn refusal(&self, table: &TableName) -> Option<DecodeRefusal> {
         let ddl = &self.first(table)?.logged;
-        Some(Refusal {
+        Some(DecodeRefusal {
             code: codes::schema::DEFINITION_UNKNOWN,
             detail: format!(
                 "{table}, before the statement ending at {}: {}",

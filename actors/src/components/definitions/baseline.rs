@@ -1,4 +1,5 @@
-//! Definitions as the source's catalog shows them, and the DDL that separates them from an earlier position.
+//! Reads a schema baseline from the source's catalog, and scans the DDL logged between an earlier position and that
+//! read.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,7 +23,7 @@ const READ_BYTES: usize = 1 << 20;
 /// How long the source may take to confirm settings that are stored.
 const REFRESH: Duration = Duration::from_secs(5);
 
-/// Tables as the source's catalog showed them, by their names in the selection.
+/// Table schemas read from the source's catalog, by their names in the selection.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct CatalogTables {
     #[serde(with = "super::archive::pairs")]
@@ -91,7 +92,8 @@ impl CatalogTables {
     }
 }
 
-/// One reading of the source. It is right, at any earlier position, for each table that no DDL has changed in between.
+/// One read of the source's catalog. It is also valid at an earlier position for each table that no DDL has changed in
+/// between.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Baseline {
     pub(super) tables: CatalogTables,

@@ -1,4 +1,4 @@
-//! What the destination has of the followed tables.
+//! Caches the destination's schemas of the replicated tables.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,10 +8,10 @@ use std::{
 use oms_core::{Failure, Sink, TableName, TableSchema, codes};
 use parking_lot::Mutex;
 
-/// Definitions at the destination, each read again only behind a statement that may have changed it.
+/// A cache of the destination's table schemas. Each is reloaded only after a statement that may have changed it.
 ///
-/// An owner of the component is the only one to define for it, so what it has read stands until it executes something.
-/// What somebody else changes there is found when the next owner begins.
+/// Only the component's owner executes DDL for it, so an entry stays valid until the owner executes a statement.
+/// Changes made by anyone else are noticed when the next owner starts.
 #[derive(Debug, Default)]
 pub(super) struct DestinationTables {
     known: Mutex<BTreeMap<TableName, Arc<TableSchema>>>,

@@ -1,12 +1,12 @@
-//! One statement of the source in the history of a project.
+//! An entry of the schema history: one DDL statement of the source, its destination steps and its state.
 
 use std::cmp::Ordering;
 
 use oms_core::{LoggedDdl, Position, TableName, Watermark};
-use oms_schema::{DdlFact, DdlSession, DdlStep, Flavor, StatementContext};
+use oms_schema::{DdlPostcondition, DdlSession, DdlStep, Flavor, StatementContext};
 use serde::{Deserialize, Serialize};
 
-/// What has become of a statement.
+/// The processing state of a [`DdlEntry`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EntryState {
@@ -29,7 +29,7 @@ impl EntryState {
     }
 }
 
-/// A statement for the destination.
+/// One statement to execute at the destination for a [`DdlEntry`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntryStep {
     /// The statement.
@@ -37,7 +37,7 @@ pub struct EntryStep {
     /// Whether running it twice does the same as running it once.
     pub repeatable: bool,
     /// What holds at the destination when it ran and does not before. Empty where that is not known.
-    pub facts: Vec<DdlFact>,
+    pub facts: Vec<DdlPostcondition>,
     /// What the destination's clock must show while it runs.
     #[serde(default)]
     pub now_us: Option<i64>,
@@ -108,7 +108,7 @@ impl EntryStep {
     }
 }
 
-/// What the user decided about a statement that stopped the project.
+/// The user's decision about a DDL statement that stopped the project.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DdlDecision {
     /// Number of the entry.
@@ -119,7 +119,7 @@ pub struct DdlDecision {
     pub statements: Vec<String>,
 }
 
-/// One statement of the source in the history of a project.
+/// One DDL statement of the source in a project's schema history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DdlEntry {
     /// Number in the history, from 1.

@@ -1,4 +1,5 @@
-//! The definitions of the source at the place that was reached, and what is followed of them.
+//! The in-memory state of the schema history: the source's definitions at the current position, and the replicated
+//! tables.
 
 use std::{
     cmp::Ordering,
@@ -10,24 +11,24 @@ use oms_core::{Failure, LoggedDdl, Position, TableName, TableSchema, Watermark, 
 use oms_schema::{DdlSelection as _, DdlStatement, SchemaTracker};
 
 use super::{
-    archive::Snapshot,
+    archive::SchemaSnapshot,
     entry::{DdlEntry, EntryState},
-    selection::{FollowedSelection, SelectionNow, TakenNames},
+    selection::{CurrentSelection, FollowedSelection, TakenNames},
 };
 
-/// The definitions of the source at the place that was reached. Pure: entries of the history in, tables out.
+/// The source's table definitions at the current position. Pure: applies history entries and yields tables.
 #[derive(Clone, Debug)]
-pub(super) struct Followed {
-    pub(super) snapshot: Snapshot,
+pub(super) struct HistoryState {
+    pub(super) snapshot: SchemaSnapshot,
     /// The last statement of the history.
     pub(super) last: Option<DdlEntry>,
     /// Tables of the selection that join behind the place that was reached, and where.
     pub(super) waiting: BTreeMap<TableName, Position>,
 }
 
-/// Where a statement of the log lies in the history.
+/// The position of a logged statement relative to the entries of the schema history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum HistoryPlacement {
     /// It is in the history, and closed.
     Closed,
     /// It is the last of the history, and open.
@@ -57,8 +58,8 @@ pub(crate) fn is_before(
     }
 }
 
-impl Followed {
-    pub(super) fn new(snapshot: Snapshot) -> Self {
+impl HistoryState {
+    pub(super) fn new(snapshot: SchemaSnapshot) -> Self {
         Self {
             snapshot,
             last: None,
@@ -159,19 +160,23 @@ impl Followed {
 
     /// Whether the definitions are those after the statement at this position.
     pub(super) fn has_closed(&self, position: &Position, in_transaction: bool) -> bool {
-        matches!(self.place(position, in_transaction), Ok(Place::Closed))
+        matches!(self.place(position, in_transaction), Ok(HistoryPlacement::Closed))
     }
 
     /// Where a statement lies.
     ///
     /// # Errors
     /// `OMS-APPLY-0009`.
-    pub(super) fn place(&self, position: &Position, in_transaction: bool) -> Result<Place, Failure> {
+    pub(super) fn place(
+        &self,
+        position: &Position,
+        in_transaction: bool,
+    ) -> Result<HistoryPlacement, Failure> {
         let Some(last) = &self.last else {
-            return Ok(Place::New);
+            return Ok(HistoryPlacement::New);
         };
         match last.compare(position, in_transaction) {
-            Some(Ordering::Less) if last.state.is_closed() => Ok(Place::New),
+            Some(Ordering::Less) if last.state.is_closed() => Ok(HistoryPlacement::New),
             Some(Ordering::Less) => Err(Failure::new(
                 codes::apply::DDL_STATE_DAMAGED,
                 format!(
@@ -179,8 +184,8 @@ impl Followed {
                     last.number
                 ),
             )),
-            Some(Ordering::Equal) if !last.state.is_closed() => Ok(Place::Open),
-            Some(_) => Ok(Place::Closed),
+            Some(Ordering::Equal) if !last.state.is_closed() => Ok(HistoryPlacement::Open),
+            Some(_) => Ok(HistoryPlacement::Closed),
             None => Err(Failure::new(
                 codes::apply::POSITION_NOT_COMPARABLE,
                 format!(
@@ -261,8 +266,8 @@ impl Followed {
         &'a self,
         selection: &'a FollowedSelection,
         taken: &'a TakenNames,
-    ) -> SelectionNow<'a> {
-        SelectionNow {
+    ) -> CurrentSelection<'a> {
+        CurrentSelection {
             selection,
             excluded: &self.snapshot.excluded,
             left_out: &self.snapshot.left_out_tables,

@@ -1,4 +1,4 @@
-//! Carries DDL statements over to the destination, each once.
+//! Replicates DDL statements to the destination, each exactly once.
 
 mod reading;
 mod steps;
@@ -19,24 +19,24 @@ use oms_schema::{DdlStatement, Flavor, StatementContext};
 use parking_lot::Mutex;
 
 use super::{
-    archive::{Archive, SAVE_AFTER},
+    archive::{HistoryArchive, SAVE_AFTER},
     baseline::refreshed,
     destination_tables::DestinationTables,
     entry::{DdlDecision, DdlEntry, EntryState, EntryStep},
-    followed::{Followed, Place, is_under_way, without_phase},
+    followed::{HistoryPlacement, HistoryState, is_under_way, without_phase},
     selection::FollowedSelection,
-    verdict::{DdlVerdict, Judge, Verdict, is_about, shortened, unusable_key},
+    verdict::{DdlAction, DdlPlanner, DdlVerdict, is_about, shortened, unusable_key},
 };
 use crate::{Clock, ComponentLog, components::plural::counted};
 
-/// How a source shows a table of a definition that did not come from it.
-pub(crate) type Seen = Arc<dyn Fn(TableSchema) -> Result<TableSchema, Failure> + Send + Sync>;
+/// Converts a schema derived from DDL to the form in which the source reports that table.
+pub(crate) type SchemaNormalizer = Arc<dyn Fn(TableSchema) -> Result<TableSchema, Failure> + Send + Sync>;
 
-/// What a follower works with.
-pub(crate) struct Parts {
+/// The dependencies of a [`DdlReplicator`].
+pub(crate) struct DdlReplicatorDeps {
     pub(crate) ports: Arc<dyn DdlPorts>,
     /// How the source shows a table that its log defines.
-    pub(crate) seen: Seen,
+    pub(crate) seen: SchemaNormalizer,
     pub(crate) sink: Arc<dyn Sink>,
     pub(crate) records: Arc<dyn RecordReader>,
     pub(crate) selection: FollowedSelection,
@@ -48,19 +48,19 @@ pub(crate) struct Parts {
 /// A followed table as a run has it: its names at the source and at the destination, and all of its columns.
 type Shape = (TableName, TableName, Arc<TableSchema>);
 
-/// Follows the definitions of the source.
-pub(crate) struct Follower {
-    parts: Parts,
-    judge: Judge,
+/// Replicates the source's DDL and records it in the schema history.
+pub(crate) struct DdlReplicator {
+    parts: DdlReplicatorDeps,
+    judge: DdlPlanner,
     /// Under the present claim.
     claim: Mutex<Arc<dyn Claim>>,
-    state: Mutex<Followed>,
+    state: Mutex<HistoryState>,
     /// The tables of the present run.
     shapes: Mutex<Vec<Shape>>,
     found: DestinationTables,
 }
 
-impl Follower {
+impl DdlReplicator {
     /// Finds out where the definitions stand, and finishes what an earlier owner left under way.
     ///
     /// Where nothing is recorded yet, definitions are read from the source now, and `log` is read from the checkpoint up to the
@@ -69,13 +69,13 @@ impl Follower {
     /// # Errors
     /// `OMS-APPLY-0011`, `-0012`, `-0013`, and those of both servers.
     pub(crate) async fn open(
-        parts: Parts,
+        parts: DdlReplicatorDeps,
         claim: Arc<dyn Claim>,
         log: &dyn EventSource,
         checkpoint: &Watermark,
     ) -> Result<Self, Failure> {
         let from = &checkpoint.position;
-        let archive = Archive::new(parts.records.clone(), claim.record_writer()?);
+        let archive = HistoryArchive::new(parts.records.clone(), claim.record_writer()?);
         let stored = archive.load().await?;
         if stored.as_ref().is_some_and(|state| state.is_ahead_of(checkpoint)) {
             let words = format!("they hold DDL after the destination's checkpoint, {from}");
@@ -89,7 +89,7 @@ impl Follower {
         .await?;
         let mut options = parts.ports.options();
         options.renames.lower_case = destination.lower_case_names;
-        let judge = Judge {
+        let judge = DdlPlanner {
             facts: refreshed(known.and_then(|s| s.facts.clone()), parts.ports.facts()).await?,
             destination,
             options,
@@ -105,7 +105,7 @@ impl Follower {
                     "DDL of {} is replicated from {from}",
                     counted(snapshot.tracker.tables().count(), "table")
                 ));
-                Followed::new(snapshot)
+                HistoryState::new(snapshot)
             }
         };
         let (facts, traits) = (
@@ -155,7 +155,7 @@ impl Follower {
     }
 
     /// Goes on behind a place, with the tables that joined up to it. Gives where the next ones join: they are not among
-    /// [`Follower::tables`] before.
+    /// [`DdlReplicator::tables`] before.
     ///
     /// # Errors
     /// Those of reading the definitions that the history lacks, from the source and from `log`, which is applied up to `from`.
@@ -212,9 +212,9 @@ impl Follower {
         *self.claim.lock() = claim;
     }
 
-    fn archive(&self) -> Result<Archive, Failure> {
+    fn archive(&self) -> Result<HistoryArchive, Failure> {
         let writer = self.claim.lock().record_writer()?;
-        Ok(Archive::new(self.parts.records.clone(), writer))
+        Ok(HistoryArchive::new(self.parts.records.clone(), writer))
     }
 
     /// The tables that are followed now, at the source and at the destination.
@@ -269,7 +269,7 @@ impl Follower {
     }
 
     /// Forgets what the destination had of the tables that the last statement was about, before and after it.
-    fn forget_changed(&self, before: &Followed, concerned: &BTreeSet<TableName>) {
+    fn forget_changed(&self, before: &HistoryState, concerned: &BTreeSet<TableName>) {
         let state = self.state.lock();
         if state.last.as_ref().is_none_or(|last| last.decided_at_ms != 0) {
             // What the user wrote may be about any table.
@@ -372,13 +372,13 @@ impl Follower {
             entry.outcome = "as the user wrote it".to_owned();
         } else if let Some(verdict) = judged {
             match verdict.verdict {
-                Verdict::Pass(why) => {
+                DdlAction::Pass(why) => {
                     entry.forgotten = verdict.forgotten;
                     entry.outcome = why;
                     return self.close(entry, EntryState::Passed).await;
                 }
-                Verdict::Refuse { code, reason } => return Err(self.wait(entry, &code, reason).await),
-                Verdict::Execute { steps, notes } => {
+                DdlAction::Refuse { code, reason } => return Err(self.wait(entry, &code, reason).await),
+                DdlAction::Execute { steps, notes } => {
                     entry.steps = steps;
                     entry.notes = notes;
                     entry.outcome.clear();
@@ -515,13 +515,13 @@ fn left_out_words(entry: &DdlEntry) -> String {
 }
 
 #[async_trait]
-impl DdlHandler for Follower {
+impl DdlHandler for DdlReplicator {
     fn concerns(&self, ddl: &LoggedDdl) -> bool {
         let state = self.state.lock();
         // It may have stopped the project before DDL replication was turned on.
         matches!(
             state.place(&ddl.position, ddl.context.in_transaction),
-            Ok(Place::Open)
+            Ok(HistoryPlacement::Open)
         ) || self.judge.concerns(state.tracker(), ddl)
     }
 
@@ -529,7 +529,7 @@ impl DdlHandler for Follower {
         let (place, early, before) = {
             let state = self.state.lock();
             let place = state.place(&ddl.position, ddl.context.in_transaction)?;
-            let early = place == Place::New && state.is_early(ddl)?;
+            let early = place == HistoryPlacement::New && state.is_early(ddl)?;
             (place, early, state.clone())
         };
         let context = self.judge.context(ddl);
@@ -537,15 +537,15 @@ impl DdlHandler for Follower {
             && DdlStatement::parse(without_phase(&ddl.statement), &context)
                 .is_ok_and(|statement| !is_about(&statement, &before.snapshot.born));
         let entry = match (place, before.last.clone()) {
-            (Place::Closed, _) => return Ok(AfterDdl::Continue),
+            (HistoryPlacement::Closed, _) => return Ok(AfterDdl::Continue),
             _ if skipped => return Ok(AfterDdl::Continue),
-            (Place::Open, Some(open)) => DdlEntry {
+            (HistoryPlacement::Open, Some(open)) => DdlEntry {
                 context: self.with_time_zone(ddl, context).await?,
                 forgotten: Vec::new(),
                 manual: None,
                 ..open
             },
-            (Place::Open | Place::New, _) => {
+            (HistoryPlacement::Open | HistoryPlacement::New, _) => {
                 let context = self.with_time_zone(ddl, context).await?;
                 DdlEntry::new(
                     before.next_number(),

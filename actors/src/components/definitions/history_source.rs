@@ -10,9 +10,9 @@ use oms_core::{
 use oms_types::ErrorCode;
 use parking_lot::Mutex;
 
-/// Why no row of a table may be decoded at this position.
+/// The reason why no row of a table may be decoded at this position.
 #[derive(Clone, Debug)]
-pub(super) struct Refusal {
+pub(super) struct DecodeRefusal {
     pub(super) code: ErrorCode,
     pub(super) detail: String,
 }
@@ -22,7 +22,7 @@ pub(super) struct Refusal {
 pub(super) struct RunTable {
     pub(super) schema: Arc<TableSchema>,
     /// Set if it is that of a later position: the run may reach the table's next DDL, and fails at a row before that.
-    pub(super) refusal: Option<Refusal>,
+    pub(super) refusal: Option<DecodeRefusal>,
 }
 
 /// Answers [`Source::load_tables`] from the schema history. Filters, merged tables and topics are built on it, so all of them see
@@ -122,7 +122,7 @@ impl Source for HistorySource {
 struct RefusingDecoder {
     inner: Box<dyn LogDecoder>,
     /// By the table's number, with its quoted name.
-    refused: BTreeMap<u32, (String, Refusal)>,
+    refused: BTreeMap<u32, (String, DecodeRefusal)>,
 }
 
 impl LogDecoder for RefusingDecoder {

@@ -9,21 +9,21 @@ use std::{
 
 use oms_apply::EventSource;
 use oms_core::{
-    Claim, ComponentId, ComponentKind, Failure, Mapping, Position, RecordReader, Sink, TableName,
+    Claim, ComponentId, ComponentKind, Failure, Position, RecordReader, Sink, TableName, TableNameMapping,
     TableSchema, Watermark, codes,
 };
 use oms_schema::{Flavor, SchemaTracker, TrackerRules};
 use parking_lot::Mutex;
 
 use super::{
-    archive::{Archive, Snapshot},
-    backlog::Backlog,
+    archive::{HistoryArchive, SchemaSnapshot},
+    backlog::DdlBacklog,
     baseline::{Baseline, BaselineReader, CatalogTables, refreshed},
-    followed::Followed,
-    history_source::{HistorySource, Refusal, RunTable},
+    followed::HistoryState,
+    history_source::{DecodeRefusal, HistorySource, RunTable},
 };
 use crate::{
-    Context, FollowSettings, Live,
+    Context, DdlReplicationSettings, Live,
     components::{manual_ddl::ManualDdl, plural::counted},
 };
 
@@ -33,7 +33,7 @@ pub(crate) struct HistorySettings {
     /// `None` if the log has no DDL, and describes its rows itself.
     pub(crate) reader: Option<BaselineReader>,
     /// The selected tables, with every one of those that are merged.
-    pub(crate) tables: Vec<Mapping>,
+    pub(crate) tables: Vec<TableNameMapping>,
     /// Tables that were added or copied again, with the position up to which neither their rows nor their DDL count.
     pub(crate) joined: BTreeMap<TableName, Position>,
     /// The tables that the last import read, and the position at which it ended.
@@ -42,8 +42,8 @@ pub(crate) struct HistorySettings {
     pub(crate) is_stored: Live<bool>,
 }
 
-/// The collaborators of a [`ManualHistory`].
-pub(crate) struct ManualParts {
+/// The dependencies of a [`ManualHistory`].
+pub(crate) struct ManualHistoryDeps {
     pub(crate) settings: Arc<HistorySettings>,
     pub(crate) reader: BaselineReader,
     pub(crate) sink: Arc<dyn Sink>,
@@ -52,12 +52,13 @@ pub(crate) struct ManualParts {
     pub(crate) context: Context,
 }
 
-/// Records the source's DDL as [`super::Follower`] does, and stops at statements about selected tables instead of executing them.
+/// Records the source's DDL as [`super::DdlReplicator`] does, and stops at statements about selected tables instead of
+/// executing them.
 pub(crate) struct ManualHistory {
-    parts: ManualParts,
+    parts: ManualHistoryDeps,
     is_stored: bool,
     claim: Mutex<Arc<dyn Claim>>,
-    state: Mutex<Followed>,
+    state: Mutex<HistoryState>,
     /// The tables of the present run.
     tables: Mutex<BTreeMap<TableName, RunTable>>,
 }
@@ -67,12 +68,12 @@ impl ManualHistory {
     ///
     /// `None` if the history is DDL replication's, and that is still wanted (`follows`).
     pub(crate) async fn open(
-        parts: ManualParts,
+        parts: ManualHistoryDeps,
         claim: Arc<dyn Claim>,
         checkpoint: &Watermark,
         follows: bool,
     ) -> Result<Option<Self>, Failure> {
-        let archive = Archive::new(parts.records.clone(), claim.record_writer()?);
+        let archive = HistoryArchive::new(parts.records.clone(), claim.record_writer()?);
         let stored = archive.load().await?;
         let is_stored = stored.is_some() || parts.settings.is_stored.now();
         let state = match stored {
@@ -83,12 +84,12 @@ impl ManualHistory {
                 // The first baseline brings the rules.
                 let tracker = SchemaTracker::new(TrackerRules::new(Flavor::MySql, 0, BTreeMap::new()));
                 let confirmed = parts.stops.applied.last();
-                Followed::new(Snapshot {
+                HistoryState::new(SchemaSnapshot {
                     manual: true,
                     confirmed: confirmed
                         .filter(|ddl| unusable.is_none() && ddl.is_after(&checkpoint.position))
                         .cloned(),
-                    ..Snapshot::new(tracker, checkpoint.position.clone())
+                    ..SchemaSnapshot::new(tracker, checkpoint.position.clone())
                 })
             }
         };
@@ -109,14 +110,14 @@ impl ManualHistory {
         *self.claim.lock() = claim;
     }
 
-    fn archive(&self) -> Result<Archive, Failure> {
-        Ok(Archive::new(
+    fn archive(&self) -> Result<HistoryArchive, Failure> {
+        Ok(HistoryArchive::new(
             self.parts.records.clone(),
             self.claim.lock().record_writer()?,
         ))
     }
 
-    async fn save(&self, state: Followed) -> Result<(), Failure> {
+    async fn save(&self, state: HistoryState) -> Result<(), Failure> {
         if self.is_stored {
             self.archive()?.save(&state.snapshot).await?;
         }
@@ -219,7 +220,7 @@ impl ManualHistory {
     /// Adds tables to the history as they were at `from`. Where that cannot be told, the run gets one that refuses rows.
     async fn read(
         &self,
-        state: &mut Followed,
+        state: &mut HistoryState,
         names: &[TableName],
         log: &dyn EventSource,
         from: &Position,
@@ -235,7 +236,7 @@ impl ManualHistory {
         if let Some((facts, _)) = &baseline.parsed {
             state.snapshot.facts = Some(facts.clone());
         }
-        let backlog = Backlog::read(state, log, (from, &baseline.read_at), names).await?;
+        let backlog = DdlBacklog::read(state, log, (from, &baseline.read_at), names).await?;
         if let Some((_, read)) = &baseline.parsed {
             backlog.adopt(&mut state.snapshot.tracker, &read.tracker, names);
         }
@@ -285,7 +286,7 @@ impl ManualHistory {
 
     /// Gives the run a later definition of a table, and makes a row of it fail like `failure`.
     pub(crate) fn refuse_rows(&self, name: &TableName, schema: Arc<TableSchema>, failure: &Failure) {
-        let refusal = Refusal {
+        let refusal = DecodeRefusal {
             code: failure.code(),
             detail: format!(
                 "rows of {name} were logged before its next DDL: {}",
@@ -328,7 +329,7 @@ impl ManualHistory {
     /// `OMS-SCHEMA-0004` for a selected table whose definition cannot be parsed.
     pub(crate) async fn hand_over(
         &self,
-        follow: &FollowSettings,
+        follow: &DdlReplicationSettings,
         log: &dyn EventSource,
         from: &Position,
     ) -> Result<bool, Failure> {
@@ -357,7 +358,7 @@ impl ManualHistory {
             .chain(unreadable)
             .collect();
         lacking.retain(|name| state.tracker().table(name).is_none());
-        let backlog = Backlog::read(&state, log, (from, &read.read_at), &lacking).await?;
+        let backlog = DdlBacklog::read(&state, log, (from, &read.read_at), &lacking).await?;
         lacking.retain(|name| !backlog.creates(name));
         let snapshot = &mut state.snapshot;
         backlog.adopt(&mut snapshot.tracker, &read.tracker, &lacking);
@@ -385,7 +386,7 @@ impl ManualHistory {
 }
 
 /// A table at the history's position.
-fn schema_of(state: &Followed, name: &TableName) -> Option<Arc<TableSchema>> {
+fn schema_of(state: &HistoryState, name: &TableName) -> Option<Arc<TableSchema>> {
     state
         .snapshot
         .catalog
@@ -394,7 +395,7 @@ fn schema_of(state: &Followed, name: &TableName) -> Option<Arc<TableSchema>> {
         .or_else(|| tracked_schema(state, name))
 }
 
-fn tracked_schema(state: &Followed, name: &TableName) -> Option<Arc<TableSchema>> {
+fn tracked_schema(state: &HistoryState, name: &TableName) -> Option<Arc<TableSchema>> {
     let traits = &state.snapshot.facts.as_ref()?.traits;
     state
         .shape(name, &|charset| traits.default_collation(charset))

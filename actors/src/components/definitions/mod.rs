@@ -16,12 +16,12 @@ mod table_list;
 mod tests;
 mod verdict;
 
-pub use archive::History;
+pub use archive::SchemaHistoryReader;
 pub(crate) use archive::forget_definitions;
 pub(crate) use baseline::{Baseline, BaselineReader, CatalogTables};
 pub use entry::{DdlDecision, DdlEntry, EntryState, EntryStep};
-pub(crate) use follower::{Follower, Parts};
+pub(crate) use follower::{DdlReplicator, DdlReplicatorDeps};
 pub(crate) use history_source::HistorySource;
-pub(crate) use manual_history::{HistorySettings, ManualHistory, ManualParts};
+pub(crate) use manual_history::{HistorySettings, ManualHistory, ManualHistoryDeps};
 pub use selection::{FollowedSelection, NewTables};
 pub(crate) use table_list::TableList;

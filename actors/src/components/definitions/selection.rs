@@ -1,4 +1,4 @@
-//! Which tables are followed, and where they go.
+//! The tables covered by DDL replication, and their names at the destination.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,12 +7,12 @@ use std::{
 
 use oms_core::{Position, TableName, table_rules::folded};
 use oms_schema::DdlSelection;
-use oms_transform::TableChoices;
+use oms_transform::TableTransforms;
 
-/// Where a table goes that did not exist when the project was created, if it is selected.
+/// Maps a table created after the project to its name at the destination, if it is selected.
 pub type NewTables = Arc<dyn Fn(&TableName) -> Option<TableName> + Send + Sync>;
 
-/// Which tables are followed, and where they go.
+/// The tables covered by DDL replication, and their names at the destination.
 #[derive(Clone)]
 pub struct FollowedSelection {
     /// Tables and views that are selected, and their names at the destination.
@@ -27,7 +27,7 @@ pub struct FollowedSelection {
     /// Databases of which something is selected, and their names at the destination.
     pub databases: BTreeMap<String, String>,
     /// Which rows and columns of them move.
-    pub choices: TableChoices,
+    pub choices: TableTransforms,
 }
 
 impl FollowedSelection {
@@ -53,8 +53,8 @@ impl std::fmt::Debug for FollowedSelection {
     }
 }
 
-/// The selection in front of one statement.
-pub(super) struct SelectionNow<'a> {
+/// The selection as it stands just before one DDL statement.
+pub(super) struct CurrentSelection<'a> {
     pub(super) selection: &'a FollowedSelection,
     /// Tables that existed when definitions were read first and that no selection names.
     pub(super) excluded: &'a BTreeSet<TableName>,
@@ -65,7 +65,7 @@ pub(super) struct SelectionNow<'a> {
     pub(super) taken: &'a TakenNames,
 }
 
-/// The names at the destination that belong to objects of the source.
+/// The destination names that are already assigned to objects of the source.
 #[derive(Default)]
 pub(super) struct TakenNames {
     /// The source's name by the destination's, as the destination compares names.
@@ -88,7 +88,7 @@ impl TakenNames {
     }
 }
 
-impl DdlSelection for SelectionNow<'_> {
+impl DdlSelection for CurrentSelection<'_> {
     fn destination(&self, table: &TableName) -> Option<TableName> {
         let selection = self.selection;
         if selection.removed.contains(table)

@@ -1,4 +1,4 @@
-//! Keeping the project's list of tables in step with followed DDL.
+//! Keeps the project's table list in the metadata consistent with replicated DDL.
 
 use std::{
     collections::BTreeMap,
@@ -10,16 +10,16 @@ use std::{
 
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler};
-use oms_core::{Failure, LoggedDdl, Mapping, TableName, Watermark};
+use oms_core::{Failure, LoggedDdl, TableName, TableNameMapping, Watermark};
 use tokio::sync::Mutex;
 
-use super::Follower;
-use crate::{Facts, Reporter};
+use super::DdlReplicator;
+use crate::{ReportedFact, Reporter};
 
-/// Follows DDL and reports the tables that came and went, before the checkpoint passes the statement: a verification or a
-/// switchover that begins when the project has caught up must find the tables of that position.
+/// Replicates DDL and reports added and removed tables before the checkpoint passes the statement: a verification or a
+/// switchover that starts when the project has caught up must see the tables of that position.
 pub(crate) struct TableList {
-    follower: Arc<Follower>,
+    follower: Arc<DdlReplicator>,
     in_ddl: AtomicBool,
     reporter: Arc<dyn Reporter>,
     /// Source and destination of the tables that the metadata has.
@@ -32,7 +32,11 @@ impl TableList {
         self.in_ddl.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn new(follower: Arc<Follower>, reporter: Arc<dyn Reporter>, reported: &[Mapping]) -> Self {
+    pub(crate) fn new(
+        follower: Arc<DdlReplicator>,
+        reporter: Arc<dyn Reporter>,
+        reported: &[TableNameMapping],
+    ) -> Self {
         let reported = reported.iter().map(|m| (m.source.clone(), m.destination.clone()));
         Self {
             follower,
@@ -52,10 +56,10 @@ impl TableList {
                 now.insert(name, to.clone());
             }
         }
-        let added: Vec<Mapping> = now
+        let added: Vec<TableNameMapping> = now
             .iter()
             .filter(|(source, destination)| known.get(source) != Some(destination))
-            .map(|(source, destination)| Mapping {
+            .map(|(source, destination)| TableNameMapping {
                 source: source.clone(),
                 destination: destination.clone(),
             })
@@ -66,7 +70,7 @@ impl TableList {
             .cloned()
             .collect();
         if !added.is_empty() || !gone.is_empty() {
-            self.reporter.facts(Facts::Tables { added, gone }).await?;
+            self.reporter.facts(ReportedFact::Tables { added, gone }).await?;
         }
         *known = now;
         Ok(())

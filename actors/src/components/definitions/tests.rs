@@ -11,18 +11,18 @@ use oms_apply::{AfterDdl, DdlHandler as _, EventFeed, EventSource};
 use oms_connector::{DdlPorts, SchemaReader, SourceDefinitions, SourceFacts, ZoneFacts};
 use oms_core::{
     Applier, ApplyCheckpoint, BinlogPosition, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken,
-    ComponentId, DdlContext, Definer, Failure, GtidState, LaneId, LaneState, LogEvent, LoggedDdl, Position,
-    Proof, Record, RecordWriter, Sink, SinkOptions, SnapshotReader, TableName, TableSchema, Watermark, codes,
-    testing::MemoryRecords,
+    ComponentId, ContinuityProof, DdlContext, DdlExecutor, Failure, GtidState, LaneId, LaneState, LogEvent,
+    LoggedDdl, Position, Record, RecordWriter, Sink, SinkOptions, SnapshotReader, TableName, TableSchema,
+    Watermark, codes, testing::MemoryRecords,
 };
 use oms_schema::{
-    ConvertOptions, DatabaseDefinition, DdlStatement, DestinationTraits, Flavor, Renames, SchemaTracker,
+    ConvertOptions, DatabaseDefinition, DdlStatement, DestinationTraits, Flavor, NameMapping, SchemaTracker,
     SourceTraits, StatementContext, TableDefinition, TrackerRules,
 };
-use oms_transform::TableChoices;
+use oms_transform::TableTransforms;
 use parking_lot::Mutex;
 
-use super::{DdlDecision, EntryState, FollowedSelection, Follower, Parts};
+use super::{DdlDecision, DdlReplicator, DdlReplicatorDeps, EntryState, FollowedSelection};
 use crate::{ComponentLog, SystemClock};
 
 const VERSION: u32 = 101_106;
@@ -33,7 +33,7 @@ pub(super) fn at(offset: u64) -> Position {
         file: "b.000001".into(),
         offset,
         gtid: GtidState::None,
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     })
 }
 
@@ -118,13 +118,13 @@ impl World {
         }
     }
 
-    async fn open(self: &Arc<Self>) -> Result<Follower, Failure> {
+    async fn open(self: &Arc<Self>) -> Result<DdlReplicator, Failure> {
         let claim: Arc<dyn Claim> = Arc::new(FakeClaim {
             writer: self.records.claim(&component()),
             world: self.clone(),
         });
         let named = ["a", "b"].map(|t| (TableName::new("d", t), TableName::new("d", t)));
-        let parts = Parts {
+        let parts = DdlReplicatorDeps {
             ports: Arc::new(FakePorts(self.clone())),
             seen: Arc::new(Ok),
             sink: Arc::new(FakeSink(self.clone())),
@@ -135,7 +135,7 @@ impl World {
                 joined: self.joined.lock().clone(),
                 new_tables: Arc::new(|t| (!t.table.starts_with("tmp")).then(|| t.clone())),
                 databases: BTreeMap::from([("d".to_owned(), "d".to_owned())]),
-                choices: TableChoices::default(),
+                choices: TableTransforms::default(),
             },
             decisions: self.decisions.lock().clone(),
             clock: Arc::new(SystemClock),
@@ -145,14 +145,14 @@ impl World {
             applied: 0,
             position: at(0),
         };
-        let follower = Box::pin(Follower::open(parts, claim, &FakeLog(self.clone()), &start)).await?;
+        let follower = Box::pin(DdlReplicator::open(parts, claim, &FakeLog(self.clone()), &start)).await?;
         follower.stand_at(&at(0), &FakeLog(self.clone()), &at(0)).await?;
         self.assert_pairs(&follower).await?;
         Ok(follower)
     }
 
     /// What a follower takes the destination to be is what it is.
-    async fn assert_pairs(&self, follower: &Follower) -> Result<(), Failure> {
+    async fn assert_pairs(&self, follower: &DdlReplicator) -> Result<(), Failure> {
         let pairs = follower.pairs().await?;
         let destination = self.destination.lock();
         for pair in pairs.iter() {
@@ -209,7 +209,7 @@ impl World {
     }
 
     async fn states(&self) -> Vec<EntryState> {
-        let history = super::History::new(self.records.reader(&component()));
+        let history = super::SchemaHistoryReader::new(self.records.reader(&component()));
         let entries = history.entries(1, 100).await.unwrap();
         entries.iter().map(|e| e.state).collect()
     }
@@ -242,7 +242,7 @@ impl SchemaReader for FakePorts {
             flavor: Flavor::MariaDb,
             version: VERSION,
             traits: SourceTraits {
-                logged_generated: vec![oms_core::Generated::Stored, oms_core::Generated::Virtual],
+                logged_generated: vec![oms_core::GeneratedKind::Stored, oms_core::GeneratedKind::Virtual],
                 flavor: Flavor::MariaDb,
                 default_collations: collations(),
             },
@@ -301,7 +301,7 @@ impl DdlPorts for FakePorts {
     }
 
     fn options(&self) -> ConvertOptions {
-        let mut renames = Renames::default();
+        let mut renames = NameMapping::default();
         renames.databases.insert("d".into(), "d".into());
         ConvertOptions {
             renames,
@@ -375,7 +375,7 @@ impl Claim for FakeClaim {
             inner: self.writer.clone(),
         }))
     }
-    async fn definer(&self, _: &[&str]) -> Result<Box<dyn Definer>, Failure> {
+    async fn definer(&self, _: &[&str]) -> Result<Box<dyn DdlExecutor>, Failure> {
         Ok(Box::new(FakeDefiner(self.world.clone())))
     }
     async fn receipts(&self, _: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
@@ -415,7 +415,7 @@ impl RecordWriter for FakeWriter {
 struct FakeDefiner(Arc<World>);
 
 #[async_trait]
-impl Definer for FakeDefiner {
+impl DdlExecutor for FakeDefiner {
     async fn execute(&mut self, statement: &str) -> Result<(), Failure> {
         let fault = self.0.count();
         if fault == Some(false) {

@@ -1,4 +1,4 @@
-//! What is to be done about a statement: from the definitions in front of it, without input or output.
+//! Decides whether to skip, execute or reject a DDL statement, from the definitions before it. Does no I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,23 +7,23 @@ use std::{
 
 use oms_connector::SourceFacts;
 use oms_core::{
-    DefinitionKind, Failure, LoggedDdl, TableName, TableSchema, codes,
+    DdlStatementKind, Failure, LoggedDdl, TableName, TableSchema, codes,
     table_rules::{KeyProblem, NamePair, key_problems, name_collisions},
 };
 use oms_schema::{
     AlterClause, ConvertOptions, DdlOutcome, DdlRequest, DdlSelection, DdlStatement, DestinationTraits,
-    OtherKind, SchemaTracker, StatementContext, convert_ddl,
+    OtherStatementKind, SchemaTracker, StatementContext, convert_ddl,
 };
 
 use super::{
     entry::{DdlEntry, EntryStep},
-    followed::{Followed, only_announces, revived, without_phase},
+    followed::{HistoryState, only_announces, revived, without_phase},
     selection::{FollowedSelection, TakenNames},
 };
 
-/// What statements are judged with.
+/// Decides how to replicate DDL statements, given the settings of both servers and the selection.
 #[derive(Clone, Debug)]
-pub(super) struct Judge {
+pub(super) struct DdlPlanner {
     pub(super) facts: SourceFacts,
     pub(super) destination: DestinationTraits,
     pub(super) options: ConvertOptions,
@@ -32,19 +32,19 @@ pub(super) struct Judge {
     pub(super) announces: bool,
 }
 
-/// What is to be done about a statement.
+/// The decision about one DDL statement, with the tables that it affects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DdlVerdict {
-    pub(super) verdict: Verdict,
+    pub(super) verdict: DdlAction,
     /// Tables of which nothing is known behind it.
     pub(super) forgotten: Vec<TableName>,
     /// Selected tables that it is about, before and after.
     pub(super) concerned: BTreeSet<TableName>,
 }
 
-/// The same in one word.
+/// The action to take at the destination for a DDL statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum DdlAction {
     /// Nothing, with the reason.
     Pass(String),
     /// These steps; the notes say what is not the same.
@@ -56,7 +56,7 @@ pub(super) enum Verdict {
     Refuse { code: String, reason: String },
 }
 
-impl Judge {
+impl DdlPlanner {
     pub(super) fn context(&self, ddl: &LoggedDdl) -> StatementContext {
         self.facts.context(&ddl.database, &ddl.context)
     }
@@ -75,7 +75,7 @@ impl Judge {
         match DdlStatement::parse(without_phase(&ddl.statement), &self.context(ddl)) {
             Ok(DdlStatement::Other(other)) => match &other.trigger {
                 Some(trigger) => tracker.fills(trigger),
-                None => other.kind == OtherKind::Rows && followed(&ddl.database),
+                None => other.kind == OtherStatementKind::Rows && followed(&ddl.database),
             },
             Ok(DdlStatement::DropTable { temporary: true, .. }) => false,
             Ok(DdlStatement::CreateTable(create)) if create.temporary => false,
@@ -102,7 +102,12 @@ impl Judge {
     }
 
     /// Judges a statement by the definitions in front of it.
-    pub(super) fn judge(&self, before: &Followed, ddl: &LoggedDdl, context: &StatementContext) -> DdlVerdict {
+    pub(super) fn judge(
+        &self,
+        before: &HistoryState,
+        ddl: &LoggedDdl,
+        context: &StatementContext,
+    ) -> DdlVerdict {
         let tables = before.tables(&self.selection);
         let nothing = TakenNames::default();
         let selection = before.selection(&self.selection, &nothing);
@@ -142,7 +147,7 @@ impl Judge {
         let mut after = tracker.clone();
         if let Err(error) = after.apply(&statement, context) {
             let verdict = if concerned.is_empty() {
-                Verdict::Pass(format!(
+                DdlAction::Pass(format!(
                     "about nothing that is selected, and not replicated: {error}"
                 ))
             } else {
@@ -160,7 +165,7 @@ impl Judge {
             && concerned.is_empty()
         {
             return DdlVerdict {
-                verdict: Verdict::Pass("a table that is not selected".to_owned()),
+                verdict: DdlAction::Pass("a table that is not selected".to_owned()),
                 forgotten: Vec::new(),
                 concerned,
             };
@@ -194,17 +199,17 @@ impl Judge {
         let verdict = match converted.outcome {
             DdlOutcome::Converted | DdlOutcome::Ignored(_) if self.announces => {
                 if concerned.is_empty() {
-                    Verdict::Pass("about nothing that is selected".to_owned())
+                    DdlAction::Pass("about nothing that is selected".to_owned())
                 } else {
-                    Verdict::Execute {
+                    DdlAction::Execute {
                         steps: vec![EntryStep::told(&ddl.statement)],
                         notes: Vec::new(),
                     }
                 }
             }
-            DdlOutcome::Nothing(why) | DdlOutcome::Ignored(why) => Verdict::Pass(why),
+            DdlOutcome::Nothing(why) | DdlOutcome::Ignored(why) => DdlAction::Pass(why),
             DdlOutcome::Unsupported(refusal) => refuse(refusal.code.as_str(), refusal.reason),
-            DdlOutcome::Converted => Verdict::Execute {
+            DdlOutcome::Converted => DdlAction::Execute {
                 steps: converted.steps.into_iter().map(EntryStep::from).collect(),
                 notes: converted
                     .notes
@@ -217,11 +222,11 @@ impl Judge {
             },
         };
         let verdict = match (verdict, self.misfit(&after, &concerned)) {
-            (refused @ Verdict::Refuse { .. }, _) | (refused, None) => refused,
+            (refused @ DdlAction::Refuse { .. }, _) | (refused, None) => refused,
             (_, Some(reason)) => refuse(codes::filter::NOT_USABLE.as_str(), reason),
         };
         let verdict = match (verdict, self.lost_key(tracker, &after, &concerned)) {
-            (Verdict::Execute { .. }, Some(reason)) if !self.announces => {
+            (DdlAction::Execute { .. }, Some(reason)) if !self.announces => {
                 refuse(codes::import::KEY_NOT_USABLE.as_str(), reason)
             }
             (verdict, _) => verdict,
@@ -236,7 +241,7 @@ impl Judge {
     /// The tables that a statement brings whose name at the destination belongs to another table, with the reason.
     fn collisions(
         &self,
-        before: &Followed,
+        before: &HistoryState,
         after: &SchemaTracker,
         statement: &DdlStatement,
     ) -> Vec<(TableName, String)> {
@@ -267,7 +272,7 @@ impl Judge {
     }
 
     /// The same of a statement of the history. Whatever is decided about it, these tables cannot be followed.
-    pub(super) fn colliding(&self, before: &Followed, entry: &DdlEntry) -> Vec<TableName> {
+    pub(super) fn colliding(&self, before: &HistoryState, entry: &DdlEntry) -> Vec<TableName> {
         let mut after = before.tracker().clone();
         match DdlStatement::parse(without_phase(&entry.statement), &entry.context) {
             Ok(statement) if after.apply(&statement, &entry.context).is_ok() => {
@@ -381,8 +386,8 @@ pub(super) fn is_about(statement: &DdlStatement, born: &BTreeSet<TableName>) -> 
     !objects.is_empty() && objects.iter().all(|name| born.contains(name))
 }
 
-fn refuse(code: &str, reason: String) -> Verdict {
-    Verdict::Refuse {
+fn refuse(code: &str, reason: String) -> DdlAction {
+    DdlAction::Refuse {
         code: code.to_owned(),
         reason,
     }
@@ -397,9 +402,9 @@ fn named_in(text: &str, tables: &BTreeMap<TableName, TableName>) -> BTreeSet<Tab
 }
 
 /// What kind of statement messages call it.
-pub(super) fn kind(statement: &DdlStatement) -> DefinitionKind {
+pub(super) fn kind(statement: &DdlStatement) -> DdlStatementKind {
     match statement {
-        DdlStatement::CreateTable(_) | DdlStatement::CreateTableLike(_) => DefinitionKind::CreateTable,
+        DdlStatement::CreateTable(_) | DdlStatement::CreateTableLike(_) => DdlStatementKind::CreateTable,
         DdlStatement::AlterTable(alter)
             if !alter.clauses.is_empty()
                 && alter
@@ -407,15 +412,15 @@ pub(super) fn kind(statement: &DdlStatement) -> DefinitionKind {
                     .iter()
                     .all(|c| matches!(c, AlterClause::TruncatePartitions(_))) =>
         {
-            DefinitionKind::TruncatePartition
+            DdlStatementKind::TruncatePartition
         }
-        DdlStatement::AlterTable(_) => DefinitionKind::AlterTable,
-        DdlStatement::DropTable { .. } => DefinitionKind::DropTable,
-        DdlStatement::TruncateTable { .. } => DefinitionKind::TruncateTable,
-        DdlStatement::RenameTable { .. } => DefinitionKind::RenameTable,
-        DdlStatement::CreateIndex { .. } => DefinitionKind::CreateIndex,
-        DdlStatement::DropIndex { .. } => DefinitionKind::DropIndex,
-        _ => DefinitionKind::Other,
+        DdlStatement::AlterTable(_) => DdlStatementKind::AlterTable,
+        DdlStatement::DropTable { .. } => DdlStatementKind::DropTable,
+        DdlStatement::TruncateTable { .. } => DdlStatementKind::TruncateTable,
+        DdlStatement::RenameTable { .. } => DdlStatementKind::RenameTable,
+        DdlStatement::CreateIndex { .. } => DdlStatementKind::CreateIndex,
+        DdlStatement::DropIndex { .. } => DdlStatementKind::DropIndex,
+        _ => DdlStatementKind::Other,
     }
 }
 

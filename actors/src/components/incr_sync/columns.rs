@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oms_connector::{ColumnChange, ColumnChanges, ColumnPlan};
-use oms_core::{Claim, Definer, Failure, Mapping, Record, codes};
+use oms_core::{Claim, DdlExecutor, Failure, Record, TableNameMapping, codes};
 
 use super::IncrSync;
 use crate::{Context, components::definitions::forget_definitions};
@@ -47,7 +47,7 @@ impl IncrSync {
 
     /// The cause of definitions that do not fit. To the destination a renamed column looks like a missing one, and the log tells
     /// of the renaming only to a run that has begun.
-    pub(super) async fn cause_of(&self, failure: Failure, tables: &[Mapping]) -> Failure {
+    pub(super) async fn cause_of(&self, failure: Failure, tables: &[TableNameMapping]) -> Failure {
         let Some(columns) = self.columns.as_deref().filter(|_| !failure.is_transient()) else {
             return failure;
         };
@@ -81,7 +81,7 @@ async fn make(
     context: &Context,
     change: &ColumnChange,
     claim: &dyn Claim,
-    definer: &mut dyn Definer,
+    definer: &mut dyn DdlExecutor,
 ) -> Result<(), Failure> {
     let verb = if change.dropped.is_some() {
         "dropped"

@@ -1,4 +1,4 @@
-//! Incremental synchronization: from the change log to the destination.
+//! Incremental synchronization: applies the change log to the destination.
 
 mod columns;
 mod numbering;
@@ -18,26 +18,26 @@ use oms_apply::{
 };
 use oms_connector::{ColumnChanges, DdlPorts};
 use oms_core::{
-    AppliedSet, ApplyCheckpoint, Claim, ClaimToken, ConflictRule, Counters, Failure, Mapping, Position, Sink,
-    SinkOptions, Source, SqlDialect, TableMap, TableName, TablePair,
+    AppliedSet, ApplyCheckpoint, Claim, ClaimToken, ConflictRule, Failure, Position, ProgressCounters, Sink,
+    SinkOptions, Source, SqlDialect, TableMap, TableName, TableNameMapping, TablePair,
 };
 use oms_proto::v1::TableCounts;
-use oms_transform::LeftOut;
+use oms_transform::FilterCounters;
 use oms_types::ProjectId;
 use tokio::sync::watch;
 
-use self::tables::Definitions;
+use self::tables::SchemaOrigin;
 use super::{
     definitions::{DdlDecision, FollowedSelection, HistorySettings, TableList},
-    followed_log::LogLink,
-    log_feed::{LogEventSource, Marks},
+    followed_log::CurrentLogHandle,
+    log_feed::{LogEventSource, PositionIndex},
     log_registry::LogRegistry,
     manual_ddl::DdlPosition,
     plural::counted,
-    reconciled_log::{ReconciledLog, Reconciling},
+    reconciled_log::{ReconcileSettings, ReconciledLog},
     truncation::Truncation,
 };
-use crate::{Behavior, Completion, Context, Facts, destination::DestinationGuard};
+use crate::{Behavior, Context, ReportedFact, RunCompletion, destination::DestinationGuard};
 
 /// How often progress is published and retention is told what is still needed.
 const TICK: Duration = Duration::from_millis(200);
@@ -46,11 +46,11 @@ const NOTE_APPLIED: Duration = Duration::from_secs(5);
 /// The same, where the source waits for it.
 const NOTE_AWAITED: Duration = Duration::from_millis(250);
 
-/// What incremental synchronization works on.
+/// The tables, positions and options of incremental synchronization.
 #[derive(Clone, Debug)]
 pub struct IncrSyncSettings {
     /// The tables.
-    pub tables: Vec<Mapping>,
+    pub tables: Vec<TableNameMapping>,
     /// Where the Store began: the position of the first transaction that may be needed.
     pub start: Position,
     /// Changes up to here may be in the copied rows already.
@@ -65,7 +65,7 @@ pub struct IncrSyncSettings {
     /// expects may not be there, and others may be.
     pub always_safe: Vec<TableName>,
     /// Bring what has begun to an end, say where that is, and apply nothing more.
-    pub settle: Option<Settle>,
+    pub settle: Option<SettleTarget>,
     /// The project whose change log is read instead of the own one.
     pub log_project: Option<ProjectId>,
     /// What becomes of rows that were changed at both ends.
@@ -77,17 +77,17 @@ pub struct IncrSyncSettings {
     pub source_awaits_apply: bool,
 }
 
-/// How incremental synchronization comes to rest at a position that is exact: everything before it is at the
-/// destination and nothing behind it.
+/// Tells incremental synchronization to stop applying at an exact position: every change before it is at the
+/// destination, and none after it.
 #[derive(Clone, Debug, Default)]
-pub struct Settle {
+pub struct SettleTarget {
     /// It goes on at least to this position first.
     pub behind: Option<Position>,
 }
 
-/// What users did to get the project past earlier stops.
+/// The user's actions that got the project past earlier stops.
 #[derive(Clone, Debug, Default)]
-pub struct Interventions {
+pub struct UserInterventions {
     /// Numbers of transactions that are left out.
     pub skipped: Vec<u64>,
     /// Statements that were applied by hand.
@@ -96,9 +96,9 @@ pub struct Interventions {
     pub follows_late: bool,
 }
 
-/// How definitions are followed.
+/// The settings of DDL replication.
 #[derive(Clone)]
-pub struct FollowSettings {
+pub struct DdlReplicationSettings {
     /// Both servers.
     pub ports: Arc<dyn DdlPorts>,
     /// Which tables are followed, and where they go.
@@ -109,31 +109,32 @@ pub struct FollowSettings {
 
 /// Applies a project's changes. Runs until it is stopped.
 ///
-/// Claims the destination before it reads the checkpoint, at every run: what an earlier run left
-/// under way can then no longer commit.
+/// Every run claims the destination before it reads the checkpoint, so that transactions left in flight by an earlier
+/// run can no longer commit.
 pub struct IncrSync {
     source: Arc<dyn Source>,
     sink: Arc<dyn Sink>,
     log_registry: Arc<LogRegistry>,
     settings: IncrSyncSettings,
     history: Option<Arc<HistorySettings>>,
-    follow: Option<FollowSettings>,
+    follow: Option<DdlReplicationSettings>,
     columns: Option<Arc<dyn ColumnChanges>>,
     follows_columns: bool,
-    left_out: Option<Arc<LeftOut>>,
+    left_out: Option<Arc<FilterCounters>>,
     loops: Option<LoopCount>,
-    reconciling: Option<Reconciling>,
+    reconciling: Option<ReconcileSettings>,
     cascades: Option<CascadeScope>,
     guard: Option<Arc<DestinationGuard>>,
     truncation: Option<Arc<Truncation>>,
     failure_memory: FailureMemory,
     /// Goes on over all runs.
     statistics: OnceLock<Arc<ApplyStatistics>>,
-    interventions: Interventions,
+    interventions: UserInterventions,
     dialect: Option<Arc<dyn SqlDialect>>,
 }
 
-/// How many transactions of the other direction of a link were left out since the component was made.
+/// Returns how many transactions of the opposite direction loop prevention has filtered out since the component was
+/// created.
 pub type LoopCount = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 impl IncrSync {
@@ -161,14 +162,14 @@ impl IncrSync {
             truncation: None,
             failure_memory: FailureMemory::default(),
             statistics: OnceLock::new(),
-            interventions: Interventions::default(),
+            interventions: UserInterventions::default(),
             dialect: None,
         }
     }
 
     /// The same, which compares all rows where the source has lost what follows. Without that it stops there.
     #[must_use]
-    pub fn reconciling(mut self, how: Option<Reconciling>) -> Self {
+    pub fn reconciling(mut self, how: Option<ReconcileSettings>) -> Self {
         self.reconciling = how;
         self
     }
@@ -182,7 +183,7 @@ impl IncrSync {
 
     /// The same with DDL statements carried over. Without that they stop it.
     #[must_use]
-    pub(crate) fn following(mut self, follow: FollowSettings) -> Self {
+    pub(crate) fn following(mut self, follow: DdlReplicationSettings) -> Self {
         self.follow = Some(follow);
         self
     }
@@ -207,7 +208,7 @@ impl IncrSync {
 
     /// The same, which keeps to what users decided.
     #[must_use]
-    pub fn after(self, interventions: Interventions) -> Self {
+    pub fn after(self, interventions: UserInterventions) -> Self {
         Self {
             interventions,
             ..self
@@ -235,7 +236,7 @@ impl IncrSync {
     }
 
     /// Tells in its progress what the source leaves out.
-    pub fn leaving_out(self, left_out: Option<Arc<LeftOut>>) -> Self {
+    pub fn leaving_out(self, left_out: Option<Arc<FilterCounters>>) -> Self {
         Self { left_out, ..self }
     }
 
@@ -286,8 +287,8 @@ impl IncrSync {
         &self,
         context: &Context,
         progress: watch::Receiver<ApplyProgress>,
-        counters: Arc<Counters>,
-        (marks, link): (Arc<Marks>, Arc<LogLink>),
+        counters: Arc<ProgressCounters>,
+        (marks, link): (Arc<PositionIndex>, Arc<CurrentLogHandle>),
         list: Option<&TableList>,
         caught_up: &mut bool,
     ) -> Result<(), Failure> {
@@ -333,7 +334,7 @@ impl IncrSync {
             });
             let within = lag_ms.is_some_and(|lag| u128::from(lag) <= self.settings.caught_up.as_millis());
             if within && !*caught_up {
-                context.reporter.facts(Facts::CaughtUp).await?;
+                context.reporter.facts(ReportedFact::CaughtUp).await?;
                 context.log.info(format!("caught up at {}", watermark.position));
                 *caught_up = true;
             }
@@ -342,7 +343,7 @@ impl IncrSync {
 }
 
 /// What was left out, behind a comma; empty if that is nothing.
-pub(super) fn left_out_words(left_out: Option<&LeftOut>) -> String {
+pub(super) fn left_out_words(left_out: Option<&FilterCounters>) -> String {
     match left_out.map(|l| l.read().words()) {
         Some(words) if !words.is_empty() => format!(", {words}"),
         _ => String::new(),
@@ -363,7 +364,11 @@ async fn note_applied(
     let mut durable = first;
     loop {
         if noted.as_ref() != Some(&durable) {
-            match context.reporter.facts(Facts::Applied(durable.clone())).await {
+            match context
+                .reporter
+                .facts(ReportedFact::Applied(durable.clone()))
+                .await
+            {
                 Ok(()) => noted = Some(durable.clone()),
                 // The next note says more.
                 Err(failure) if failure.is_transient() => {
@@ -446,7 +451,7 @@ impl IncrSync {
     ///
     /// The checkpoint is that of a claim, so no earlier owner adds to it; without transactions above the watermark it is
     /// one position of the log. Before the end of full import the copied rows are ahead of it, so it is not where they stand.
-    fn settled<'c>(&self, settle: &Settle, checkpoint: &'c ApplyCheckpoint) -> Option<&'c Position> {
+    fn settled<'c>(&self, settle: &SettleTarget, checkpoint: &'c ApplyCheckpoint) -> Option<&'c Position> {
         let at = &checkpoint.watermark.position;
         let far_enough = settle.behind.as_ref().is_none_or(|behind| at >= behind);
         let replays = self.settings.safe_until.as_ref().is_some_and(|end| at < end);
@@ -480,8 +485,8 @@ impl IncrSync {
         &self,
         context: &Context,
         tables: Arc<TableMap>,
-        marks: Arc<Marks>,
-        link: Arc<LogLink>,
+        marks: Arc<PositionIndex>,
+        link: Arc<CurrentLogHandle>,
     ) -> LogEventSource {
         LogEventSource {
             log_registry: self.log_registry.clone(),
@@ -505,16 +510,16 @@ impl IncrSync {
         context: &Context,
         synchronizer: &Synchronizer,
         round: Round,
-        definitions: &Definitions,
+        definitions: &SchemaOrigin,
         caught_up: &mut bool,
     ) -> Result<Option<SyncEnd>, Failure> {
         let list = match definitions {
-            Definitions::Replicated(_, list) => Some(&**list),
-            Definitions::Catalog | Definitions::Manual(_) => None,
+            SchemaOrigin::Replicated(_, list) => Some(&**list),
+            SchemaOrigin::Catalog | SchemaOrigin::Manual(_) => None,
         };
         let tables = table_map(&round.pairs, definitions.tracks_ddl());
-        let marks = Arc::new(Marks::default());
-        let link = Arc::new(LogLink::default());
+        let marks = Arc::new(PositionIndex::default());
+        let link = Arc::new(CurrentLogHandle::default());
         let log = self.feed(context, tables.clone(), Arc::default(), Arc::default());
         let numbered = Box::pin(numbering::check(&round.checkpoint, &*self.source, &log));
         match context.cancel.run_until_cancelled(numbered).await {
@@ -561,7 +566,7 @@ impl IncrSync {
 
 #[async_trait]
 impl Behavior for IncrSync {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         // A history that began in memory is stored as soon as the cluster is upgraded.
         if let Some(history) = self
             .history

@@ -1,4 +1,5 @@
-//! Whether the numbers of a checkpoint still name the same transactions after the source was restored or its primary replaced.
+//! Checks that a checkpoint's transaction numbers still identify the same transactions after a restore or failover of
+//! the source.
 
 use std::time::Duration;
 
@@ -116,7 +117,7 @@ mod tests {
             file: "b.000001".into(),
             offset: 4,
             gtid,
-            proof: oms_core::Proof::default(),
+            proof: oms_core::ContinuityProof::default(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The runs of the engine, one after the other: a new one begins wherever the tables or their definitions change.
+//! Runs the apply engine in a loop, starting a new run whenever the tables or their definitions change.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,12 +8,12 @@ use oms_plan::server_charsets;
 
 use super::{
     IncrSync, Round, table_map,
-    tables::{Definitions, RunStart, RunTables},
+    tables::{RunStart, RunTables, SchemaOrigin},
 };
 use crate::{
-    Completion, Context, Facts,
+    Context, ReportedFact, RunCompletion,
     components::{
-        failed_change::{Diagnosis, is_about_a_row},
+        failed_change::{FailedChangeSearch, is_about_a_row},
         manual_ddl::ManualDdl,
         pairs::with_reproduced_keys,
     },
@@ -27,22 +27,22 @@ impl IncrSync {
     fn ddl_handler(
         &self,
         round: &Round,
-        definitions: &Definitions,
+        definitions: &SchemaOrigin,
         manual: &Arc<ManualDdl>,
     ) -> Arc<dyn DdlHandler> {
         match (definitions, &self.truncation) {
-            (Definitions::Replicated(follower, list), _) => {
+            (SchemaOrigin::Replicated(follower, list), _) => {
                 follower.renew(round.claim.clone());
                 list.clone()
             }
-            (Definitions::Manual(history), _) => {
+            (SchemaOrigin::Manual(history), _) => {
                 history.renew(round.claim.clone());
                 history.clone()
             }
-            (Definitions::Catalog, Some(truncation)) => {
+            (SchemaOrigin::Catalog, Some(truncation)) => {
                 Arc::new(truncation.under(round.claim.clone(), round.pairs.clone(), manual.clone()))
             }
-            (Definitions::Catalog, None) => manual.clone(),
+            (SchemaOrigin::Catalog, None) => manual.clone(),
         }
     }
 
@@ -52,7 +52,7 @@ impl IncrSync {
         context: &Context,
         (failure, failed): (Failure, &Synchronizer),
         mut plan: SyncPlan,
-        (manual, definitions): (&Arc<ManualDdl>, &Definitions),
+        (manual, definitions): (&Arc<ManualDdl>, &SchemaOrigin),
     ) -> Failure {
         let Some(dialect) = self.dialect.as_deref().filter(|_| is_about_a_row(&failure)) else {
             return failure;
@@ -70,7 +70,7 @@ impl IncrSync {
                 plan.stop_at = Some(self.source.current_position().await?);
             }
             let tables = table_map(&round.pairs, definitions.tracks_ddl());
-            let diagnosis = Diagnosis {
+            let diagnosis = FailedChangeSearch {
                 plan,
                 config: &self.settings.config,
                 ddl,
@@ -95,7 +95,7 @@ impl IncrSync {
         }
     }
 
-    pub(super) async fn synchronize(&self, context: &Context) -> Result<Completion, Failure> {
+    pub(super) async fn synchronize(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let settings = &self.settings;
         let config = match settings.publishes {
             true => settings.config.clone().for_messages(self.sink.heartbeat()),
@@ -108,7 +108,7 @@ impl IncrSync {
         // Both may wait for the log.
         let opening = Box::pin(self.open_definitions(context, &manual));
         let Some(opened) = context.cancel.run_until_cancelled(opening).await else {
-            return Ok(Completion::Stopped);
+            return Ok(RunCompletion::Stopped);
         };
         let (mut definitions, mut start) = opened?;
         let mut synchronizer: Option<Synchronizer> = None;
@@ -116,7 +116,7 @@ impl IncrSync {
         loop {
             let reading = Box::pin(self.run_tables(context, &mut definitions, &start));
             let Some(tables) = context.cancel.run_until_cancelled(reading).await else {
-                return Ok(Completion::Stopped);
+                return Ok(RunCompletion::Stopped);
             };
             let RunTables {
                 pairs,
@@ -133,7 +133,7 @@ impl IncrSync {
                 tables.save(&*round.claim.record_writer()?).await?;
             }
             let ddl = self.ddl_handler(&round, &definitions, &manual);
-            if let Definitions::Replicated(_, list) = &definitions {
+            if let SchemaOrigin::Replicated(_, list) = &definitions {
                 list.report().await?;
             }
             let stop_at = match &settings.settle {
@@ -144,9 +144,9 @@ impl IncrSync {
                             Box::pin(guard.mark_join(context, &*round.claim)).await?;
                         }
                         context.log.info(format!("settled at {at}"));
-                        context.reporter.facts(Facts::Settled(at.clone())).await?;
+                        context.reporter.facts(ReportedFact::Settled(at.clone())).await?;
                         context.cancel.cancelled().await;
-                        return Ok(Completion::Stopped);
+                        return Ok(RunCompletion::Stopped);
                     }
                     Some(self.source.current_position().await?)
                 }
@@ -165,7 +165,7 @@ impl IncrSync {
             {
                 Ok(end) => end,
                 Err(failure) => {
-                    if let Definitions::Manual(history) = &definitions {
+                    if let SchemaOrigin::Manual(history) = &definitions {
                         Box::pin(history.forget_misfit(&failure)).await?;
                     }
                     let ddl = (&manual, &definitions);
@@ -183,7 +183,7 @@ impl IncrSync {
                         checkpoint: watermark,
                     };
                 }
-                None | Some(SyncEnd::Cancelled) => return Ok(Completion::Stopped),
+                None | Some(SyncEnd::Cancelled) => return Ok(RunCompletion::Stopped),
                 Some(SyncEnd::Reached(watermark)) if until.is_some() => {
                     context
                         .log
@@ -195,11 +195,11 @@ impl IncrSync {
                 }
                 // The next claim tells whether this is where it settles.
                 Some(SyncEnd::Reached(watermark)) if settings.settle.is_some() => tokio::select! {
-                    () = context.cancel.cancelled() => return Ok(Completion::Stopped),
+                    () = context.cancel.cancelled() => return Ok(RunCompletion::Stopped),
                     () = tokio::time::sleep(SETTLE) => start.checkpoint = watermark,
                 },
                 Some(SyncEnd::Reached(w) | SyncEnd::FeedEnded(w)) => {
-                    return Ok(Completion::Done(format!("applied up to {}", w.position)));
+                    return Ok(RunCompletion::Done(format!("applied up to {}", w.position)));
                 }
             }
         }

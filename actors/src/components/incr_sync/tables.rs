@@ -1,19 +1,20 @@
-//! The tables of each run, with the definitions of its position.
+//! Loads the tables of each apply run, with the definitions that are valid at its start position.
 
 use std::sync::Arc;
 
 use oms_apply::EventSource as _;
 use oms_core::{
-    Claim, Failure, LogEvent, Mapping, Position, RecordReader, TableMap, TableName, TablePair, Watermark,
-    codes,
+    Claim, Failure, LogEvent, Position, RecordReader, TableMap, TableName, TableNameMapping, TablePair,
+    Watermark, codes,
 };
 
-use super::{FollowSettings, IncrSync, table_map};
+use super::{DdlReplicationSettings, IncrSync, table_map};
 use crate::{
     Context,
     components::{
         definitions::{
-            CatalogTables, Follower, HistorySettings, ManualHistory, ManualParts, Parts, TableList,
+            CatalogTables, DdlReplicator, DdlReplicatorDeps, HistorySettings, ManualHistory,
+            ManualHistoryDeps, TableList,
         },
         log_feed::LogEventSource,
         manual_ddl::ManualDdl,
@@ -25,16 +26,16 @@ use crate::{
 const BATCH: usize = 1 << 20;
 
 /// The origin of table definitions.
-pub(super) enum Definitions {
+pub(super) enum SchemaOrigin {
     /// The source's catalog: its log has no DDL, and describes its rows itself.
     Catalog,
     /// The schema history under `incremental.ddl: stop`.
     Manual(Arc<ManualHistory>),
     /// The schema history under `incremental.ddl: follow`.
-    Replicated(Arc<Follower>, Arc<TableList>),
+    Replicated(Arc<DdlReplicator>, Arc<TableList>),
 }
 
-impl Definitions {
+impl SchemaOrigin {
     /// Whether decoders must give the DDL of all tables.
     pub(super) fn tracks_ddl(&self) -> bool {
         !matches!(self, Self::Catalog)
@@ -81,7 +82,7 @@ impl IncrSync {
         &self,
         context: &Context,
         stops: &Arc<ManualDdl>,
-    ) -> Result<(Definitions, RunStart), Failure> {
+    ) -> Result<(SchemaOrigin, RunStart), Failure> {
         let start = |checkpoint: Watermark| RunStart {
             at: checkpoint.position.clone(),
             checkpoint,
@@ -97,13 +98,13 @@ impl IncrSync {
             };
             let applied = self.sink.applied(&context.id).await?;
             return Ok((
-                Definitions::Catalog,
+                SchemaOrigin::Catalog,
                 start(applied.map_or_else(first, |c| c.watermark)),
             ));
         };
         let round = self.claim(context, Arc::default()).await?;
         let checkpoint = round.checkpoint.watermark;
-        let parts = ManualParts {
+        let parts = ManualHistoryDeps {
             settings,
             reader,
             sink: self.sink.clone(),
@@ -117,7 +118,7 @@ impl IncrSync {
             false => ManualHistory::open(parts, round.claim.clone(), &checkpoint, follows).await?,
         };
         let definitions = match (manual, &self.follow) {
-            (Some(history), _) => Definitions::Manual(Arc::new(history)),
+            (Some(history), _) => SchemaOrigin::Manual(Arc::new(history)),
             (None, Some(follow)) => self.replicate(context, follow, round.claim, &checkpoint).await?,
             (None, None) => return Err(Failure::new(codes::apply::INTERNAL, "there is no schema history")),
         };
@@ -127,12 +128,12 @@ impl IncrSync {
     async fn replicate(
         &self,
         context: &Context,
-        follow: &FollowSettings,
+        follow: &DdlReplicationSettings,
         claim: Arc<dyn Claim>,
         checkpoint: &Watermark,
-    ) -> Result<Definitions, Failure> {
+    ) -> Result<SchemaOrigin, Failure> {
         let source = self.source.clone();
-        let parts = Parts {
+        let parts = DdlReplicatorDeps {
             ports: follow.ports.clone(),
             seen: Arc::new(move |table| source.seen(table)),
             sink: self.sink.clone(),
@@ -142,24 +143,31 @@ impl IncrSync {
             clock: context.clock.clone(),
             log: context.log.clone(),
         };
-        let follower =
-            Arc::new(Box::pin(Follower::open(parts, claim, &self.ddl_log(context), checkpoint)).await?);
+        let follower = Arc::new(
+            Box::pin(DdlReplicator::open(
+                parts,
+                claim,
+                &self.ddl_log(context),
+                checkpoint,
+            ))
+            .await?,
+        );
         if let Some(history) = &self.history {
             history.source.set_logs_cascades(follower.logs_cascades());
         }
         let list = TableList::new(follower.clone(), context.reporter.clone(), &self.settings.tables);
-        Ok(Definitions::Replicated(follower, Arc::new(list)))
+        Ok(SchemaOrigin::Replicated(follower, Arc::new(list)))
     }
 
     /// The tables of the next run. DDL replication that was turned on late begins here as soon as it can.
     pub(super) async fn run_tables(
         &self,
         context: &Context,
-        definitions: &mut Definitions,
+        definitions: &mut SchemaOrigin,
         start: &RunStart,
     ) -> Result<RunTables, Failure> {
         let (log, from) = (self.ddl_log(context), &start.checkpoint.position);
-        if let Definitions::Manual(history) = definitions {
+        if let SchemaOrigin::Manual(history) = definitions {
             let waiting = history.stand_at(&start.at, &log, &start.checkpoint).await?;
             let mut tables = self.settings.tables.clone();
             tables.retain(|table| !waiting.contains_key(&table.source));
@@ -179,7 +187,7 @@ impl IncrSync {
             }
         }
         let (until, pairs) = match (&*definitions, &self.history) {
-            (Definitions::Replicated(follower, _), _) => (
+            (SchemaOrigin::Replicated(follower, _), _) => (
                 follower.stand_at(&start.at, &log, from).await?,
                 follower.pairs().await?,
             ),
@@ -193,7 +201,7 @@ impl IncrSync {
         })
     }
 
-    async fn pair(&self, tables: &[Mapping]) -> Result<Arc<Vec<TablePair>>, Failure> {
+    async fn pair(&self, tables: &[TableNameMapping]) -> Result<Arc<Vec<TablePair>>, Failure> {
         load_pairs(&*self.source, &*self.sink, tables).await
     }
 
@@ -202,7 +210,7 @@ impl IncrSync {
     async fn pair_recorded(
         &self,
         history: &ManualHistory,
-        tables: &[Mapping],
+        tables: &[TableNameMapping],
     ) -> Result<Arc<Vec<TablePair>>, Failure> {
         let failure = match self.pair(tables).await {
             Err(failure) if !failure.is_transient() => failure,
@@ -241,8 +249,8 @@ impl IncrSync {
     ) -> Result<RunTables, Failure> {
         let mut waiting = history.joined.clone();
         waiting.retain(|_, joins| start.at < *joins);
-        let is_present = |table: &&Mapping| !waiting.contains_key(&table.source);
-        let tables: Vec<Mapping> = self.settings.tables.iter().filter(is_present).cloned().collect();
+        let is_present = |table: &&TableNameMapping| !waiting.contains_key(&table.source);
+        let tables: Vec<TableNameMapping> = self.settings.tables.iter().filter(is_present).cloned().collect();
         let names: Vec<TableName> = history
             .tables
             .iter()

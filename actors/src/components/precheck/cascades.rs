@@ -1,4 +1,4 @@
-//! What a project does about foreign keys with CASCADE and SET NULL.
+//! Prechecks foreign keys with CASCADE and SET NULL actions, and determines which the project can reproduce.
 
 use oms_apply::CascadeScope;
 use oms_core::{Failure, PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, codes, listed};

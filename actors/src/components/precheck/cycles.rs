@@ -1,4 +1,4 @@
-//! Finds replication cycles that the addresses of data sources do not show.
+//! Detects replication cycles that are not evident from the addresses of data sources.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! Names the destination's tables that hold rows before the import.
+//! Warns about destination tables that already hold rows before the import.
 
 use std::collections::BTreeSet;
 

@@ -1,11 +1,11 @@
-//! Whether the message format can hold the tables' columns.
+//! Checks that the message format can represent the tables' columns.
 
 use std::sync::Arc;
 
 use oms_codec::TablePlan;
 use oms_core::{
-    Failure, Mapping, PrecheckItem, PrecheckSide, PrecheckStatus, Projection, Source, TableName, codes,
-    listed,
+    Failure, PrecheckItem, PrecheckSide, PrecheckStatus, Projection, Source, TableName, TableNameMapping,
+    codes, listed,
 };
 use oms_plan::{MessageOrigin, message_settings, published_tables};
 use oms_proto::v1::KafkaOptions;
@@ -15,7 +15,7 @@ pub(super) async fn item(
     options: &KafkaOptions,
     source: &dyn Source,
     seen: &Projection,
-    mappings: &[Mapping],
+    mappings: &[TableNameMapping],
 ) -> PrecheckItem {
     let key = "MQ_FORMAT";
     let names: Vec<TableName> = mappings.iter().map(|m| m.source.clone()).collect();

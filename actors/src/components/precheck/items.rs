@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Instant};
 
 use oms_connector::{DataSource, Route, SourceDatabase, SourceOptions};
 use oms_core::{
-    Failure, META_DATABASE, Mapping, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, PrecheckSteps,
-    Projection, TableName, TableSchema, are_connected, codes, listed,
+    Failure, META_DATABASE, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, PrecheckSteps,
+    Projection, TableName, TableNameMapping, TableSchema, are_connected, codes, listed,
 };
 use oms_meta::has_step;
 use oms_plan::{
@@ -20,9 +20,9 @@ use oms_proto::{
     meta::SelectedObject,
     v1::{self, ProjectSpec, StepKind},
 };
-use oms_transform::Shape;
+use oms_transform::CompiledTransform;
 
-use super::{cascades, existing_rows, formats, merged_tables, retry::Retries};
+use super::{cascades, existing_rows, formats, merged_tables, retry::PrecheckRetries};
 
 /// Runs all prechecks that change nothing, and gives their items as the API shows them.
 ///
@@ -35,7 +35,7 @@ pub async fn precheck_items(
     selection: &[SelectedObject],
     now_us: i64,
 ) -> Result<Vec<v1::PrecheckItem>, Failure> {
-    let (began, mut retries) = (Instant::now(), Retries::default());
+    let (began, mut retries) = (Instant::now(), PrecheckRetries::default());
     let items = loop {
         // The servers' clocks are compared with this time.
         let now_us = now_us.saturating_add(i64::try_from(began.elapsed().as_micros()).unwrap_or_default());
@@ -64,8 +64,9 @@ async fn check_once(
     let mut route = None;
     let mut items = match message_options(spec) {
         Some(options) => {
-            let mapping = |(source, destination): (TableName, TableName)| Mapping { source, destination };
-            let tables: Vec<Mapping> = plan.tables.iter().cloned().map(mapping).collect();
+            let mapping =
+                |(source, destination): (TableName, TableName)| TableNameMapping { source, destination };
+            let tables: Vec<TableNameMapping> = plan.tables.iter().cloned().map(mapping).collect();
             let mut items = database.precheck(&plan).await;
             items.push(formats::item(&options, &*reader, &plan.seen, &tables).await);
             items.extend(destination.as_queue()?.precheck(spec, tables).await);
@@ -155,7 +156,7 @@ fn projection(spec: &ProjectSpec, selection: &[SelectedObject]) -> Projection {
             return Ok(table);
         };
         let name = table.name.clone();
-        match Shape::new(choice, Arc::new(table), &texts) {
+        match CompiledTransform::new(choice, Arc::new(table), &texts) {
             Ok(shape) => Ok(TableSchema::clone(shape.seen())),
             Err(problems) => Err(Failure::new(codes::filter::NOT_USABLE, problems.join("; ")).context(name)),
         }

@@ -1,4 +1,4 @@
-//! Whether the tables that are merged fit each other, before anything is copied.
+//! Checks that the tables to be merged are compatible, before anything is copied.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use oms_connector::Catalog;
 use oms_core::{PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, TableSchema, codes, listed};
 use oms_plan::{server_charsets, transforms};
 use oms_proto::{meta::SelectedObject, v1::ProjectSpec};
-use oms_transform::{MergedSource, MergedTables, ShapedSource};
+use oms_transform::{MergedSource, MergedTables, TransformedSource};
 
 /// The first and the last keys of each table are looked at, so many of each. Tables that were numbered on their own have
 /// common ones among them.
@@ -31,7 +31,7 @@ pub(super) async fn items(
         action: action.to_owned(),
     };
     let looked = async {
-        let shaped = ShapedSource::new(source, transforms(spec, selection), server_charsets());
+        let shaped = TransformedSource::new(source, transforms(spec, selection), server_charsets());
         let names: Vec<TableName> = merged.iter().map(|(first, _)| first.clone()).collect();
         MergedSource::new(Arc::new(shaped), merged.clone())
             .load_tables(&names)

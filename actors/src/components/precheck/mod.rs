@@ -1,4 +1,4 @@
-//! Prechecks: both ends are looked at before anything is changed.
+//! The precheck component: inspects the source and the destination before anything is changed.
 
 mod cascades;
 mod cycles;
@@ -19,12 +19,12 @@ use oms_proto::{
     v1::{self, ProjectSpec},
 };
 
-use crate::{Behavior, Completion, Context, Metadata};
+use crate::{Behavior, Context, Metadata, RunCompletion};
 pub(crate) use cascades::scope as cascade_scope;
 pub use cycles::refuse_cycles;
 pub use items::precheck_items;
 use items::shown;
-use retry::Retries;
+use retry::PrecheckRetries;
 pub use shared_topics::item as shared_topics;
 
 /// Runs the prechecks of a project and records their items.
@@ -73,7 +73,7 @@ impl Precheck {
         let mut items = Vec::new();
         for (end, side, names) in ends {
             let tables: Vec<TableName> = names.into_iter().flatten().map(table_name).collect();
-            let mut retries = Retries::default();
+            let mut retries = PrecheckRetries::default();
             let item = loop {
                 let writer = ClaimToken {
                     component: context.id.clone(),
@@ -92,7 +92,7 @@ impl Precheck {
 
 #[async_trait]
 impl Behavior for Precheck {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         context.progress.advance();
         let now_us = context.clock.now_ms().saturating_mul(1_000);
         let mut items = precheck_items(
@@ -145,7 +145,7 @@ impl Behavior for Precheck {
             .propose(MetaCommand::SetPrecheckItems(command))
             .await?;
         if failed.is_empty() {
-            return Ok(Completion::Done(format!("{passed} items")));
+            return Ok(RunCompletion::Done(format!("{passed} items")));
         }
         let named: Vec<_> = failed
             .iter()

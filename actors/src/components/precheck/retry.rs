@@ -27,9 +27,9 @@ const DOWN: [&str; 2] = ["connection refused", "timed out"];
 
 /// Counts the retries of one check.
 #[derive(Default)]
-pub(super) struct Retries(u32);
+pub(super) struct PrecheckRetries(u32);
 
-impl Retries {
+impl PrecheckRetries {
     /// Whether the check that gave these items is to run again. If so, returns after the back-off.
     pub(super) async fn should_repeat(&mut self, items: &[PrecheckItem]) -> bool {
         let lost = items.iter().find(|item| lost_connection(item));
@@ -80,7 +80,7 @@ mod tests {
                 &failure,
                 "",
             )];
-            let mut retries = Retries::default();
+            let mut retries = PrecheckRetries::default();
             while retries.should_repeat(&items).await {}
             assert_eq!(retries.0, expected, "{detail}");
         }

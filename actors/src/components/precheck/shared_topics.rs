@@ -1,4 +1,4 @@
-//! Whether readers of topics could take the messages of several projects for each other's.
+//! Checks whether consumers could confuse the messages of projects that share a topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -12,7 +12,7 @@ use super::*;
 use crate::{
     ComponentLog, SystemClock,
     components::{
-        followed_log::FollowedLog,
+        followed_log::ResumingLogReader,
         log_registry::{LogRegistry, OpenLog},
     },
 };
@@ -106,7 +106,7 @@ async fn a_preview_that_was_lost_is_continued_by_position() {
     before.commit(vec![whole(1)]).await;
     let guard = log_registry.put(project.clone(), before.open_log.clone());
     let (who, from) = ((project.clone(), &project), position(0));
-    let opened = FollowedLog::open(log_registry.clone(), who, &from, Arc::default(), Arc::new(lines));
+    let opened = ResumingLogReader::open(log_registry.clone(), who, &from, Arc::default(), Arc::new(lines));
     let mut followed = opened.await.unwrap();
     assert_eq!(followed.next_batch(1 << 20).await.unwrap().len(), 1);
 

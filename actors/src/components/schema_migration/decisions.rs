@@ -1,4 +1,4 @@
-//! What earlier runs and the user have decided about objects, put over a fresh plan.
+//! Merges the results of earlier runs and the user's decisions about objects into a fresh schema plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,12 +7,12 @@ use oms_plan::can_be_prepared;
 use oms_plan::losses;
 use oms_proto::v1::{self, ErrorInfo, ObjectState, SchemaObject};
 
-use super::Phase;
+use super::SchemaPhase;
 
-/// A key by which planned and recorded objects find each other: names at the source.
-pub(super) type Key = (i32, String, String, String);
+/// Matches a planned object with its recorded one, by kind and names at the source.
+pub(super) type SchemaObjectKey = (i32, String, String, String);
 
-pub(super) fn key_of(o: &SchemaObject) -> Key {
+pub(super) fn key_of(o: &SchemaObject) -> SchemaObjectKey {
     (o.kind, o.database.clone(), o.table.clone(), o.part.clone())
 }
 
@@ -27,13 +27,13 @@ pub(super) fn is_there(object: &SchemaObject, tables: &BTreeSet<TableName>) -> b
 }
 
 /// Whether it belongs to this run.
-pub(super) fn is_due(object: &SchemaObject, phase: Phase) -> bool {
+pub(super) fn is_due(object: &SchemaObject, phase: SchemaPhase) -> bool {
     match phase {
-        Phase::First => !object.at_switchover && !object.postponed,
-        Phase::AfterRows => !object.at_switchover && object.postponed,
-        Phase::BeforeWriteStop => can_be_prepared(object),
+        SchemaPhase::First => !object.at_switchover && !object.postponed,
+        SchemaPhase::AfterRows => !object.at_switchover && object.postponed,
+        SchemaPhase::BeforeWriteStop => can_be_prepared(object),
         // The source's triggers are only listed, without statements.
-        Phase::Switchover => {
+        SchemaPhase::Switchover => {
             object.at_switchover
                 && (object.kind() != v1::ObjectKind::Trigger || !object.statements.is_empty())
         }
@@ -43,7 +43,7 @@ pub(super) fn is_due(object: &SchemaObject, phase: Phase) -> bool {
 /// Fails what would be created with a loss, unless the user has seen exactly these losses and tried again.
 pub(super) fn stop_at_losses(
     objects: &mut [SchemaObject],
-    recorded: &BTreeMap<Key, &SchemaObject>,
+    recorded: &BTreeMap<SchemaObjectKey, &SchemaObject>,
     now_ms: i64,
 ) {
     for object in objects.iter_mut() {
@@ -102,7 +102,7 @@ pub(super) fn begun(object: &SchemaObject, now_ms: i64) -> SchemaObject {
 /// Puts the user's decisions from the records over a fresh plan.
 pub(super) fn overlay(
     fresh: &mut SchemaObject,
-    recorded: &BTreeMap<Key, &SchemaObject>,
+    recorded: &BTreeMap<SchemaObjectKey, &SchemaObject>,
     tables: &BTreeSet<TableName>,
 ) {
     let Some(old) = recorded.get(&key_of(fresh)) else {

@@ -1,4 +1,4 @@
-//! Adds the tables whose DDL a recopy of all tables passes over.
+//! Adds the tables whose DDL is skipped when all tables are copied again.
 
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use decisions::{Key, begun, is, is_due, is_there, key_of, overlay, plain, stop_at_losses};
+use decisions::{SchemaObjectKey, begun, is, is_due, is_there, key_of, overlay, plain, stop_at_losses};
 use futures::{StreamExt as _, stream};
 pub(crate) use missed_tables::MissedTables;
 use oms_connector::{CreateError, DataSource, DdlWait, Route, SchemaPlan};
@@ -23,7 +23,7 @@ use oms_proto::{
     v1::{self, ErrorInfo, ObjectState, ProjectSpec, SchemaObject},
 };
 
-use crate::{Behavior, Completion, Context, Metadata, components::plural::counted};
+use crate::{Behavior, Context, Metadata, RunCompletion, components::plural::counted};
 
 /// A session that was killed is looked for when a statement takes this long, and again whenever as much time has passed.
 const LOOK_EVERY: Duration = Duration::from_secs(15);
@@ -34,11 +34,10 @@ const INDEX_SESSIONS: usize = 4;
 /// Objects of one metadata command: keeps a command far below its limit.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// Creates what the plan says.
+/// Creates the objects of the schema plan at the destination.
 ///
-/// Each run plans again from the definitions of both sides, so that a run that was cut off needs no
-/// memory of it: what was created is found to be there. What the user decided about an object is
-/// taken from the recorded objects.
+/// Each run plans again from the definitions of both sides, so an interrupted run needs no saved state: objects that it
+/// created are found to exist. The user's decisions about objects are taken from the recorded objects.
 #[derive(Clone)]
 pub(crate) struct SchemaMigration {
     pub(crate) metadata: Metadata,
@@ -53,12 +52,12 @@ pub(crate) struct SchemaMigration {
     /// What was recorded when the component was assigned.
     pub(crate) recorded: Vec<SchemaObject>,
     /// What it creates: each object has its phase.
-    pub(crate) phase: Phase,
+    pub(crate) phase: SchemaPhase,
 }
 
-/// When objects are created.
+/// The stage of a migration at which a schema object is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub(crate) enum SchemaPhase {
     /// Before the rows.
     First,
     /// When the rows have been copied.
@@ -212,7 +211,7 @@ impl SchemaMigration {
                 }
                 object.started_at_ms = context.clock.now_ms();
                 object.ended_at_ms = 0;
-                if self.phase != Phase::First {
+                if self.phase != SchemaPhase::First {
                     // It may take hours, and somebody may want to know which one it is.
                     self.record(context, std::mem::take(&mut changed), false).await?;
                     self.record(context, vec![object.clone()], false).await?;
@@ -261,7 +260,7 @@ impl SchemaMigration {
                     }
                 }
                 changed.push(object.clone());
-                if changed.len() >= 64 || self.phase != Phase::First {
+                if changed.len() >= 64 || self.phase != SchemaPhase::First {
                     self.record(context, std::mem::take(&mut changed), false).await?;
                 }
             }
@@ -273,7 +272,7 @@ impl SchemaMigration {
 
 #[async_trait]
 impl Behavior for SchemaMigration {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let Some(missed) = &self.missed_tables else {
             return self.migrate(context).await;
         };
@@ -291,10 +290,10 @@ impl Behavior for SchemaMigration {
 }
 
 impl SchemaMigration {
-    async fn migrate(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn migrate(&self, context: &Context) -> Result<RunCompletion, Failure> {
         self.wait_for_ddl(context).await?;
         if context.cancel.is_cancelled() {
-            return Ok(Completion::Stopped);
+            return Ok(RunCompletion::Stopped);
         }
         let SchemaPlan {
             objects: planned,
@@ -308,7 +307,8 @@ impl SchemaMigration {
             .project(project.as_str())
             .map(|p| p.objects.clone());
         let earlier = latest.as_ref().unwrap_or(&self.recorded);
-        let recorded: BTreeMap<Key, &SchemaObject> = earlier.iter().map(|o| (key_of(o), o)).collect();
+        let recorded: BTreeMap<SchemaObjectKey, &SchemaObject> =
+            earlier.iter().map(|o| (key_of(o), o)).collect();
         let mut objects = planned;
         objects.extend(self.route.triggers(&self.selection).await?);
         if let Some(only) = &self.only {
@@ -329,7 +329,7 @@ impl SchemaMigration {
         let mut indexes: BTreeMap<TableName, Vec<&mut SchemaObject>> = BTreeMap::new();
         let mut others = Vec::new();
         for object in objects.iter_mut().filter(|o| is_due(o, self.phase)) {
-            if self.phase == Phase::AfterRows && object.kind() == v1::ObjectKind::Index {
+            if self.phase == SchemaPhase::AfterRows && object.kind() == v1::ObjectKind::Index {
                 let table = TableName::new(&object.destination_database, &object.destination_table);
                 indexes.entry(table).or_default().push(object);
             } else {
@@ -348,13 +348,13 @@ impl SchemaMigration {
         built.into_iter().collect::<Result<(), Failure>>()?;
         self.create(context, others, &tables).await?;
         if context.cancel.is_cancelled() {
-            return Ok(Completion::Stopped);
+            return Ok(RunCompletion::Stopped);
         }
         finish(&objects, self.phase)
     }
 }
 
-fn finish(objects: &[SchemaObject], phase: Phase) -> Result<Completion, Failure> {
+fn finish(objects: &[SchemaObject], phase: SchemaPhase) -> Result<RunCompletion, Failure> {
     let mine = || objects.iter().filter(|o| is_due(o, phase));
     let open: Vec<_> = mine()
         .filter(|o| {
@@ -366,7 +366,7 @@ fn finish(objects: &[SchemaObject], phase: Phase) -> Result<Completion, Failure>
         .collect();
     if open.is_empty() {
         let count = |s: ObjectState| mine().filter(|o| o.state() == s).count();
-        return Ok(Completion::Done(format!(
+        return Ok(RunCompletion::Done(format!(
             "objects: {} as they were, {} with conversion, {} skipped, {} removed",
             count(ObjectState::Completed),
             count(ObjectState::Converted),

@@ -1,4 +1,4 @@
-//! Both databases of a switchover.
+//! Opens the source and the destination of a project for its switchover.
 
 use std::sync::Arc;
 
@@ -16,15 +16,15 @@ use oms_proto::meta::ProjectRecord;
 
 use crate::MetadataStore;
 
-/// Both databases of a project, and what its switchover covers.
-pub struct Ends {
+/// The source and the destination of a project, with the scope of its switchover.
+pub struct SwitchoverDatabases {
     id: ComponentId,
     pub(super) source: DataSource,
     pub(super) destination: DataSource,
     pub(super) scope: SwitchoverScope,
 }
 
-impl Ends {
+impl SwitchoverDatabases {
     /// Those that a project's record names.
     pub fn of(
         metadata: &dyn MetadataStore,

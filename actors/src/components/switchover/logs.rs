@@ -14,9 +14,9 @@ use oms_proto::{
     meta::ProjectRecord,
     v1::{ChangeVerification, UntrackedTable},
 };
-use oms_verify::{ChangeLogs, TableTraits, untracked_beforehand};
+use oms_verify::{ChangeLogs, TrackedTableTraits, untracked_beforehand};
 
-use super::Ends;
+use super::SwitchoverDatabases;
 use crate::load_pairs_each;
 
 /// Tables that are named.
@@ -25,7 +25,7 @@ const NAMED: usize = 50;
 const OF_LOG: [&str; 2] = ["DB_INCR_LOG", "DB_ACCOUNT_INCR_READ_PRIVILEGE"];
 
 /// The logs of both ends. Unlike the project, their readers leave out nobody's writes.
-pub(super) async fn change_logs(ends: &Ends) -> Result<ChangeLogs, Failure> {
+pub(super) async fn change_logs(ends: &SwitchoverDatabases) -> Result<ChangeLogs, Failure> {
     let (record, reader) = (&ends.scope.record, ends.verification());
     let source = ends.source.as_source()?.source(SourceOptions {
         reader_id: server_id(&reader.to_string()),
@@ -44,8 +44,8 @@ pub(super) async fn change_logs(ends: &Ends) -> Result<ChangeLogs, Failure> {
     })
 }
 
-fn traits(record: &ProjectRecord) -> BTreeMap<TableName, TableTraits> {
-    let mut all: BTreeMap<TableName, TableTraits> = BTreeMap::new();
+fn traits(record: &ProjectRecord) -> BTreeMap<TableName, TrackedTableTraits> {
+    let mut all: BTreeMap<TableName, TrackedTableTraits> = BTreeMap::new();
     for (table, shape) in transforms(&spec_of(record), &record.selection) {
         let traits = all.entry(table).or_default();
         (traits.filtered, traits.leaves_out_changes) = (!shape.is_plain(), !shape.changes.is_all());
@@ -61,7 +61,7 @@ fn traits(record: &ProjectRecord) -> BTreeMap<TableName, TableTraits> {
 }
 
 /// Why the logs would not tell all changes; `None`: they do.
-pub(super) async fn unusable(ends: &Ends, now_ms: i64) -> Result<Option<String>, Failure> {
+pub(super) async fn unusable(ends: &SwitchoverDatabases, now_ms: i64) -> Result<Option<String>, Failure> {
     if let Some(why) = ends.source.as_source()?.single_reader().await? {
         return Ok(Some(why));
     }
@@ -132,7 +132,10 @@ pub(super) fn all_untracked(tables: &[TablePair], why: &str) -> ChangeVerificati
 }
 
 /// The tables that a switchover would compare completely while writes are stopped, and the estimated rows of all tables.
-pub async fn untracked_plan(ends: &Ends, now_ms: i64) -> Result<(ChangeVerification, u64), Failure> {
+pub async fn untracked_plan(
+    ends: &SwitchoverDatabases,
+    now_ms: i64,
+) -> Result<(ChangeVerification, u64), Failure> {
     let (source, sink) = (ends.reads()?, ends.destination.sink()?);
     let pairs = load_pairs_each(&*source, &*sink, &mappings(&ends.scope.record)).await?;
     let pairs: Vec<TablePair> = pairs.into_iter().filter_map(|(_, pair)| pair.ok()).collect();

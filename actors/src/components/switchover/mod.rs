@@ -1,7 +1,7 @@
-//! What a switchover does at the databases: checks before it, stops writes at the source, reads the source's log, and undoes.
+//! The switchover component: runs its prechecks, stops writes at the source, reads the source's log, and rolls back.
 //!
-//! The records decide what is to be done ([`switchover_order`]); nothing is remembered here, so that the next owner goes on
-//! where this one ended.
+//! The metadata records determine the next action ([`switchover_order`]). The component keeps no state of its own, so
+//! the next owner resumes where this one ended.
 
 mod ends;
 mod logs;
@@ -18,23 +18,23 @@ use oms_core::{ComponentId, Failure, Position, codes};
 use oms_meta::{MetaCommand, SwitchoverOrder, SwitchoverWork, switchover_order};
 use oms_plan::position;
 use oms_proto::{
-    meta::{ReportSwitchover, report_switchover::Outcome as Said},
+    meta::{ReportSwitchover, report_switchover::Outcome as ReportOutcome},
     v1::{ErrorInfo, SourceWrites, SwitchStepKind, SwitchoverAccount, SwitchoverItem},
 };
 
-use crate::{Behavior, Completion, Context, Metadata, ProjectDestination, components::plural::counted};
-pub use ends::Ends;
+use crate::{Behavior, Context, Metadata, ProjectDestination, RunCompletion, components::plural::counted};
+pub use ends::SwitchoverDatabases;
 pub use logs::untracked_plan;
 use reverse::ReverseStep;
 pub use reverse::missing as reverse_missing;
-pub(crate) use verification::{ContinuousVerification, VerificationOf};
+pub(crate) use verification::{ContinuousVerification, VerificationFactory};
 
 /// Between two looks at what is to be done, where nothing changes.
 const LOOK: Duration = Duration::from_secs(2);
 /// Before trying again what the metadata refused because it had moved on.
 const MOVED_ON: Duration = Duration::from_millis(200);
 
-/// Works for the switchover of a project until it is stopped.
+/// Executes the database operations of a project's switchover until it is stopped.
 pub(crate) struct Switchover {
     metadata: Metadata,
     /// The attempt in which the reverse project was last resumed.
@@ -43,7 +43,7 @@ pub(crate) struct Switchover {
 
 /// What is to be reported.
 struct Report {
-    said: Said,
+    said: ReportOutcome,
     items: Vec<SwitchoverItem>,
     accounts: Vec<SwitchoverAccount>,
     /// Where the destination's log ends; empty: nobody asked, or it cannot be read.
@@ -51,7 +51,7 @@ struct Report {
 }
 
 impl Report {
-    fn of(outcome: fn(String) -> Said, objects: ObjectsReport) -> Self {
+    fn of(outcome: fn(String) -> ReportOutcome, objects: ObjectsReport) -> Self {
         Self {
             items: objects.items,
             accounts: objects.accounts,
@@ -60,8 +60,8 @@ impl Report {
     }
 }
 
-impl From<Said> for Report {
-    fn from(said: Said) -> Self {
+impl From<ReportOutcome> for Report {
+    fn from(said: ReportOutcome) -> Self {
         Self {
             said,
             items: Vec::new(),
@@ -79,17 +79,19 @@ impl Switchover {
         }
     }
 
-    async fn ends(&self, id: &ComponentId) -> Result<Option<Ends>, Failure> {
+    async fn ends(&self, id: &ComponentId) -> Result<Option<SwitchoverDatabases>, Failure> {
         let state = self.metadata.latest().await?;
         let record = state.project(id.project().as_str());
-        record.map(|r| Ends::of(&*self.metadata, &state, r)).transpose()
+        record
+            .map(|r| SwitchoverDatabases::of(&*self.metadata, &state, r))
+            .transpose()
     }
 
     /// Does a piece of work; `None`: there is nothing to say of it yet.
     async fn carry_out(
         &self,
         context: &Context,
-        ends: &Ends,
+        ends: &SwitchoverDatabases,
         order: &SwitchoverOrder,
     ) -> Result<Option<Report>, Failure> {
         let started = order.step.name().replace('_', "-");
@@ -109,7 +111,7 @@ impl Switchover {
             } => {
                 let before = ends.source.write_freeze()?.current().await?;
                 context.log.info("the source's settings are noted");
-                Said::Before(before).into()
+                ReportOutcome::Before(before).into()
             }
             SwitchoverWork::StopWrites { set_read_only, .. } => {
                 if *set_read_only {
@@ -123,7 +125,7 @@ impl Switchover {
                 }
                 let stopped = ends.reads()?.current_position().await?;
                 context.log.info(format!("writes have stopped at {stopped}"));
-                Said::StoppedAt(stopped.encode()).into()
+                ReportOutcome::StoppedAt(stopped.encode()).into()
             }
             SwitchoverWork::LookAtLog { stop_position } => {
                 let stop = position(Some(stop_position))?
@@ -160,7 +162,7 @@ impl Switchover {
                         "; the temporary index of {indexes} without a key was dropped"
                     ));
                 }
-                Report::of(Said::ProgramsCreated, created)
+                Report::of(ReportOutcome::ProgramsCreated, created)
             }
             SwitchoverWork::ActivatePrograms => {
                 let mut activated = ends.server_objects()?.activate().await?;
@@ -172,7 +174,7 @@ impl Switchover {
                     let set = ends.destination.write_freeze()?.restore(&before).await?;
                     activated.summary.push_str(&format!("; at the destination {set}"));
                 }
-                Report::of(Said::ProgramsActivated, activated)
+                Report::of(ReportOutcome::ProgramsActivated, activated)
             }
             SwitchoverWork::WayBack => {
                 let reverse = ReverseStep {
@@ -183,13 +185,15 @@ impl Switchover {
                 };
                 return Box::pin(reverse.go_on()).await;
             }
-            SwitchoverWork::Undo { before } => Said::Undone(undo(context, ends, before).await?).into(),
+            SwitchoverWork::Undo { before } => {
+                ReportOutcome::Undone(undo(context, ends, before).await?).into()
+            }
         };
         Ok(Some(report))
     }
 
     /// Refuses a switchover whose reverse project would not start, while nothing has been stopped.
-    async fn can_come_back(&self, context: &Context, ends: &Ends) -> Result<(), Failure> {
+    async fn can_come_back(&self, context: &Context, ends: &SwitchoverDatabases) -> Result<(), Failure> {
         if !ends.scope.has_reverse() {
             return Ok(());
         }
@@ -205,16 +209,21 @@ impl Switchover {
         Err(Failure::new(codes::switchover::NO_REVERSE, missing.join("; ")))
     }
 
-    async fn look(&self, context: &Context, ends: &Ends, stop: &Position) -> Result<Report, Failure> {
+    async fn look(
+        &self,
+        context: &Context,
+        ends: &SwitchoverDatabases,
+        stop: &Position,
+    ) -> Result<Report, Failure> {
         let source = ends.reads()?;
         Ok(match quiet::look(&*source, &ends.scope.tables(), stop).await? {
-            quiet::Seen::Quiet(until) => {
+            quiet::SourceActivity::Quiet(until) => {
                 context.log.info(format!("the source was quiet until {until}"));
-                Said::QuietUntil(until.encode()).into()
+                ReportOutcome::QuietUntil(until.encode()).into()
             }
-            quiet::Seen::Written(words) => {
+            quiet::SourceActivity::Written(words) => {
                 context.log.warn(words.clone());
-                Said::Written(self.error(codes::switchover::SOURCE_WRITTEN, words)).into()
+                ReportOutcome::Written(self.error(codes::switchover::SOURCE_WRITTEN, words)).into()
             }
         })
     }
@@ -269,7 +278,7 @@ impl Switchover {
             Err(failure) if failure.is_transient() || undoes => return Err(failure),
             Err(failure) => {
                 context.log.error(failure.to_string());
-                Said::Failed(self.error(failure.code(), failure.text())).into()
+                ReportOutcome::Failed(self.error(failure.code(), failure.text())).into()
             }
         };
         let taken = self.report(context, &order, report).await?;
@@ -279,17 +288,17 @@ impl Switchover {
 
 #[async_trait]
 impl Behavior for Switchover {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         loop {
             let changed = self.metadata.next_change();
             let done = tokio::select! {
                 done = self.once(context) => done?,
-                () = context.cancel.cancelled() => return Ok(Completion::Stopped),
+                () = context.cancel.cancelled() => return Ok(RunCompletion::Stopped),
             };
             let Some(pause) = done else { continue };
             tokio::select! {
-                () = context.cancel.cancelled() => return Ok(Completion::Stopped),
-                goes_on = changed => if !goes_on { return Ok(Completion::Stopped) },
+                () = context.cancel.cancelled() => return Ok(RunCompletion::Stopped),
+                goes_on = changed => if !goes_on { return Ok(RunCompletion::Stopped) },
                 () = tokio::time::sleep(pause) => {}
             }
         }
@@ -301,7 +310,12 @@ impl Behavior for Switchover {
             && let Some(last) = record.public.as_ref().and_then(|p| p.switchovers.last())
             && let Some(before) = last.source_writes.filter(|_| last.undone_by_release)
         {
-            undo(context, &Ends::of(&*self.metadata, &state, record)?, &before).await?;
+            undo(
+                context,
+                &SwitchoverDatabases::of(&*self.metadata, &state, record)?,
+                &before,
+            )
+            .await?;
         }
         Ok(())
     }
@@ -312,7 +326,11 @@ impl Behavior for Switchover {
 }
 
 /// Restores the source's settings and events, and describes the result.
-async fn undo(context: &Context, ends: &Ends, before: &SourceWrites) -> Result<String, Failure> {
+async fn undo(
+    context: &Context,
+    ends: &SwitchoverDatabases,
+    before: &SourceWrites,
+) -> Result<String, Failure> {
     let set = ends.source.write_freeze()?.restore(before).await?;
     let events = ends.server_objects()?.resume_events().await?;
     let summary = format!("at the source {set}{events}");

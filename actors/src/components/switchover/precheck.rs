@@ -1,14 +1,14 @@
-//! Before a switchover: whether the destination's lag is small, and what there is to move besides rows.
+//! The switchover precheck: checks that replication lag is small, and lists the objects to move besides rows.
 
 use std::time::Duration;
 
 use oms_connector::ObjectsReport;
 use oms_core::{Failure, codes};
 use oms_plan::deferred;
-use oms_proto::meta::report_switchover::Outcome as Said;
+use oms_proto::meta::report_switchover::Outcome as ReportOutcome;
 use tokio::time::Instant;
 
-use super::{Ends, Report};
+use super::{Report, SwitchoverDatabases};
 
 /// Between two looks at what has arrived.
 const ASK: Duration = Duration::from_millis(200);
@@ -18,7 +18,7 @@ const ASK: Duration = Duration::from_millis(200);
 /// # Errors
 /// `OMS-SWITCH-0001` when it has not arrived by then; `OMS-SWITCH-0006` when routines may be hidden from an account;
 /// `OMS-SWITCH-0010` when the source would not create its triggers again.
-pub(super) async fn look(ends: &Ends) -> Result<Report, Failure> {
+pub(super) async fn look(ends: &SwitchoverDatabases) -> Result<Report, Failure> {
     let allowed = ends
         .scope
         .switchover()
@@ -62,12 +62,15 @@ pub(super) async fn look(ends: &Ends) -> Result<Report, Failure> {
         }
         let listed = objects.list().await?;
         let summary = format!("{said}; {}", listed.summary);
-        return Ok(Report::of(Said::Done, ObjectsReport { summary, ..listed }));
+        return Ok(Report::of(
+            ReportOutcome::Done,
+            ObjectsReport { summary, ..listed },
+        ));
     }
     let items = objects.items_for_user().await?;
     let said = format!("{said}; items left to the user: {}", items.len());
     Ok(Report {
         items,
-        ..Said::Done(said).into()
+        ..ReportOutcome::Done(said).into()
     })
 }

@@ -1,4 +1,4 @@
-//! Whether a source has been quiet since a position.
+//! Checks whether the source's tables have been written to since a position.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -9,9 +9,9 @@ const NAMED: usize = 10;
 /// Bytes of a record's rows that are looked at together.
 const PART: usize = 1 << 20;
 
-/// What the log holds after a position.
+/// Whether the source's log holds changes of the tables after a position.
 #[derive(Debug)]
-pub(super) enum Seen {
+pub(super) enum SourceActivity {
     /// No change of the tables up to here, which was the end of the log when the look began.
     Quiet(Position),
     /// Changes, in words that name tables and positions.
@@ -52,10 +52,14 @@ impl Writes {
 ///
 /// # Errors
 /// Those of reading a source's log: also that it cannot be read from there any more.
-pub(super) async fn look(source: &dyn Source, names: &[TableName], stop: &Position) -> Result<Seen, Failure> {
+pub(super) async fn look(
+    source: &dyn Source,
+    names: &[TableName],
+    stop: &Position,
+) -> Result<SourceActivity, Failure> {
     let end = source.current_position().await?;
     if *stop >= end {
-        return Ok(Seen::Quiet(end));
+        return Ok(SourceActivity::Quiet(end));
     }
     let schemas = source.load_tables(names).await?;
     let tables = Arc::new(TableMap::new(schemas.into_iter().map(Arc::new).collect()));
@@ -80,7 +84,7 @@ pub(super) async fn look(source: &dyn Source, names: &[TableName], stop: &Positi
         }
     }
     if writes.named.is_empty() {
-        return Ok(Seen::Quiet(end));
+        return Ok(SourceActivity::Quiet(end));
     }
     let more = if writes.named.len() >= NAMED {
         ", and perhaps more"
@@ -88,7 +92,7 @@ pub(super) async fn look(source: &dyn Source, names: &[TableName], stop: &Positi
         ""
     };
     writes.named.truncate(NAMED);
-    Ok(Seen::Written(format!(
+    Ok(SourceActivity::Written(format!(
         "after the stop position {stop} the source was written: {}{more}",
         writes.named.join("; ")
     )))

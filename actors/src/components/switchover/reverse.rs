@@ -1,16 +1,20 @@
-//! The reverse project of a switchover: the project that brings changes of the destination back to the source from then on.
+//! Checks, creates and starts the reverse project, which replicates the destination's changes to the source after a
+//! switchover.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use oms_core::{ClaimToken, Failure, PrecheckSide, codes};
 use oms_meta::{MetaCommand, MetaState, switched_over};
-use oms_plan::{ReverseStart, WantedReverse, check_spec, reverse_record, server_id};
+use oms_plan::{ReverseProjectRequest, ReverseStart, check_spec, reverse_record, server_id};
 use oms_proto::{
-    meta::{ChangeProject, CreateProject, ProjectChange, ProjectRecord, report_switchover::Outcome as Said},
+    meta::{
+        ChangeProject, CreateProject, ProjectChange, ProjectRecord,
+        report_switchover::Outcome as ReportOutcome,
+    },
     v1::{PrecheckStatus, Project, ProjectState, Side, SourceWrites, Step, StepKind, StepState},
 };
 
-use super::{Ends, Report};
+use super::{Report, SwitchoverDatabases};
 use crate::{Context, Metadata, precheck_items};
 
 /// The item about triggers on tables that are written. Those at the source are guarded at the end of `objects`, not before.
@@ -23,7 +27,7 @@ const OWN: usize = 7;
 const NAME: usize = 100;
 
 /// What keeps a reverse project from being made or from running, as far as that can be seen while writes go on; empty: nothing.
-pub async fn missing(state: &MetaState, ends: &Ends, now_us: i64) -> Vec<String> {
+pub async fn missing(state: &MetaState, ends: &SwitchoverDatabases, now_us: i64) -> Vec<String> {
     let project = ends.scope.record.public.clone().unwrap_or_default();
     if state.way_back(&project).is_some() {
         return Vec::new();
@@ -61,7 +65,10 @@ pub async fn missing(state: &MetaState, ends: &Ends, now_us: i64) -> Vec<String>
 }
 
 /// Why the reverse project's loop test would fail at the destination. It writes there, so a dry run leaves it out.
-pub(super) async fn loop_test(context: &Context, ends: &Ends) -> Result<Option<String>, Failure> {
+pub(super) async fn loop_test(
+    context: &Context,
+    ends: &SwitchoverDatabases,
+) -> Result<Option<String>, Failure> {
     if ends.scope.is_read_back || ends.destination.capabilities().needs_slot {
         return Ok(None);
     }
@@ -87,7 +94,7 @@ pub(super) async fn loop_test(context: &Context, ends: &Ends) -> Result<Option<S
 /// The record of the reverse project of a project's switchover.
 async fn made(
     state: &MetaState,
-    ends: &Ends,
+    ends: &SwitchoverDatabases,
     number: u32,
     start: ReverseStart,
 ) -> Result<ProjectRecord, Failure> {
@@ -95,7 +102,7 @@ async fn made(
     let spec = project.spec.unwrap_or_default();
     // The same after a crash: the metadata knows it then.
     let own = format!("{:08x}", server_id(&format!("{}.way-back.{number}", project.id)));
-    let wanted = WantedReverse {
+    let wanted = ReverseProjectRequest {
         name: free_name(&spec.name, |name| state.project(name).is_some()),
         labels: spec.labels,
         own: own.chars().take(OWN).collect(),
@@ -133,10 +140,10 @@ fn free_name(of: &str, is_taken: impl Fn(&str) -> bool) -> String {
     name
 }
 
-/// Makes the reverse project and sees it run.
+/// The switchover step that creates the reverse project and waits until it runs.
 pub(super) struct ReverseStep<'a> {
     pub(super) metadata: &'a Metadata,
-    pub(super) ends: &'a Ends,
+    pub(super) ends: &'a SwitchoverDatabases,
     pub(super) attempt: u32,
     /// The attempt in which it was last resumed after a failure. Forgotten by the next owner, who resumes it once more.
     pub(super) resumed: &'a AtomicU32,
@@ -177,7 +184,7 @@ impl ReverseStep<'_> {
                     Some(_) => "; the destination may be written as before it was set read-only",
                     None => "",
                 };
-                return Ok(Some(Said::Done(format!("{words}{allowed}")).into()));
+                return Ok(Some(ReportOutcome::Done(format!("{words}{allowed}")).into()));
             }
             ProjectState::Running => {}
             other => {

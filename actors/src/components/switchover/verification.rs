@@ -1,4 +1,5 @@
-//! The verification of a switchover that is prepared: all rows under load, then those that change, and the last ones at rest.
+//! Continuous verification for a prepared switchover: compares all rows under load, then the rows that change, and the
+//! last of those after writes have stopped.
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
@@ -7,14 +8,14 @@ use oms_connector::SchemaFindings;
 use oms_core::{Failure, Sink, TableName, codes};
 use oms_meta::{MetaCommand, MetaState, VerificationOrder, VerificationWork, verification_order};
 use oms_proto::{
-    meta::{ProjectRecord, ReportSwitchover, report_switchover::Outcome as Said},
+    meta::{ProjectRecord, ReportSwitchover, report_switchover::Outcome as ReportOutcome},
     v1::{ChangeVerification, SwitchStepKind},
 };
-use oms_verify::{ChangeTracker, Narrowed, TableResult, TableVerdict, Untracked, Verification};
+use oms_verify::{ChangeTracker, RemainingRows, TableResult, TableVerdict, UntrackedReason, VerifyPlan};
 use tokio::time::Instant;
 
-use super::{Ends, logs};
-use crate::{Behavior, Completion, Context, FullVerification, Metadata, components::plural::counted};
+use super::{SwitchoverDatabases, logs};
+use crate::{Behavior, Context, FullVerification, Metadata, RunCompletion, components::plural::counted};
 
 /// Between two rounds at least. They also pause twice as long as the logs took to read, which matters where these are polled.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -23,21 +24,22 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// Between two reports of what is not tracked.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
 
-/// Gives the verification that a project's record asks for.
-pub(crate) type VerificationOf =
+/// Builds the verification that a project's record specifies.
+pub(crate) type VerificationFactory =
     Box<dyn Fn(&MetaState, &ProjectRecord) -> Result<FullVerification, Failure> + Send + Sync>;
 
-/// Works from the sub-step `prepared` to `verified`. What it knows lies at the destination, so that the next owner goes on.
+/// Runs from the sub-step `prepared` to `verified`. Its state is stored at the destination, so that the next owner can
+/// resume.
 pub(crate) struct ContinuousVerification {
     pub(crate) metadata: Metadata,
-    pub(crate) verification_of: VerificationOf,
+    pub(crate) verification_of: VerificationFactory,
     pub(crate) sink: Arc<dyn Sink>,
 }
 
 /// What the metadata asks for now.
 struct Asked {
     order: VerificationOrder,
-    ends: Ends,
+    ends: SwitchoverDatabases,
     verification: FullVerification,
 }
 
@@ -115,7 +117,7 @@ impl Following<'_> {
     async fn report(&mut self) -> Result<(), Failure> {
         let known = self.known();
         if self.reported.as_ref().is_none_or(|(before, _)| *before != known) {
-            let said = Said::ChangeVerification(known.clone());
+            let said = ReportOutcome::ChangeVerification(known.clone());
             self.owner.report(self.context, self.asked.order, said).await?;
         }
         self.reported = Some((known, Instant::now()));
@@ -125,9 +127,9 @@ impl Following<'_> {
     /// Verifies all rows; after a failed attempt only what that left open. `Some`: it has ended so, and the sub-step is not done.
     async fn prepare(
         &mut self,
-        mut plan: Verification,
+        mut plan: VerifyPlan,
         found: &SchemaFindings,
-    ) -> Result<Option<Completion>, Failure> {
+    ) -> Result<Option<RunCompletion>, Failure> {
         plan.narrowed = self.left_by_last_attempt(&plan).await?;
         let (results, run, asked) = (plan.results.clone(), plan.run, self.asked);
         let verified = tokio::select! {
@@ -135,18 +137,18 @@ impl Following<'_> {
             Err(failure) = self.until_lost() => return Err(failure),
         };
         let Some(verified) = verified else {
-            return Ok(Some(Completion::Stopped));
+            return Ok(Some(RunCompletion::Stopped));
         };
         self.tracker.read_logs().await?;
         let untracked = self.tracker.untracked().into_iter();
         let redefined: Vec<TableName> = untracked
-            .filter(|t| matches!(t.2, Untracked::Ddl | Untracked::NotCompared(_)))
+            .filter(|t| matches!(t.2, UntrackedReason::Ddl | UntrackedReason::NotCompared(_)))
             .map(|t| t.0.clone())
             .collect();
         let open = |t: &&TableResult| t.verdict != TableVerdict::Consistent && !redefined.contains(&t.source);
         for table in verified.tables.iter().filter(open) {
             if table.verdict != TableVerdict::Different || table.differences() > table.unsettled {
-                return Ok(Some(Completion::Done(verified.line)));
+                return Ok(Some(RunCompletion::Done(verified.line)));
             }
             // They changed all the time.
             let mut unsettled = results.run(run).await?.differences(&table.source).await?;
@@ -177,7 +179,7 @@ impl Following<'_> {
             counted(verified.tables.len(), "table")
         );
         self.owner
-            .report(self.context, asked.order, Said::Prepared(words))
+            .report(self.context, asked.order, ReportOutcome::Prepared(words))
             .await?;
         Ok(None)
     }
@@ -185,8 +187,8 @@ impl Following<'_> {
     /// What an earlier attempt has compared need not be read again, but for its differences and the rows that changed since.
     async fn left_by_last_attempt(
         &mut self,
-        plan: &Verification,
-    ) -> Result<BTreeMap<TableName, Narrowed>, Failure> {
+        plan: &VerifyPlan,
+    ) -> Result<BTreeMap<TableName, RemainingRows>, Failure> {
         let runs = plan.results.runs().await?.into_iter();
         let Some(last) = runs
             .filter(|run| (self.tracker.first_run()..plan.run).contains(run))
@@ -210,7 +212,7 @@ impl Following<'_> {
             }
             narrowed.insert(
                 table.source,
-                Narrowed {
+                RemainingRows {
                     keys,
                     rows: table.rows,
                 },
@@ -229,12 +231,17 @@ impl ContinuousVerification {
         };
         Ok(Some(Asked {
             order,
-            ends: Ends::of(&*self.metadata, &state, record)?,
+            ends: SwitchoverDatabases::of(&*self.metadata, &state, record)?,
             verification: (self.verification_of)(&state, record)?,
         }))
     }
 
-    async fn report(&self, context: &Context, order: VerificationOrder, said: Said) -> Result<(), Failure> {
+    async fn report(
+        &self,
+        context: &Context,
+        order: VerificationOrder,
+        said: ReportOutcome,
+    ) -> Result<(), Failure> {
         let body = MetaCommand::ReportSwitchover(ReportSwitchover {
             project: context.id.project().to_string(),
             epoch: context.epoch.0,
@@ -273,7 +280,7 @@ impl ContinuousVerification {
         &self,
         context: &Context,
         asked: &Asked,
-        plan: &Verification,
+        plan: &VerifyPlan,
     ) -> Result<Option<ChangeTracker>, Failure> {
         let (order, preparing) = (asked.order, asked.order.work == VerificationWork::Prepare);
         let logs = logs::change_logs(&asked.ends).await?;
@@ -293,15 +300,16 @@ impl ContinuousVerification {
             let words = format!("all rows will be compared while writes are stopped: {why}");
             context.log.warn(words.clone());
             let known = logs::all_untracked(&plan.tables, &why);
-            self.report(context, order, Said::ChangeVerification(known))
+            self.report(context, order, ReportOutcome::ChangeVerification(known))
                 .await?;
-            self.report(context, order, Said::Prepared(words)).await?;
+            self.report(context, order, ReportOutcome::Prepared(words))
+                .await?;
             return Ok(None);
         }
         ChangeTracker::begin(plan, &logs, order.tracking).await.map(Some)
     }
 
-    async fn work(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn work(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let Some(asked) = self.asked(context).await? else {
             // It is about to be stopped.
             return std::future::pending().await;
@@ -351,7 +359,7 @@ impl ContinuousVerification {
         &self,
         context: &Context,
         mut following: Option<Following<'_>>,
-    ) -> Result<Completion, Failure> {
+    ) -> Result<RunCompletion, Failure> {
         let Some(Asked { verification, .. }) = self.asked(context).await? else {
             return std::future::pending().await;
         };
@@ -369,7 +377,7 @@ impl ContinuousVerification {
             let rows = rows_compared(&plan).await?;
             for (table, keys) in following.tracker.left(&plan) {
                 let rows = rows.get(&table).copied().unwrap_or_default();
-                plan.narrowed.insert(table, Narrowed { keys, rows });
+                plan.narrowed.insert(table, RemainingRows { keys, rows });
             }
             words = format!(
                 "; read in the write stop: {}, and all rows of {}",
@@ -378,12 +386,12 @@ impl ContinuousVerification {
             );
         }
         let verified = verification.verify(context, plan, &found).await?;
-        Ok(verified.map_or(Completion::Stopped, |v| Completion::Done(v.line + &words)))
+        Ok(verified.map_or(RunCompletion::Stopped, |v| RunCompletion::Done(v.line + &words)))
     }
 }
 
 /// How many rows of each table the runs before the plan's have compared.
-async fn rows_compared(plan: &Verification) -> Result<BTreeMap<TableName, u64>, Failure> {
+async fn rows_compared(plan: &VerifyPlan) -> Result<BTreeMap<TableName, u64>, Failure> {
     let mut rows = BTreeMap::new();
     for run in plan
         .results
@@ -400,12 +408,12 @@ async fn rows_compared(plan: &Verification) -> Result<BTreeMap<TableName, u64>, 
 
 #[async_trait]
 impl Behavior for ContinuousVerification {
-    async fn run(&self, context: &Context) -> Result<Completion, Failure> {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let ended = context
             .cancel
             .run_until_cancelled(Box::pin(self.work(context)))
             .await;
-        ended.unwrap_or(Ok(Completion::Stopped))
+        ended.unwrap_or(Ok(RunCompletion::Stopped))
     }
 
     async fn remove(&self, context: &Context) -> Result<(), Failure> {

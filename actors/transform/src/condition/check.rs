@@ -1,4 +1,4 @@
-//! From what was written to what can be evaluated: columns are found, kinds are checked, constants converted.
+//! Type-checks a syntax tree into an evaluable expression: resolves columns, checks types and converts constants.
 
 use std::borrow::Cow;
 
@@ -6,18 +6,18 @@ use oms_charset::Charsets;
 use oms_core::{Column, ColumnType, TableSchema};
 
 use super::{
-    Mistake,
-    expression::{ColumnRead, Conversion, Expression, Op, TextForm, convert},
+    ExpressionError,
+    expression::{ColumnRead, Conversion, Expression, ExpressionKind, TextForm, convert},
     like,
-    syntax::{Comparison, Node, NodeKind, Operator, Target},
-    value::{Ty, Val},
+    syntax::{CastTarget, Comparison, Node, NodeKind, Operator},
+    value::{ScalarValue, ValueType},
 };
 
-/// What expressions are checked against. Collects all mistakes.
-pub(super) struct Checker<'t> {
+/// Type-checks expressions against a table's columns and collects all errors.
+pub(super) struct TypeChecker<'t> {
     pub(super) table: &'t TableSchema,
     pub(super) texts: &'t dyn Charsets,
-    pub(super) mistakes: Vec<Mistake>,
+    pub(super) mistakes: Vec<ExpressionError>,
 }
 
 /// Functions, with the numbers of arguments they take.
@@ -29,12 +29,12 @@ const FUNCTIONS: &[(&str, std::ops::RangeInclusive<usize>)] = &[
     ("REGEXP_REPLACE", 3..=3),
 ];
 
-fn made(at: usize, ty: Ty, op: Op) -> Expression {
+fn made(at: usize, ty: ValueType, op: ExpressionKind) -> Expression {
     Expression { at, ty, op }
 }
 
-fn constant(at: usize, ty: Ty, value: Val<'static>) -> Expression {
-    made(at, ty, Op::Constant(value))
+fn constant(at: usize, ty: ValueType, value: ScalarValue<'static>) -> Expression {
+    made(at, ty, ExpressionKind::Constant(value))
 }
 
 fn is_utf8(charset: &str) -> bool {
@@ -46,9 +46,9 @@ fn holds_ascii(charset: &str) -> bool {
     ["latin1", "latin2", "gbk", "gb18030", "gb2312"].contains(&charset)
 }
 
-impl Checker<'_> {
+impl TypeChecker<'_> {
     fn wrong(&mut self, at: usize, what: impl Into<String>) -> Option<Expression> {
-        self.mistakes.push(Mistake::new(at, what));
+        self.mistakes.push(ExpressionError::new(at, what));
         None
     }
 
@@ -56,7 +56,7 @@ impl Checker<'_> {
     pub(super) fn condition(&mut self, node: &Node) -> Option<Expression> {
         let found = self.expression(node)?;
         match found.ty {
-            Ty::Truth | Ty::Integer | Ty::Null => Some(found),
+            ValueType::Truth | ValueType::Integer | ValueType::Null => Some(found),
             other => {
                 let words = format!("{} is not a condition: compare it with something", other.words());
                 self.wrong(node.at, words)
@@ -74,20 +74,28 @@ impl Checker<'_> {
         let at = node.at;
         let made = |ty, op| Some(made(at, ty, op));
         match &node.kind {
-            NodeKind::Null => Some(constant(at, Ty::Null, Val::Null)),
-            NodeKind::Truth(truth) => Some(constant(at, Ty::Truth, Val::Truth(*truth))),
+            NodeKind::Null => Some(constant(at, ValueType::Null, ScalarValue::Null)),
+            NodeKind::Truth(truth) => Some(constant(at, ValueType::Truth, ScalarValue::Truth(*truth))),
             NodeKind::Integer(digits) => Some(number(at, digits)),
             NodeKind::Decimal(digits) => Some(constant(
                 at,
-                Ty::Decimal,
-                Val::Decimal(Cow::Owned(digits.clone())),
+                ValueType::Decimal,
+                ScalarValue::Decimal(Cow::Owned(digits.clone())),
             )),
-            NodeKind::Text(text) => Some(constant(at, Ty::Text, Val::Text(Cow::Owned(text.clone())))),
-            NodeKind::Bytes(bytes) => Some(constant(at, Ty::Bytes, Val::Bytes(Cow::Owned(bytes.clone())))),
+            NodeKind::Text(text) => Some(constant(
+                at,
+                ValueType::Text,
+                ScalarValue::Text(Cow::Owned(text.clone())),
+            )),
+            NodeKind::Bytes(bytes) => Some(constant(
+                at,
+                ValueType::Bytes,
+                ScalarValue::Bytes(Cow::Owned(bytes.clone())),
+            )),
             NodeKind::Column(name) => self.column(at, name),
             NodeKind::Not(inner) => {
                 let inner = self.condition(inner)?;
-                made(Ty::Truth, Op::Not(Box::new(inner)))
+                made(ValueType::Truth, ExpressionKind::Not(Box::new(inner)))
             }
             NodeKind::Plus(inner) => {
                 let inner = self.expression(inner)?;
@@ -97,28 +105,32 @@ impl Checker<'_> {
                 let inner = self.expression(inner)?;
                 let inner = self.numeric(inner, "-")?;
                 // The smallest integer is written with a sign before a number that is too large by itself.
-                if let (Ty::Decimal, Op::Constant(Val::Decimal(digits))) = (inner.ty, &inner.op)
+                if let (ValueType::Decimal, ExpressionKind::Constant(ScalarValue::Decimal(digits))) =
+                    (inner.ty, &inner.op)
                     && !digits.contains('.')
                     && let Ok(n) = format!("-{digits}").parse::<i64>()
                 {
-                    return Some(constant(at, Ty::Integer, Val::Integer(n.into())));
+                    return Some(constant(at, ValueType::Integer, ScalarValue::Integer(n.into())));
                 }
-                if let Op::Constant(Val::Integer(n)) = &inner.op
+                if let ExpressionKind::Constant(ScalarValue::Integer(n)) = &inner.op
                     && *n <= 1 << 63
                 {
-                    return Some(constant(at, Ty::Integer, Val::Integer(-n)));
+                    return Some(constant(at, ValueType::Integer, ScalarValue::Integer(-n)));
                 }
-                made(inner.ty, Op::Negate(Box::new(inner)))
+                made(inner.ty, ExpressionKind::Negate(Box::new(inner)))
             }
             NodeKind::Invert(inner) => {
                 let inner = self.integer(inner, "~")?;
-                made(Ty::Integer, Op::Invert(Box::new(inner)))
+                made(ValueType::Integer, ExpressionKind::Invert(Box::new(inner)))
             }
-            NodeKind::And(parts) => made(Ty::Truth, Op::And(self.conditions(parts)?)),
-            NodeKind::Or(parts) => made(Ty::Truth, Op::Or(self.conditions(parts)?)),
+            NodeKind::And(parts) => made(ValueType::Truth, ExpressionKind::And(self.conditions(parts)?)),
+            NodeKind::Or(parts) => made(ValueType::Truth, ExpressionKind::Or(self.conditions(parts)?)),
             NodeKind::Xor(left, right) => {
                 let (left, right) = (self.condition(left), self.condition(right));
-                made(Ty::Truth, Op::Xor(Box::new(left?), Box::new(right?)))
+                made(
+                    ValueType::Truth,
+                    ExpressionKind::Xor(Box::new(left?), Box::new(right?)),
+                )
             }
             NodeKind::IsNull(inner, negated) => {
                 let inner = match &inner.kind {
@@ -127,12 +139,16 @@ impl Checker<'_> {
                 }?;
                 Some(negate(
                     *negated,
-                    self::made(at, Ty::Truth, Op::IsNull(Box::new(inner))),
+                    self::made(at, ValueType::Truth, ExpressionKind::IsNull(Box::new(inner))),
                 ))
             }
             NodeKind::IsTruth(inner, wanted, negated) => {
                 let inner = self.condition(inner)?;
-                let is = self::made(at, Ty::Truth, Op::IsTruth(Box::new(inner), *wanted));
+                let is = self::made(
+                    at,
+                    ValueType::Truth,
+                    ExpressionKind::IsTruth(Box::new(inner), *wanted),
+                );
                 Some(negate(*negated, is))
             }
             NodeKind::Compare(comparison, left, right) => {
@@ -148,7 +164,7 @@ impl Checker<'_> {
                 let (inner, low, high) = (inner?, low?, high?);
                 let least = self.compare(at, Comparison::GreaterOrEqual, inner.clone(), low);
                 let most = self.compare(at, Comparison::LessOrEqual, inner, high);
-                let both = self::made(at, Ty::Truth, Op::And(vec![least?, most?]));
+                let both = self::made(at, ValueType::Truth, ExpressionKind::And(vec![least?, most?]));
                 Some(negate(*negated, both))
             }
             NodeKind::In(inner, list, negated) => {
@@ -160,15 +176,19 @@ impl Checker<'_> {
             NodeKind::Like(text, pattern, negated) => {
                 let text = self.text(text, "LIKE");
                 let pattern = like::compile(at, pattern).map_err(|m| self.mistakes.push(m)).ok();
-                let like = self::made(at, Ty::Truth, Op::Like(Box::new(text?), pattern?));
+                let like = self::made(
+                    at,
+                    ValueType::Truth,
+                    ExpressionKind::Like(Box::new(text?), pattern?),
+                );
                 Some(negate(*negated, like))
             }
             NodeKind::Arithmetic(operator, left, right) => {
                 let symbol = symbol(*operator);
                 let (left, right) = (self.integer(left, symbol), self.integer(right, symbol));
                 made(
-                    Ty::Integer,
-                    Op::Arithmetic(*operator, Box::new(left?), Box::new(right?)),
+                    ValueType::Integer,
+                    ExpressionKind::Arithmetic(*operator, Box::new(left?), Box::new(right?)),
                 )
             }
             NodeKind::Call(name, arguments) => self.call(at, name, arguments),
@@ -182,11 +202,11 @@ impl Checker<'_> {
     /// A column whose values can be looked at.
     fn column(&mut self, at: usize, name: &str) -> Option<Expression> {
         let found = self.any_column(at, name)?;
-        if found.ty != Ty::Opaque {
+        if found.ty != ValueType::Opaque {
             return Some(found);
         }
         let ty = match &found.op {
-            Op::Column(read) => self.table.columns.get(read.index).map(|c| &c.ty),
+            ExpressionKind::Column(read) => self.table.columns.get(read.index).map(|c| &c.ty),
             _ => None,
         };
         let why = match ty {
@@ -229,12 +249,12 @@ impl Checker<'_> {
                 ColumnType::Integer { .. } | ColumnType::Date | ColumnType::DateTime { .. }
             ),
         };
-        Some(made(at, ty, Op::Column(read)))
+        Some(made(at, ty, ExpressionKind::Column(read)))
     }
 
     fn numeric(&mut self, inner: Expression, symbol: &str) -> Option<Expression> {
         match inner.ty {
-            Ty::Integer | Ty::Decimal | Ty::Null => Some(inner),
+            ValueType::Integer | ValueType::Decimal | ValueType::Null => Some(inner),
             other => {
                 let words = format!("{symbol} takes a number, not {}", other.words());
                 self.wrong(inner.at, words)
@@ -245,7 +265,7 @@ impl Checker<'_> {
     fn integer(&mut self, node: &Node, symbol: &str) -> Option<Expression> {
         let inner = self.expression(node)?;
         match inner.ty {
-            Ty::Integer | Ty::Null => Some(inner),
+            ValueType::Integer | ValueType::Null => Some(inner),
             other => {
                 let words = format!(
                     "{symbol} takes integers, not {}; CAST(… AS SIGNED) makes one",
@@ -259,7 +279,7 @@ impl Checker<'_> {
     fn text(&mut self, node: &Node, function: &str) -> Option<Expression> {
         let inner = self.expression(node)?;
         match inner.ty {
-            Ty::Text | Ty::Null => Some(inner),
+            ValueType::Text | ValueType::Null => Some(inner),
             other => {
                 let words = format!(
                     "{function} takes texts, not {}; CAST(… AS CHAR) makes one",
@@ -272,23 +292,27 @@ impl Checker<'_> {
 
     fn among(&mut self, at: usize, inner: Expression, list: Vec<Expression>) -> Option<Expression> {
         let integer = |e: &Expression| match &e.op {
-            Op::Constant(Val::Integer(n)) => Some(Some(*n)),
-            Op::Constant(Val::Null) => Some(None),
+            ExpressionKind::Constant(ScalarValue::Integer(n)) => Some(Some(*n)),
+            ExpressionKind::Constant(ScalarValue::Null) => Some(None),
             _ => None,
         };
-        if inner.ty == Ty::Integer
+        if inner.ty == ValueType::Integer
             && let Some(constants) = list.iter().map(integer).collect::<Option<Vec<_>>>()
         {
             let mut constants: Vec<i128> = constants.into_iter().flatten().collect();
             constants.sort_unstable();
-            return Some(made(at, Ty::Truth, Op::Among(Box::new(inner), constants)));
+            return Some(made(
+                at,
+                ValueType::Truth,
+                ExpressionKind::Among(Box::new(inner), constants),
+            ));
         }
         let each: Vec<_> = list
             .into_iter()
             .map(|one| self.compare(one.at, Comparison::Equal, inner.clone(), one))
             .collect();
         let each: Vec<Expression> = each.into_iter().collect::<Option<_>>()?;
-        Some(made(at, Ty::Truth, Op::Or(each)))
+        Some(made(at, ValueType::Truth, ExpressionKind::Or(each)))
     }
 
     fn compare(
@@ -300,7 +324,7 @@ impl Checker<'_> {
     ) -> Option<Expression> {
         let Some((to_left, to_right)) = common(&left, &right) else {
             let mut words = format!("{} cannot be compared with {}", left.ty.words(), right.ty.words());
-            if [left.ty, right.ty].contains(&Ty::Text) {
+            if [left.ty, right.ty].contains(&ValueType::Text) {
                 words.push_str("; use CAST");
             }
             return self.wrong(at, words);
@@ -308,8 +332,8 @@ impl Checker<'_> {
         let (left, right) = (self.converted(left, to_left), self.converted(right, to_right));
         Some(made(
             at,
-            Ty::Truth,
-            Op::Compare(comparison, Box::new(left?), Box::new(right?)),
+            ValueType::Truth,
+            ExpressionKind::Compare(comparison, Box::new(left?), Box::new(right?)),
         ))
     }
 
@@ -320,7 +344,7 @@ impl Checker<'_> {
         };
         let (at, ty) = (inner.at, result(conversion));
         match inner.op {
-            Op::Constant(value) => match convert(conversion, value) {
+            ExpressionKind::Constant(value) => match convert(conversion, value) {
                 Ok(value) => Some(constant(at, ty, value)),
                 Err(why) => {
                     let expected = match conversion {
@@ -337,7 +361,7 @@ impl Checker<'_> {
             op => Some(made(
                 at,
                 ty,
-                Op::Convert(conversion, Box::new(made(at, inner.ty, op))),
+                ExpressionKind::Convert(conversion, Box::new(made(at, inner.ty, op))),
             )),
         }
     }
@@ -363,20 +387,24 @@ impl Checker<'_> {
                 format!("{name} takes {wanted} arguments, not {}", arguments.len()),
             );
         }
-        let made = |op| Some(made(at, Ty::Text, op));
+        let made = |op| Some(made(at, ValueType::Text, op));
         match (name, arguments) {
             ("CONCAT", [a, b]) => {
                 let (a, b) = (self.text(a, name), self.text(b, name));
-                made(Op::Concat(Box::new(a?), Box::new(b?)))
+                made(ExpressionKind::Concat(Box::new(a?), Box::new(b?)))
             }
             ("REPLACE", [text, from, to]) => {
                 let (text, from, to) = (self.text(text, name), self.text(from, name), self.text(to, name));
-                made(Op::Replace(Box::new(text?), Box::new(from?), Box::new(to?)))
+                made(ExpressionKind::Replace(
+                    Box::new(text?),
+                    Box::new(from?),
+                    Box::new(to?),
+                ))
             }
             ("REGEXP_REPLACE", [text, pattern, to]) => {
                 let text = self.text(text, name);
                 let (pattern, to) = (self.pattern(pattern), self.replacement(to));
-                made(Op::ReplacePattern(Box::new(text?), pattern?, to?))
+                made(ExpressionKind::ReplacePattern(Box::new(text?), pattern?, to?))
             }
             (_, [text, start, rest @ ..]) => {
                 let text = self.text(text, name);
@@ -385,7 +413,7 @@ impl Checker<'_> {
                     None => None,
                     Some(length) => Some(self.integer(length, name)?),
                 };
-                made(Op::Substring(
+                made(ExpressionKind::Substring(
                     Box::new(text?),
                     Box::new(start?),
                     length.map(Box::new),
@@ -448,41 +476,56 @@ impl Checker<'_> {
         Some(out)
     }
 
-    fn cast(&mut self, at: usize, inner: Expression, target: Target) -> Option<Expression> {
+    fn cast(&mut self, at: usize, inner: Expression, target: CastTarget) -> Option<Expression> {
         let digits = match &inner.op {
-            Op::Column(read) => read.fraction,
+            ExpressionKind::Column(read) => read.fraction,
             _ => None,
         };
-        let (conversion, takes): (Conversion, &[Ty]) = match target {
-            Target::Char(most) => (
+        let (conversion, takes): (Conversion, &[ValueType]) = match target {
+            CastTarget::Char(most) => (
                 Conversion::ToText(most, digits),
                 &[
-                    Ty::Text,
-                    Ty::Integer,
-                    Ty::Decimal,
-                    Ty::Date,
-                    Ty::DateTime,
-                    Ty::Time,
+                    ValueType::Text,
+                    ValueType::Integer,
+                    ValueType::Decimal,
+                    ValueType::Date,
+                    ValueType::DateTime,
+                    ValueType::Time,
                 ],
             ),
-            Target::Decimal(p, s) => (
+            CastTarget::Decimal(p, s) => (
                 Conversion::ToSizedDecimal(p, s),
-                &[Ty::Decimal, Ty::Integer, Ty::Text],
+                &[ValueType::Decimal, ValueType::Integer, ValueType::Text],
             ),
-            Target::Signed => (Conversion::ToSigned, &[Ty::Integer, Ty::Decimal, Ty::Text]),
-            Target::Unsigned => (Conversion::ToUnsigned, &[Ty::Integer, Ty::Decimal, Ty::Text]),
-            Target::Date => (Conversion::ToDate, &[Ty::Date, Ty::DateTime, Ty::Text]),
-            Target::Time => (Conversion::ToTime, &[Ty::Time, Ty::DateTime, Ty::Text]),
-            Target::DateTime => (Conversion::ToDateTime, &[Ty::DateTime, Ty::Date, Ty::Text]),
+            CastTarget::Signed => (
+                Conversion::ToSigned,
+                &[ValueType::Integer, ValueType::Decimal, ValueType::Text],
+            ),
+            CastTarget::Unsigned => (
+                Conversion::ToUnsigned,
+                &[ValueType::Integer, ValueType::Decimal, ValueType::Text],
+            ),
+            CastTarget::Date => (
+                Conversion::ToDate,
+                &[ValueType::Date, ValueType::DateTime, ValueType::Text],
+            ),
+            CastTarget::Time => (
+                Conversion::ToTime,
+                &[ValueType::Time, ValueType::DateTime, ValueType::Text],
+            ),
+            CastTarget::DateTime => (
+                Conversion::ToDateTime,
+                &[ValueType::DateTime, ValueType::Date, ValueType::Text],
+            ),
         };
-        if inner.ty == Ty::Truth {
+        if inner.ty == ValueType::Truth {
             let inner = self.converted(inner, Some(Conversion::TruthToInteger))?;
             return self.cast(at, inner, target);
         }
-        if inner.ty == Ty::Null || takes.contains(&inner.ty) {
+        if inner.ty == ValueType::Null || takes.contains(&inner.ty) {
             return self.converted(inner, Some(conversion));
         }
-        let zone = if inner.ty == Ty::Instant {
+        let zone = if inner.ty == ValueType::Instant {
             ": how it reads depends on a time zone; compare it with a text that names one"
         } else {
             ""
@@ -498,7 +541,7 @@ impl Checker<'_> {
 
 fn negate(negated: bool, inner: Expression) -> Expression {
     if negated {
-        made(inner.at, Ty::Truth, Op::Not(Box::new(inner)))
+        made(inner.at, ValueType::Truth, ExpressionKind::Not(Box::new(inner)))
     } else {
         inner
     }
@@ -507,8 +550,12 @@ fn negate(negated: bool, inner: Expression) -> Expression {
 /// An integer, or a decimal number where it is too large for one.
 fn number(at: usize, digits: &str) -> Expression {
     match digits.parse::<u64>() {
-        Ok(n) => constant(at, Ty::Integer, Val::Integer(n.into())),
-        Err(_) => constant(at, Ty::Decimal, Val::Decimal(Cow::Owned(digits.to_owned()))),
+        Ok(n) => constant(at, ValueType::Integer, ScalarValue::Integer(n.into())),
+        Err(_) => constant(
+            at,
+            ValueType::Decimal,
+            ScalarValue::Decimal(Cow::Owned(digits.to_owned())),
+        ),
     }
 }
 
@@ -527,27 +574,27 @@ fn symbol(operator: Operator) -> &'static str {
     }
 }
 
-fn result(conversion: Conversion) -> Ty {
+fn result(conversion: Conversion) -> ValueType {
     match conversion {
         Conversion::ToInteger
         | Conversion::ToSigned
         | Conversion::ToUnsigned
-        | Conversion::TruthToInteger => Ty::Integer,
-        Conversion::ToDecimal | Conversion::ToSizedDecimal(..) => Ty::Decimal,
-        Conversion::ToText(..) => Ty::Text,
-        Conversion::ToDate => Ty::Date,
-        Conversion::ToTime => Ty::Time,
-        Conversion::ToDateTime => Ty::DateTime,
-        Conversion::ToInstant => Ty::Instant,
+        | Conversion::TruthToInteger => ValueType::Integer,
+        Conversion::ToDecimal | Conversion::ToSizedDecimal(..) => ValueType::Decimal,
+        Conversion::ToText(..) => ValueType::Text,
+        Conversion::ToDate => ValueType::Date,
+        Conversion::ToTime => ValueType::Time,
+        Conversion::ToDateTime => ValueType::DateTime,
+        Conversion::ToInstant => ValueType::Instant,
     }
 }
 
 /// How two sides become of one kind; `None`: they cannot.
 fn common(left: &Expression, right: &Expression) -> Option<(Option<Conversion>, Option<Conversion>)> {
-    if left.ty == right.ty && left.ty != Ty::Opaque {
+    if left.ty == right.ty && left.ty != ValueType::Opaque {
         return Some((None, None));
     }
-    if left.ty == Ty::Null || right.ty == Ty::Null {
+    if left.ty == ValueType::Null || right.ty == ValueType::Null {
         return Some((None, None));
     }
     one_way(left, right).or_else(|| one_way(right, left).map(|(r, l)| (l, r)))
@@ -556,55 +603,55 @@ fn common(left: &Expression, right: &Expression) -> Option<(Option<Conversion>, 
 /// As [`common`], for one order of the kinds.
 fn one_way(left: &Expression, right: &Expression) -> Option<(Option<Conversion>, Option<Conversion>)> {
     use Conversion as C;
-    let literal = matches!(right.op, Op::Constant(_));
+    let literal = matches!(right.op, ExpressionKind::Constant(_));
     Some(match (left.ty, right.ty) {
-        (Ty::Decimal, Ty::Integer | Ty::Text) => (None, Some(C::ToDecimal)),
-        (Ty::Integer, Ty::Text) => (None, Some(C::ToInteger)),
-        (Ty::Integer, Ty::Truth) if literal => (None, Some(C::TruthToInteger)),
-        (Ty::DateTime, Ty::Date) => (None, Some(C::ToDateTime)),
-        (Ty::DateTime, Ty::Text) if literal => (None, Some(C::ToDateTime)),
+        (ValueType::Decimal, ValueType::Integer | ValueType::Text) => (None, Some(C::ToDecimal)),
+        (ValueType::Integer, ValueType::Text) => (None, Some(C::ToInteger)),
+        (ValueType::Integer, ValueType::Truth) if literal => (None, Some(C::TruthToInteger)),
+        (ValueType::DateTime, ValueType::Date) => (None, Some(C::ToDateTime)),
+        (ValueType::DateTime, ValueType::Text) if literal => (None, Some(C::ToDateTime)),
         // A date beside a text with a time is a moment: midnight.
-        (Ty::Date, Ty::Text) if literal => (Some(C::ToDateTime), Some(C::ToDateTime)),
-        (Ty::Time, Ty::Text) if literal => (None, Some(C::ToTime)),
-        (Ty::Instant, Ty::Integer) => (None, Some(C::ToInstant)),
-        (Ty::Instant, Ty::Text) if literal => (None, Some(C::ToInstant)),
+        (ValueType::Date, ValueType::Text) if literal => (Some(C::ToDateTime), Some(C::ToDateTime)),
+        (ValueType::Time, ValueType::Text) if literal => (None, Some(C::ToTime)),
+        (ValueType::Instant, ValueType::Integer) => (None, Some(C::ToInstant)),
+        (ValueType::Instant, ValueType::Text) if literal => (None, Some(C::ToInstant)),
         _ => return None,
     })
 }
 
 /// Of which kind the values of a column are, and how characters are read.
-fn kind(column: &Column, texts: &dyn Charsets) -> (Ty, TextForm) {
+fn kind(column: &Column, texts: &dyn Charsets) -> (ValueType, TextForm) {
     let plain = TextForm::Utf8;
     match &column.ty {
-        ColumnType::Integer { .. } | ColumnType::Year | ColumnType::Bit { .. } => (Ty::Integer, plain),
-        ColumnType::Decimal { .. } => (Ty::Decimal, plain),
-        ColumnType::Date => (Ty::Date, plain),
-        ColumnType::DateTime { .. } => (Ty::DateTime, plain),
-        ColumnType::Time { .. } => (Ty::Time, plain),
-        ColumnType::Timestamp { .. } => (Ty::Instant, plain),
+        ColumnType::Integer { .. } | ColumnType::Year | ColumnType::Bit { .. } => (ValueType::Integer, plain),
+        ColumnType::Decimal { .. } => (ValueType::Decimal, plain),
+        ColumnType::Date => (ValueType::Date, plain),
+        ColumnType::DateTime { .. } => (ValueType::DateTime, plain),
+        ColumnType::Time { .. } => (ValueType::Time, plain),
+        ColumnType::Timestamp { .. } => (ValueType::Instant, plain),
         ColumnType::Binary { .. } | ColumnType::VarBinary { .. } | ColumnType::Blob { .. } => {
-            (Ty::Bytes, plain)
+            (ValueType::Bytes, plain)
         }
-        ColumnType::Uuid | ColumnType::Inet4 | ColumnType::Inet6 => (Ty::Text, plain),
-        ColumnType::Enum { members, .. } => (Ty::Text, TextForm::Members(members.clone())),
+        ColumnType::Uuid | ColumnType::Inet4 | ColumnType::Inet6 => (ValueType::Text, plain),
+        ColumnType::Enum { members, .. } => (ValueType::Text, TextForm::Members(members.clone())),
         ColumnType::Char { charset, .. }
         | ColumnType::VarChar { charset, .. }
         | ColumnType::Text { charset, .. } => {
             let charset = charset.to_lowercase();
             if is_utf8(&charset) {
-                (Ty::Text, plain)
+                (ValueType::Text, plain)
             } else if !texts.is_known(&charset) {
-                (Ty::Opaque, plain)
+                (ValueType::Opaque, plain)
             } else if holds_ascii(&charset) {
-                (Ty::Text, TextForm::AsciiAndMore(charset))
+                (ValueType::Text, TextForm::AsciiAndMore(charset))
             } else {
-                (Ty::Text, TextForm::Other(charset))
+                (ValueType::Text, TextForm::Other(charset))
             }
         }
         ColumnType::Float
         | ColumnType::Double
         | ColumnType::Set { .. }
         | ColumnType::Json
-        | ColumnType::Geometry { .. } => (Ty::Opaque, plain),
+        | ColumnType::Geometry { .. } => (ValueType::Opaque, plain),
     }
 }

@@ -1,4 +1,4 @@
-//! Exact decimal numbers as texts: an optional sign, digits, and maybe a point with digits after it.
+//! Exact decimal numbers held as strings: an optional sign, digits, and an optional point followed by digits.
 
 use std::cmp::Ordering;
 

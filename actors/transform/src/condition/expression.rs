@@ -1,4 +1,4 @@
-//! A condition that was checked, and its values.
+//! Type-checked expressions and their evaluation on a row.
 
 use std::borrow::Cow;
 
@@ -9,12 +9,12 @@ use super::{
     decimal,
     syntax::{Comparison, Operator},
     temporal,
-    value::{Ty, Val},
+    value::{ScalarValue, ValueType},
 };
 
-/// Why an expression has no value for a row.
+/// Why an expression could not be evaluated for a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NoValue {
+pub(crate) struct EvaluationError {
     /// The character of the text at which it is, from 1.
     pub(crate) at: usize,
     /// Why.
@@ -27,13 +27,13 @@ pub(crate) struct NoValue {
 #[derive(Clone, Debug)]
 pub(super) struct Expression {
     pub(super) at: usize,
-    pub(super) ty: Ty,
-    pub(super) op: Op,
+    pub(super) ty: ValueType,
+    pub(super) op: ExpressionKind,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Op {
-    Constant(Val<'static>),
+pub(super) enum ExpressionKind {
+    Constant(ScalarValue<'static>),
     Column(ColumnRead),
     Not(Box<Expression>),
     And(Vec<Expression>),
@@ -87,7 +87,7 @@ pub(super) enum TextForm {
     Members(Vec<String>),
 }
 
-/// A change of kind. NULL stays NULL.
+/// A conversion of a value to another type. NULL stays NULL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Conversion {
     /// An integer, or a text that is one.
@@ -114,8 +114,8 @@ const OUT_OF_RANGE: &str = "the result is out of range";
 const NO_INTEGER: &str = "a text is not an integer";
 const NO_NUMBER: &str = "a text is not a number";
 
-/// What a row is read with.
-pub(super) struct Reading<'v> {
+/// The row on which an expression is evaluated, and the character sets that decode its strings.
+pub(super) struct EvaluationContext<'v> {
     pub(super) row: &'v Row,
     pub(super) texts: &'v dyn Charsets,
 }
@@ -131,7 +131,11 @@ fn bits(n: i128) -> u64 {
 }
 
 /// Whether one of the parts is `wanted`: then that, else its opposite.
-fn decides<'v>(parts: &'v [Expression], r: &Reading<'v>, wanted: bool) -> Result<bool, NoValue> {
+fn decides<'v>(
+    parts: &'v [Expression],
+    r: &EvaluationContext<'v>,
+    wanted: bool,
+) -> Result<bool, EvaluationError> {
     for part in parts {
         if part.is_true(r)? == wanted {
             return Ok(wanted);
@@ -141,8 +145,8 @@ fn decides<'v>(parts: &'v [Expression], r: &Reading<'v>, wanted: bool) -> Result
 }
 
 impl Expression {
-    fn no_value(&self, why: &'static str) -> NoValue {
-        NoValue {
+    fn no_value(&self, why: &'static str) -> EvaluationError {
+        EvaluationError {
             at: self.at,
             why,
             absent: false,
@@ -150,120 +154,126 @@ impl Expression {
     }
 
     /// Whether it is true for a row.
-    pub(super) fn is_true<'v>(&'v self, reading: &Reading<'v>) -> Result<bool, NoValue> {
+    pub(super) fn is_true<'v>(&'v self, reading: &EvaluationContext<'v>) -> Result<bool, EvaluationError> {
         Ok(self.value(reading)?.is_true())
     }
 
     /// Its value for a row.
-    pub(super) fn value<'v>(&'v self, r: &Reading<'v>) -> Result<Val<'v>, NoValue> {
+    pub(super) fn value<'v>(&'v self, r: &EvaluationContext<'v>) -> Result<ScalarValue<'v>, EvaluationError> {
         Ok(match &self.op {
-            Op::Constant(value) => value.borrowed(),
-            Op::Column(column) => self.read(column, r)?,
-            Op::Not(inner) => Val::Truth(!inner.is_true(r)?),
+            ExpressionKind::Constant(value) => value.borrowed(),
+            ExpressionKind::Column(column) => self.read(column, r)?,
+            ExpressionKind::Not(inner) => ScalarValue::Truth(!inner.is_true(r)?),
             // What comes after the part that decides is not computed.
-            Op::And(parts) => Val::Truth(decides(parts, r, false)?),
-            Op::Or(parts) => Val::Truth(decides(parts, r, true)?),
-            Op::Xor(left, right) => Val::Truth(left.is_true(r)? != right.is_true(r)?),
-            Op::IsNull(inner) => Val::Truth(inner.value(r)? == Val::Null),
-            Op::IsTruth(inner, wanted) => {
+            ExpressionKind::And(parts) => ScalarValue::Truth(decides(parts, r, false)?),
+            ExpressionKind::Or(parts) => ScalarValue::Truth(decides(parts, r, true)?),
+            ExpressionKind::Xor(left, right) => ScalarValue::Truth(left.is_true(r)? != right.is_true(r)?),
+            ExpressionKind::IsNull(inner) => ScalarValue::Truth(inner.value(r)? == ScalarValue::Null),
+            ExpressionKind::IsTruth(inner, wanted) => {
                 let value = inner.value(r)?;
-                Val::Truth(value != Val::Null && value.is_true() == *wanted)
+                ScalarValue::Truth(value != ScalarValue::Null && value.is_true() == *wanted)
             }
-            Op::Compare(comparison, left, right) => {
+            ExpressionKind::Compare(comparison, left, right) => {
                 let (left, right) = (left.value(r)?, right.value(r)?);
-                Val::Truth(left.order(&right).is_some_and(|order| comparison.holds(order)))
+                ScalarValue::Truth(left.order(&right).is_some_and(|order| comparison.holds(order)))
             }
-            Op::Among(inner, list) => match inner.value(r)? {
-                Val::Integer(n) => Val::Truth(list.binary_search(&n).is_ok()),
-                _ => Val::Truth(false),
+            ExpressionKind::Among(inner, list) => match inner.value(r)? {
+                ScalarValue::Integer(n) => ScalarValue::Truth(list.binary_search(&n).is_ok()),
+                _ => ScalarValue::Truth(false),
             },
-            Op::Like(inner, pattern) => {
-                Val::Truth(matches!(inner.value(r)?, Val::Text(text) if pattern.is_match(&text)))
-            }
-            Op::Negate(inner) => match inner.value(r)? {
-                Val::Integer(n) => Val::Integer(in_range(-n).ok_or_else(|| self.no_value(OUT_OF_RANGE))?),
-                Val::Decimal(n) => match n.strip_prefix('-') {
-                    Some(positive) => Val::Decimal(Cow::Owned(positive.to_owned())),
-                    None => Val::Decimal(Cow::Owned(format!("-{}", n.trim_start_matches('+')))),
+            ExpressionKind::Like(inner, pattern) => ScalarValue::Truth(
+                matches!(inner.value(r)?, ScalarValue::Text(text) if pattern.is_match(&text)),
+            ),
+            ExpressionKind::Negate(inner) => match inner.value(r)? {
+                ScalarValue::Integer(n) => {
+                    ScalarValue::Integer(in_range(-n).ok_or_else(|| self.no_value(OUT_OF_RANGE))?)
+                }
+                ScalarValue::Decimal(n) => match n.strip_prefix('-') {
+                    Some(positive) => ScalarValue::Decimal(Cow::Owned(positive.to_owned())),
+                    None => ScalarValue::Decimal(Cow::Owned(format!("-{}", n.trim_start_matches('+')))),
                 },
-                _ => Val::Null,
+                _ => ScalarValue::Null,
             },
-            Op::Invert(inner) => match inner.value(r)? {
-                Val::Integer(n) => Val::Integer(i128::from(!bits(n))),
-                _ => Val::Null,
+            ExpressionKind::Invert(inner) => match inner.value(r)? {
+                ScalarValue::Integer(n) => ScalarValue::Integer(i128::from(!bits(n))),
+                _ => ScalarValue::Null,
             },
-            Op::Arithmetic(operator, left, right) => match (left.value(r)?, right.value(r)?) {
-                (Val::Integer(a), Val::Integer(b)) => self.compute(*operator, a, b)?,
-                _ => Val::Null,
+            ExpressionKind::Arithmetic(operator, left, right) => match (left.value(r)?, right.value(r)?) {
+                (ScalarValue::Integer(a), ScalarValue::Integer(b)) => self.compute(*operator, a, b)?,
+                _ => ScalarValue::Null,
             },
-            Op::Concat(left, right) => match (left.value(r)?, right.value(r)?) {
-                (Val::Text(a), Val::Text(b)) => Val::Text(a + b),
-                (Val::Text(a), _) | (_, Val::Text(a)) => Val::Text(a),
-                _ => Val::Null,
+            ExpressionKind::Concat(left, right) => match (left.value(r)?, right.value(r)?) {
+                (ScalarValue::Text(a), ScalarValue::Text(b)) => ScalarValue::Text(a + b),
+                (ScalarValue::Text(a), _) | (_, ScalarValue::Text(a)) => ScalarValue::Text(a),
+                _ => ScalarValue::Null,
             },
-            Op::Substring(text, start, length) => {
+            ExpressionKind::Substring(text, start, length) => {
                 let (text, start) = (text.value(r)?, start.value(r)?);
                 let length = match length {
-                    None => Val::Integer(i128::MAX),
+                    None => ScalarValue::Integer(i128::MAX),
                     Some(length) => length.value(r)?,
                 };
                 match (text, start, length) {
-                    (Val::Text(text), Val::Integer(start), Val::Integer(length)) => {
-                        Val::Text(substring(text, start, length))
+                    (ScalarValue::Text(text), ScalarValue::Integer(start), ScalarValue::Integer(length)) => {
+                        ScalarValue::Text(substring(text, start, length))
                     }
-                    _ => Val::Null,
+                    _ => ScalarValue::Null,
                 }
             }
-            Op::Replace(text, from, to) => match (text.value(r)?, from.value(r)?, to.value(r)?) {
-                (Val::Text(text), Val::Text(from), to) if !from.is_empty() => {
+            ExpressionKind::Replace(text, from, to) => match (text.value(r)?, from.value(r)?, to.value(r)?) {
+                (ScalarValue::Text(text), ScalarValue::Text(from), to) if !from.is_empty() => {
                     let to = match &to {
-                        Val::Text(to) => to,
+                        ScalarValue::Text(to) => to,
                         _ => "",
                     };
-                    Val::Text(Cow::Owned(text.replace(&*from, to)))
+                    ScalarValue::Text(Cow::Owned(text.replace(&*from, to)))
                 }
                 (text, ..) => text,
             },
-            Op::ReplacePattern(text, pattern, to) => match text.value(r)? {
-                Val::Text(text) => {
-                    Val::Text(Cow::Owned(pattern.replace_all(&text, to.as_str()).into_owned()))
+            ExpressionKind::ReplacePattern(text, pattern, to) => match text.value(r)? {
+                ScalarValue::Text(text) => {
+                    ScalarValue::Text(Cow::Owned(pattern.replace_all(&text, to.as_str()).into_owned()))
                 }
-                _ => Val::Null,
+                _ => ScalarValue::Null,
             },
-            Op::Convert(conversion, inner) => self.convert(*conversion, inner.value(r)?)?,
+            ExpressionKind::Convert(conversion, inner) => self.convert(*conversion, inner.value(r)?)?,
         })
     }
 
-    fn read<'v>(&self, column: &'v ColumnRead, r: &Reading<'v>) -> Result<Val<'v>, NoValue> {
+    fn read<'v>(
+        &self,
+        column: &'v ColumnRead,
+        r: &EvaluationContext<'v>,
+    ) -> Result<ScalarValue<'v>, EvaluationError> {
         Ok(match r.row.get(column.index) {
-            Value::Null => Val::Null,
+            Value::Null => ScalarValue::Null,
             Value::Absent => {
-                return Err(NoValue {
+                return Err(EvaluationError {
                     at: self.at,
                     why: "the change does not carry this column",
                     absent: true,
                 });
             }
-            _ if self.ty == Ty::Opaque => Val::Opaque,
-            Value::Int(n) => Val::Integer(n.into()),
-            Value::UInt(n) | Value::Bit(n) => Val::Integer(n.into()),
-            Value::Year(n) => Val::Integer(n.into()),
-            Value::Decimal(n) => Val::Decimal(Cow::Borrowed(n)),
-            Value::Date(date) => Val::Date(date),
-            Value::DateTime(moment) => Val::DateTime(moment),
-            Value::Time(Duration(all)) => Val::Time(all),
-            Value::Timestamp(micros) => Val::Instant(micros),
-            Value::Bytes(bytes) => Val::Bytes(Cow::Borrowed(bytes)),
-            Value::Text(bytes) => Val::Text(self.characters(column, bytes, r)?),
+            _ if self.ty == ValueType::Opaque => ScalarValue::Opaque,
+            Value::Int(n) => ScalarValue::Integer(n.into()),
+            Value::UInt(n) | Value::Bit(n) => ScalarValue::Integer(n.into()),
+            Value::Year(n) => ScalarValue::Integer(n.into()),
+            Value::Decimal(n) => ScalarValue::Decimal(Cow::Borrowed(n)),
+            Value::Date(date) => ScalarValue::Date(date),
+            Value::DateTime(moment) => ScalarValue::DateTime(moment),
+            Value::Time(Duration(all)) => ScalarValue::Time(all),
+            Value::Timestamp(micros) => ScalarValue::Instant(micros),
+            Value::Bytes(bytes) => ScalarValue::Bytes(Cow::Borrowed(bytes)),
+            Value::Text(bytes) => ScalarValue::Text(self.characters(column, bytes, r)?),
             Value::Enum(number) => match &column.text {
                 TextForm::Members(members) => {
                     let member = usize::from(number).checked_sub(1).and_then(|i| members.get(i));
-                    Val::Text(Cow::Borrowed(member.map_or("", String::as_str)))
+                    ScalarValue::Text(Cow::Borrowed(member.map_or("", String::as_str)))
                 }
-                _ => Val::Opaque,
+                _ => ScalarValue::Opaque,
             },
             Value::Float(_) | Value::Double(_) | Value::Json(_) | Value::Set(_) | Value::Geometry(_) => {
-                Val::Opaque
+                ScalarValue::Opaque
             }
         })
     }
@@ -272,8 +282,8 @@ impl Expression {
         &self,
         column: &ColumnRead,
         bytes: &'v [u8],
-        r: &Reading<'v>,
-    ) -> Result<Cow<'v, str>, NoValue> {
+        r: &EvaluationContext<'v>,
+    ) -> Result<Cow<'v, str>, EvaluationError> {
         let undecodable = || self.no_value("a value has bytes that are not characters of its character set");
         let plain = || std::str::from_utf8(bytes).map(Cow::Borrowed);
         match &column.text {
@@ -286,13 +296,13 @@ impl Expression {
         }
     }
 
-    fn compute(&self, operator: Operator, a: i128, b: i128) -> Result<Val<'static>, NoValue> {
+    fn compute(&self, operator: Operator, a: i128, b: i128) -> Result<ScalarValue<'static>, EvaluationError> {
         let shift = |by: i128| u32::try_from(by).ok().filter(|by| *by < 64);
         let result = match operator {
             Operator::Add => a.checked_add(b),
             Operator::Subtract => a.checked_sub(b),
             Operator::Multiply => a.checked_mul(b),
-            Operator::Divide | Operator::Remainder if b == 0 => return Ok(Val::Null),
+            Operator::Divide | Operator::Remainder if b == 0 => return Ok(ScalarValue::Null),
             Operator::Divide => a.checked_div(b),
             Operator::Remainder => a.checked_rem(b),
             Operator::BitAnd => Some((bits(a) & bits(b)).into()),
@@ -303,19 +313,26 @@ impl Expression {
         };
         let result = result.and_then(in_range);
         result
-            .map(Val::Integer)
+            .map(ScalarValue::Integer)
             .ok_or_else(|| self.no_value(OUT_OF_RANGE))
     }
 
-    fn convert<'v>(&self, conversion: Conversion, value: Val<'v>) -> Result<Val<'v>, NoValue> {
+    fn convert<'v>(
+        &self,
+        conversion: Conversion,
+        value: ScalarValue<'v>,
+    ) -> Result<ScalarValue<'v>, EvaluationError> {
         convert(conversion, value).map_err(|why| self.no_value(why))
     }
 }
 
 /// Converts a value whose kind the conversion takes.
-pub(super) fn convert(conversion: Conversion, value: Val<'_>) -> Result<Val<'_>, &'static str> {
+pub(super) fn convert(
+    conversion: Conversion,
+    value: ScalarValue<'_>,
+) -> Result<ScalarValue<'_>, &'static str> {
     use Conversion as C;
-    let integer = |n: Option<i128>| n.and_then(in_range).map(Val::Integer).ok_or(OUT_OF_RANGE);
+    let integer = |n: Option<i128>| n.and_then(in_range).map(ScalarValue::Integer).ok_or(OUT_OF_RANGE);
     let whole_of = |text: &str| {
         let number = decimal::read(text)
             .filter(|n| !n.contains('.'))
@@ -323,69 +340,73 @@ pub(super) fn convert(conversion: Conversion, value: Val<'_>) -> Result<Val<'_>,
         integer(number.parse().ok())
     };
     Ok(match (conversion, value) {
-        (_, Val::Null) => Val::Null,
-        (C::TruthToInteger, Val::Truth(truth)) => Val::Integer(truth.into()),
-        (C::ToInteger, Val::Text(text)) => whole_of(&text)?,
+        (_, ScalarValue::Null) => ScalarValue::Null,
+        (C::TruthToInteger, ScalarValue::Truth(truth)) => ScalarValue::Integer(truth.into()),
+        (C::ToInteger, ScalarValue::Text(text)) => whole_of(&text)?,
         (C::ToInteger, value) => value,
-        (C::ToSigned, Val::Integer(n)) => integer(i64::try_from(n).ok().map(i128::from))?,
-        (C::ToUnsigned, Val::Integer(n)) => integer(u64::try_from(n).ok().map(i128::from))?,
-        (C::ToSigned | C::ToUnsigned, Val::Decimal(n)) => convert(conversion, integer(decimal::whole(&n))?)?,
-        (C::ToSigned | C::ToUnsigned, Val::Text(text)) => {
+        (C::ToSigned, ScalarValue::Integer(n)) => integer(i64::try_from(n).ok().map(i128::from))?,
+        (C::ToUnsigned, ScalarValue::Integer(n)) => integer(u64::try_from(n).ok().map(i128::from))?,
+        (C::ToSigned | C::ToUnsigned, ScalarValue::Decimal(n)) => {
+            convert(conversion, integer(decimal::whole(&n))?)?
+        }
+        (C::ToSigned | C::ToUnsigned, ScalarValue::Text(text)) => {
             let number = decimal::read(&text).ok_or(NO_NUMBER)?;
             convert(conversion, integer(decimal::whole(number))?)?
         }
-        (C::ToDecimal, Val::Integer(n)) => Val::Decimal(Cow::Owned(n.to_string())),
-        (C::ToDecimal, Val::Text(text)) => {
+        (C::ToDecimal, ScalarValue::Integer(n)) => ScalarValue::Decimal(Cow::Owned(n.to_string())),
+        (C::ToDecimal, ScalarValue::Text(text)) => {
             let number = decimal::read(&text).ok_or(NO_NUMBER)?;
-            Val::Decimal(Cow::Owned(number.to_owned()))
+            ScalarValue::Decimal(Cow::Owned(number.to_owned()))
         }
         (C::ToDecimal, value) => value,
         (C::ToSizedDecimal(precision, scale), value) => {
-            let Val::Decimal(n) = convert(C::ToDecimal, value)? else {
-                return Ok(Val::Null);
+            let ScalarValue::Decimal(n) = convert(C::ToDecimal, value)? else {
+                return Ok(ScalarValue::Null);
             };
-            Val::Decimal(Cow::Owned(
+            ScalarValue::Decimal(Cow::Owned(
                 decimal::fit(&n, precision, scale).ok_or(OUT_OF_RANGE)?,
             ))
         }
         (C::ToText(most, digits), value) => {
             let text = match value {
-                Val::Text(text) => text,
-                Val::Integer(n) => Cow::Owned(n.to_string()),
-                Val::Decimal(n) => n,
-                Val::Date(date) => Cow::Owned(temporal::show_date(date)),
-                Val::DateTime(at) => Cow::Owned(temporal::show_date_time(at, digits)),
-                Val::Time(all) => Cow::Owned(temporal::show_time(Duration(all), digits)),
+                ScalarValue::Text(text) => text,
+                ScalarValue::Integer(n) => Cow::Owned(n.to_string()),
+                ScalarValue::Decimal(n) => n,
+                ScalarValue::Date(date) => Cow::Owned(temporal::show_date(date)),
+                ScalarValue::DateTime(at) => Cow::Owned(temporal::show_date_time(at, digits)),
+                ScalarValue::Time(all) => Cow::Owned(temporal::show_time(Duration(all), digits)),
                 other => return Ok(other),
             };
-            Val::Text(match most {
+            ScalarValue::Text(match most {
                 None => text,
                 Some(most) => substring(text, 1, most as i128),
             })
         }
-        (C::ToDate, Val::DateTime(at)) => Val::Date(at.date),
-        (C::ToDate, Val::Text(text)) => {
-            Val::Date(temporal::date_time(&text).ok_or("a text is not a date")?.0.date)
+        (C::ToDate, ScalarValue::DateTime(at)) => ScalarValue::Date(at.date),
+        (C::ToDate, ScalarValue::Text(text)) => {
+            ScalarValue::Date(temporal::date_time(&text).ok_or("a text is not a date")?.0.date)
         }
-        (C::ToDateTime, Val::Date(date)) => Val::DateTime(CivilDateTime {
+        (C::ToDateTime, ScalarValue::Date(date)) => ScalarValue::DateTime(CivilDateTime {
             date,
             ..CivilDateTime::default()
         }),
-        (C::ToDateTime, Val::Text(text)) => Val::DateTime(
+        (C::ToDateTime, ScalarValue::Text(text)) => ScalarValue::DateTime(
             temporal::date_time(&text)
                 .ok_or("a text is not a date and time")?
                 .0,
         ),
-        (C::ToTime, Val::DateTime(at)) => Val::Time(
+        (C::ToTime, ScalarValue::DateTime(at)) => ScalarValue::Time(
             (i64::from(at.hour) * 3_600 + i64::from(at.minute) * 60 + i64::from(at.second)) * 1_000_000
                 + i64::from(at.micros),
         ),
-        (C::ToTime, Val::Text(text)) => Val::Time(temporal::time(&text).ok_or("a text is not a time")?),
-        (C::ToInstant, Val::Integer(seconds)) => {
-            let micros = seconds.checked_mul(1_000_000).and_then(|m| i64::try_from(m).ok());
-            Val::Instant(micros.ok_or(OUT_OF_RANGE)?)
+        (C::ToTime, ScalarValue::Text(text)) => {
+            ScalarValue::Time(temporal::time(&text).ok_or("a text is not a time")?)
         }
-        (C::ToInstant, Val::Text(text)) => Val::Instant(
+        (C::ToInstant, ScalarValue::Integer(seconds)) => {
+            let micros = seconds.checked_mul(1_000_000).and_then(|m| i64::try_from(m).ok());
+            ScalarValue::Instant(micros.ok_or(OUT_OF_RANGE)?)
+        }
+        (C::ToInstant, ScalarValue::Text(text)) => ScalarValue::Instant(
             temporal::instant(&text).ok_or("a text is not a date and time with an optional zone")?,
         ),
         (C::TruthToInteger | C::ToSigned | C::ToUnsigned, value)

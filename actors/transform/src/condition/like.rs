@@ -1,8 +1,8 @@
-//! The patterns of LIKE.
+//! Compiles LIKE patterns to regular expressions.
 
 use regex::{Regex, RegexBuilder};
 
-use super::{Mistake, token::tokenize};
+use super::{ExpressionError, token::tokenize};
 
 /// Whether a condition or expression has the operator, which nodes know from feature level 7.
 pub fn uses_like(text: &str) -> bool {
@@ -11,7 +11,7 @@ pub fn uses_like(text: &str) -> bool {
 }
 
 /// A regular expression that matches what the pattern does, in linear time.
-pub(super) fn compile(at: usize, text: &str) -> Result<Regex, Mistake> {
+pub(super) fn compile(at: usize, text: &str) -> Result<Regex, ExpressionError> {
     let literal = |character: char| regex::escape(&character.to_string());
     let mut expression = String::from(r"(?s)\A");
     let mut characters = text.chars();
@@ -25,5 +25,5 @@ pub(super) fn compile(at: usize, text: &str) -> Result<Regex, Mistake> {
     }
     expression.push_str(r"\z");
     let built = RegexBuilder::new(&expression).size_limit(1 << 20).build();
-    built.map_err(|_| Mistake::new(at, "the pattern is too long"))
+    built.map_err(|_| ExpressionError::new(at, "the pattern is too long"))
 }

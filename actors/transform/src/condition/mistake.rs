@@ -1,17 +1,17 @@
-//! What is wrong with a condition.
+//! Syntax and type errors in a condition.
 
 use std::fmt;
 
-/// A mistake and its place.
+/// A syntax or type error in an expression, with its position.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Mistake {
+pub struct ExpressionError {
     /// The character at which it is, from 1.
     pub at: usize,
     /// What is wrong.
     pub what: String,
 }
 
-impl Mistake {
+impl ExpressionError {
     pub(crate) fn new(at: usize, what: impl Into<String>) -> Self {
         Self {
             at,
@@ -20,10 +20,10 @@ impl Mistake {
     }
 }
 
-impl fmt::Display for Mistake {
+impl fmt::Display for ExpressionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "character {}: {}", self.at, self.what)
     }
 }
 
-impl std::error::Error for Mistake {}
+impl std::error::Error for ExpressionError {}

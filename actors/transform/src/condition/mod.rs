@@ -1,7 +1,7 @@
-//! The language of row filters and computed columns.
+//! The expression language of row filters and computed columns.
 //!
-//! A text is read into a tree ([`syntax`]), the tree is checked against a table's columns ([`check`]), and what comes
-//! out is evaluated on rows ([`expression`]) from the snapshot and from the log alike. What the language means is in
+//! An expression is parsed into a tree ([`syntax`]), type-checked against a table's columns ([`check`]), and evaluated
+//! ([`expression`]) in the same way on rows from the snapshot and from the log. The semantics are in
 //! `node/docs/design/row-and-column-filters.md`.
 
 mod check;
@@ -18,21 +18,21 @@ mod value;
 
 use std::{fmt, sync::Arc};
 
-use check::Checker;
-use expression::{Conversion, Expression, Op, Reading, convert};
+use check::TypeChecker;
+use expression::{Conversion, EvaluationContext, Expression, ExpressionKind, convert};
 use oms_charset::Charsets;
 use oms_core::{CivilDateTime, ColumnType, Duration, Row, RowBuilder, RowCondition, TableSchema, Value};
-use value::{Ty, Val};
+use value::{ScalarValue, ValueType};
 
-pub(crate) use expression::NoValue;
+pub(crate) use expression::EvaluationError;
 pub use like::uses_like;
-pub use mistake::Mistake;
+pub use mistake::ExpressionError;
 
 /// Reads a condition or expression and says where its syntax is wrong, without knowing any table.
 ///
 /// # Errors
 /// The first mistake.
-pub fn check_syntax(text: &str) -> Result<(), Mistake> {
+pub fn check_syntax(text: &str) -> Result<(), ExpressionError> {
     parse::parse(text).map(|_| ())
 }
 
@@ -63,9 +63,13 @@ impl Condition {
     ///
     /// # Errors
     /// All mistakes, in the order of the text (of syntax: the first).
-    pub fn new(text: &str, table: &TableSchema, texts: Arc<dyn Charsets>) -> Result<Self, Vec<Mistake>> {
+    pub fn new(
+        text: &str,
+        table: &TableSchema,
+        texts: Arc<dyn Charsets>,
+    ) -> Result<Self, Vec<ExpressionError>> {
         let node = parse::parse(text).map_err(|m| vec![m])?;
-        let mut checker = Checker {
+        let mut checker = TypeChecker {
             table,
             texts: &*texts,
             mistakes: Vec::new(),
@@ -77,8 +81,8 @@ impl Condition {
     }
 
     /// Whether it is true for a row of the table.
-    pub(crate) fn holds(&self, row: &Row) -> Result<bool, NoValue> {
-        let reading = Reading {
+    pub(crate) fn holds(&self, row: &Row) -> Result<bool, EvaluationError> {
+        let reading = EvaluationContext {
             row,
             texts: &*self.texts,
         };
@@ -101,7 +105,7 @@ impl Condition {
     }
 }
 
-fn sorted(mut mistakes: Vec<Mistake>) -> Vec<Mistake> {
+fn sorted(mut mistakes: Vec<ExpressionError>) -> Vec<ExpressionError> {
     mistakes.sort();
     mistakes.dedup();
     mistakes
@@ -109,23 +113,26 @@ fn sorted(mut mistakes: Vec<Mistake>) -> Vec<Mistake> {
 
 fn columns_of(expression: &Expression, columns: &mut Vec<usize>) {
     match &expression.op {
-        Op::Constant(_) => {}
-        Op::Column(read) => columns.push(read.index),
-        Op::Not(a)
-        | Op::IsNull(a)
-        | Op::IsTruth(a, _)
-        | Op::Among(a, _)
-        | Op::Like(a, _)
-        | Op::Negate(a)
-        | Op::Invert(a)
-        | Op::ReplacePattern(a, ..)
-        | Op::Convert(_, a) => columns_of(a, columns),
-        Op::And(parts) | Op::Or(parts) => parts.iter().for_each(|e| columns_of(e, columns)),
-        Op::Xor(a, b) | Op::Compare(_, a, b) | Op::Arithmetic(_, a, b) | Op::Concat(a, b) => {
-            [a, b].into_iter().for_each(|e| columns_of(e, columns))
+        ExpressionKind::Constant(_) => {}
+        ExpressionKind::Column(read) => columns.push(read.index),
+        ExpressionKind::Not(a)
+        | ExpressionKind::IsNull(a)
+        | ExpressionKind::IsTruth(a, _)
+        | ExpressionKind::Among(a, _)
+        | ExpressionKind::Like(a, _)
+        | ExpressionKind::Negate(a)
+        | ExpressionKind::Invert(a)
+        | ExpressionKind::ReplacePattern(a, ..)
+        | ExpressionKind::Convert(_, a) => columns_of(a, columns),
+        ExpressionKind::And(parts) | ExpressionKind::Or(parts) => {
+            parts.iter().for_each(|e| columns_of(e, columns))
         }
-        Op::Replace(a, b, c) => [a, b, c].into_iter().for_each(|e| columns_of(e, columns)),
-        Op::Substring(a, b, c) => {
+        ExpressionKind::Xor(a, b)
+        | ExpressionKind::Compare(_, a, b)
+        | ExpressionKind::Arithmetic(_, a, b)
+        | ExpressionKind::Concat(a, b) => [a, b].into_iter().for_each(|e| columns_of(e, columns)),
+        ExpressionKind::Replace(a, b, c) => [a, b, c].into_iter().for_each(|e| columns_of(e, columns)),
+        ExpressionKind::Substring(a, b, c) => {
             [a, b].into_iter().chain(c).for_each(|e| columns_of(e, columns));
         }
     }
@@ -133,22 +140,22 @@ fn columns_of(expression: &Expression, columns: &mut Vec<usize>) {
 
 /// A computed column: an expression, and the type its values are stored as.
 #[derive(Clone)]
-pub struct Computed {
+pub struct ComputedColumn {
     root: Expression,
     ty: ColumnType,
     texts: Arc<dyn Charsets>,
 }
 
-impl fmt::Debug for Computed {
+impl fmt::Debug for ComputedColumn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Computed")
+        f.debug_struct("ComputedColumn")
             .field("root", &self.root)
             .field("ty", &self.ty)
             .finish()
     }
 }
 
-impl Computed {
+impl ComputedColumn {
     /// Reads an expression and checks it against the columns of a table and the type of the result.
     ///
     /// # Errors
@@ -158,9 +165,9 @@ impl Computed {
         ty: &ColumnType,
         table: &TableSchema,
         texts: Arc<dyn Charsets>,
-    ) -> Result<Self, Vec<Mistake>> {
+    ) -> Result<Self, Vec<ExpressionError>> {
         let node = parse::parse(text).map_err(|m| vec![m])?;
-        let mut checker = Checker {
+        let mut checker = TypeChecker {
             table,
             texts: &*texts,
             mistakes: Vec::new(),
@@ -168,24 +175,24 @@ impl Computed {
         let Some(root) = checker.expression(&node).filter(|_| checker.mistakes.is_empty()) else {
             return Err(sorted(checker.mistakes));
         };
-        let takes: &[Ty] = match ty {
-            ColumnType::Integer { .. } => &[Ty::Integer, Ty::Decimal, Ty::Truth],
-            ColumnType::Decimal { .. } => &[Ty::Integer, Ty::Decimal],
+        let takes: &[ValueType] = match ty {
+            ColumnType::Integer { .. } => &[ValueType::Integer, ValueType::Decimal, ValueType::Truth],
+            ColumnType::Decimal { .. } => &[ValueType::Integer, ValueType::Decimal],
             ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. } => &[
-                Ty::Text,
-                Ty::Integer,
-                Ty::Decimal,
-                Ty::Date,
-                Ty::DateTime,
-                Ty::Time,
+                ValueType::Text,
+                ValueType::Integer,
+                ValueType::Decimal,
+                ValueType::Date,
+                ValueType::DateTime,
+                ValueType::Time,
             ],
-            ColumnType::Date => &[Ty::Date],
-            ColumnType::DateTime { .. } => &[Ty::DateTime, Ty::Date],
-            ColumnType::Time { .. } => &[Ty::Time],
-            ColumnType::Timestamp { .. } => &[Ty::Instant],
+            ColumnType::Date => &[ValueType::Date],
+            ColumnType::DateTime { .. } => &[ValueType::DateTime, ValueType::Date],
+            ColumnType::Time { .. } => &[ValueType::Time],
+            ColumnType::Timestamp { .. } => &[ValueType::Instant],
             _ => &[],
         };
-        let literal = matches!(root.op, Op::Constant(Val::Text(_)));
+        let literal = matches!(root.op, ExpressionKind::Constant(ScalarValue::Text(_)));
         let is_time = matches!(
             ty,
             ColumnType::Date
@@ -193,28 +200,28 @@ impl Computed {
                 | ColumnType::Time { .. }
                 | ColumnType::Timestamp { .. }
         );
-        if root.ty != Ty::Null && !takes.contains(&root.ty) && !(literal && is_time) {
+        if root.ty != ValueType::Null && !takes.contains(&root.ty) && !(literal && is_time) {
             let words = format!("{} cannot be stored in this column", root.ty.words());
-            return Err(vec![Mistake::new(node.at, words)]);
+            return Err(vec![ExpressionError::new(node.at, words)]);
         }
         let computed = Self {
             root,
             ty: ty.clone(),
             texts,
         };
-        if let Op::Constant(value) = &computed.root.op {
+        if let ExpressionKind::Constant(value) = &computed.root.op {
             // What is wrong with a constant is wrong with every row.
             let mut builder = RowBuilder::new();
             builder.begin(1);
             let put = computed.store(value.borrowed(), &mut builder);
-            put.map_err(|why| vec![Mistake::new(node.at, why)])?;
+            put.map_err(|why| vec![ExpressionError::new(node.at, why)])?;
         }
         Ok(computed)
     }
 
     /// Whether no row can give NULL.
     pub fn is_never_null(&self) -> bool {
-        matches!(&self.root.op, Op::Constant(value) if *value != Val::Null)
+        matches!(&self.root.op, ExpressionKind::Constant(value) if *value != ScalarValue::Null)
     }
 
     /// Indexes of the columns it reads, sorted.
@@ -227,13 +234,13 @@ impl Computed {
     }
 
     /// Computes the value for a row and appends it.
-    pub(crate) fn push(&self, row: &Row, to: &mut RowBuilder) -> Result<(), NoValue> {
-        let reading = Reading {
+    pub(crate) fn push(&self, row: &Row, to: &mut RowBuilder) -> Result<(), EvaluationError> {
+        let reading = EvaluationContext {
             row,
             texts: &*self.texts,
         };
         let value = self.root.value(&reading)?;
-        self.store(value, to).map_err(|why| NoValue {
+        self.store(value, to).map_err(|why| EvaluationError {
             at: self.root.at,
             why,
             absent: false,
@@ -241,21 +248,21 @@ impl Computed {
     }
 
     /// Appends a value in the form of the column.
-    fn store(&self, value: Val<'_>, to: &mut RowBuilder) -> Result<(), &'static str> {
+    fn store(&self, value: ScalarValue<'_>, to: &mut RowBuilder) -> Result<(), &'static str> {
         const TOO_LARGE: &str = "the value does not fit into the column";
-        if value == Val::Null {
+        if value == ScalarValue::Null {
             to.push(Value::Null);
             return Ok(());
         }
         let truth = |value| match value {
-            Val::Truth(_) => convert(Conversion::TruthToInteger, value),
+            ScalarValue::Truth(_) => convert(Conversion::TruthToInteger, value),
             other => Ok(other),
         };
         match &self.ty {
             ColumnType::Integer { bytes, unsigned } => {
                 let value = truth(value)?;
                 if *unsigned {
-                    let Val::Integer(n) = convert(Conversion::ToUnsigned, value)? else {
+                    let ScalarValue::Integer(n) = convert(Conversion::ToUnsigned, value)? else {
                         return Err(TOO_LARGE);
                     };
                     let n = u64::try_from(n).map_err(|_| TOO_LARGE)?;
@@ -264,7 +271,7 @@ impl Computed {
                     }
                     to.push(Value::UInt(n));
                 } else {
-                    let Val::Integer(n) = convert(Conversion::ToSigned, value)? else {
+                    let ScalarValue::Integer(n) = convert(Conversion::ToSigned, value)? else {
                         return Err(TOO_LARGE);
                     };
                     let n = i64::try_from(n).map_err(|_| TOO_LARGE)?;
@@ -280,7 +287,8 @@ impl Computed {
                 scale,
                 unsigned,
             } => {
-                let Val::Decimal(n) = convert(Conversion::ToSizedDecimal(*precision, *scale), value)? else {
+                let ScalarValue::Decimal(n) = convert(Conversion::ToSizedDecimal(*precision, *scale), value)?
+                else {
                     return Err(TOO_LARGE);
                 };
                 if *unsigned && n.starts_with('-') {
@@ -289,7 +297,7 @@ impl Computed {
                 to.push(Value::Decimal(&n));
             }
             ColumnType::Char { length, .. } | ColumnType::VarChar { length, .. } => {
-                let Val::Text(text) = convert(Conversion::ToText(None, None), value)? else {
+                let ScalarValue::Text(text) = convert(Conversion::ToText(None, None), value)? else {
                     return Err(TOO_LARGE);
                 };
                 let is_char = matches!(self.ty, ColumnType::Char { .. });
@@ -304,7 +312,7 @@ impl Computed {
                 to.push(Value::Text(text.as_bytes()));
             }
             ColumnType::Text { tier, .. } => {
-                let Val::Text(text) = convert(Conversion::ToText(None, None), value)? else {
+                let ScalarValue::Text(text) = convert(Conversion::ToText(None, None), value)? else {
                     return Err(TOO_LARGE);
                 };
                 if text.len() as u64 >= 1 << (u32::from(*tier) * 8) {
@@ -313,25 +321,25 @@ impl Computed {
                 to.push(Value::Text(text.as_bytes()));
             }
             ColumnType::Date => match convert(Conversion::ToDate, value)? {
-                Val::Date(date) => to.push(Value::Date(date)),
+                ScalarValue::Date(date) => to.push(Value::Date(date)),
                 _ => return Err(TOO_LARGE),
             },
             ColumnType::DateTime { fraction } => match convert(Conversion::ToDateTime, value)? {
-                Val::DateTime(at) => to.push(Value::DateTime(CivilDateTime {
+                ScalarValue::DateTime(at) => to.push(Value::DateTime(CivilDateTime {
                     micros: whole(at.micros, *fraction)?,
                     ..at
                 })),
                 _ => return Err(TOO_LARGE),
             },
             ColumnType::Time { fraction } => match convert(Conversion::ToTime, value)? {
-                Val::Time(all) => {
+                ScalarValue::Time(all) => {
                     whole((all.unsigned_abs() % 1_000_000) as u32, *fraction)?;
                     to.push(Value::Time(Duration(all)));
                 }
                 _ => return Err(TOO_LARGE),
             },
             ColumnType::Timestamp { fraction } => match convert(Conversion::ToInstant, value)? {
-                Val::Instant(micros) => {
+                ScalarValue::Instant(micros) => {
                     whole(micros.rem_euclid(1_000_000) as u32, *fraction)?;
                     // What the type holds: up to 2038-01-19 03:14:07 UTC.
                     if !(0..=2_147_483_647_999_999).contains(&micros) {

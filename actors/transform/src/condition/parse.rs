@@ -1,8 +1,8 @@
-//! From tokens to a tree.
+//! Parses a condition's tokens into a syntax tree.
 
 use super::{
-    Mistake,
-    syntax::{Comparison, Node, NodeKind, Operator, Target},
+    ExpressionError,
+    syntax::{CastTarget, Comparison, Node, NodeKind, Operator},
     token::{Token, TokenKind, tokenize},
 };
 
@@ -14,9 +14,9 @@ const CHAIN: usize = 200;
 const LENGTH: usize = 64 << 10;
 
 /// Reads a condition or an expression.
-pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
+pub(super) fn parse(text: &str) -> Result<Node, ExpressionError> {
     if text.len() > LENGTH {
-        return Err(Mistake::new(1, format!("longer than {LENGTH} bytes")));
+        return Err(ExpressionError::new(1, format!("longer than {LENGTH} bytes")));
     }
     let tokens = tokenize(text)?;
     let mut parser = Parser {
@@ -69,7 +69,7 @@ impl Parser<'_> {
         token.map_or(1, |t| t.at)
     }
 
-    fn unexpected(&self, wanted: &str) -> Mistake {
+    fn unexpected(&self, wanted: &str) -> ExpressionError {
         let found = match self.peek() {
             None | Some(TokenKind::End) => "the end".to_owned(),
             Some(TokenKind::Word(word)) => format!("{word:?}"),
@@ -82,7 +82,7 @@ impl Parser<'_> {
             }
             Some(TokenKind::Symbol(symbol)) => format!("{symbol:?}"),
         };
-        Mistake::new(self.at(), format!("{wanted} is expected here, not {found}"))
+        ExpressionError::new(self.at(), format!("{wanted} is expected here, not {found}"))
     }
 
     fn symbol(&mut self, wanted: &str) -> bool {
@@ -97,7 +97,7 @@ impl Parser<'_> {
         found
     }
 
-    fn expect(&mut self, symbol: &'static str) -> Result<(), Mistake> {
+    fn expect(&mut self, symbol: &'static str) -> Result<(), ExpressionError> {
         if self.symbol(symbol) {
             return Ok(());
         }
@@ -105,9 +105,12 @@ impl Parser<'_> {
     }
 
     /// Runs a part one level deeper.
-    fn deeper<R>(&mut self, part: impl FnOnce(&mut Self) -> Result<R, Mistake>) -> Result<R, Mistake> {
+    fn deeper<R>(
+        &mut self,
+        part: impl FnOnce(&mut Self) -> Result<R, ExpressionError>,
+    ) -> Result<R, ExpressionError> {
         if self.depth >= DEPTH {
-            return Err(Mistake::new(
+            return Err(ExpressionError::new(
                 self.at(),
                 format!("nested more than {DEPTH} levels deep"),
             ));
@@ -119,16 +122,16 @@ impl Parser<'_> {
     }
 
     /// Counts the operators of a chain.
-    fn longer(&self, chain: &mut usize) -> Result<(), Mistake> {
+    fn longer(&self, chain: &mut usize) -> Result<(), ExpressionError> {
         *chain += 1;
         if *chain > CHAIN {
             let words = format!("more than {CHAIN} operators in a row: put parts between parentheses");
-            return Err(Mistake::new(self.at(), words));
+            return Err(ExpressionError::new(self.at(), words));
         }
         Ok(())
     }
 
-    fn or(&mut self) -> Result<Node, Mistake> {
+    fn or(&mut self) -> Result<Node, ExpressionError> {
         self.deeper(|p| {
             let at = p.at();
             let mut parts = vec![p.xor()?];
@@ -139,7 +142,7 @@ impl Parser<'_> {
         })
     }
 
-    fn xor(&mut self) -> Result<Node, Mistake> {
+    fn xor(&mut self) -> Result<Node, ExpressionError> {
         let mut left = self.and()?;
         let mut chain = 0;
         loop {
@@ -152,7 +155,7 @@ impl Parser<'_> {
         }
     }
 
-    fn and(&mut self) -> Result<Node, Mistake> {
+    fn and(&mut self) -> Result<Node, ExpressionError> {
         let at = self.at();
         let mut parts = vec![self.not()?];
         while self.word("and") || self.symbol("&&") {
@@ -161,7 +164,7 @@ impl Parser<'_> {
         Ok(single(at, parts, NodeKind::And))
     }
 
-    fn not(&mut self) -> Result<Node, Mistake> {
+    fn not(&mut self) -> Result<Node, ExpressionError> {
         let at = self.at();
         if self.word("not") {
             let inner = self.deeper(Self::not)?;
@@ -170,7 +173,7 @@ impl Parser<'_> {
         self.predicate()
     }
 
-    fn predicate(&mut self) -> Result<Node, Mistake> {
+    fn predicate(&mut self) -> Result<Node, ExpressionError> {
         let mut left = self.bit_or()?;
         let mut chain = 0;
         loop {
@@ -202,7 +205,10 @@ impl Parser<'_> {
             }
             if self.word("like") {
                 let Some(TokenKind::Text(pattern)) = self.peek().cloned() else {
-                    return Err(Mistake::new(self.at(), "the pattern must be a text in quotes"));
+                    return Err(ExpressionError::new(
+                        self.at(),
+                        "the pattern must be a text in quotes",
+                    ));
                 };
                 self.next += 1;
                 left = node(at, NodeKind::Like(Box::new(left), pattern, negated));
@@ -211,7 +217,7 @@ impl Parser<'_> {
             for other in ["rlike", "regexp", "div", "mod", "sounds", "collate"] {
                 if self.word(other) {
                     let name = other.to_uppercase();
-                    return Err(Mistake::new(at, format!("{name} is not supported")));
+                    return Err(ExpressionError::new(at, format!("{name} is not supported")));
                 }
             }
             self.next = before;
@@ -223,7 +229,7 @@ impl Parser<'_> {
                 Some(TokenKind::Symbol(">")) => Comparison::Greater,
                 Some(TokenKind::Symbol(">=")) => Comparison::GreaterOrEqual,
                 Some(TokenKind::Symbol("<=>")) => {
-                    return Err(Mistake::new(
+                    return Err(ExpressionError::new(
                         at,
                         "<=> is not supported: use = or IS NULL".to_owned(),
                     ));
@@ -236,7 +242,7 @@ impl Parser<'_> {
         }
     }
 
-    fn is(&mut self, at: usize, left: Node) -> Result<Node, Mistake> {
+    fn is(&mut self, at: usize, left: Node) -> Result<Node, ExpressionError> {
         let negated = self.word("not");
         let inner = Box::new(left);
         if self.word("null") {
@@ -251,7 +257,7 @@ impl Parser<'_> {
     }
 
     /// Expressions up to the closing parenthesis.
-    fn list(&mut self) -> Result<Vec<Node>, Mistake> {
+    fn list(&mut self) -> Result<Vec<Node>, ExpressionError> {
         let mut list = vec![self.or()?];
         while self.symbol(",") {
             list.push(self.or()?);
@@ -264,8 +270,8 @@ impl Parser<'_> {
     fn left(
         &mut self,
         operators: &[(&str, Operator)],
-        tighter: impl Fn(&mut Self) -> Result<Node, Mistake>,
-    ) -> Result<Node, Mistake> {
+        tighter: impl Fn(&mut Self) -> Result<Node, ExpressionError>,
+    ) -> Result<Node, ExpressionError> {
         let mut left = tighter(self)?;
         let mut chain = 0;
         'again: loop {
@@ -282,24 +288,24 @@ impl Parser<'_> {
         }
     }
 
-    fn bit_or(&mut self) -> Result<Node, Mistake> {
+    fn bit_or(&mut self) -> Result<Node, ExpressionError> {
         self.left(&[("|", Operator::BitOr)], Self::bit_and)
     }
 
-    fn bit_and(&mut self) -> Result<Node, Mistake> {
+    fn bit_and(&mut self) -> Result<Node, ExpressionError> {
         self.left(&[("&", Operator::BitAnd)], Self::shift)
     }
 
-    fn shift(&mut self) -> Result<Node, Mistake> {
+    fn shift(&mut self) -> Result<Node, ExpressionError> {
         let operators = [("<<", Operator::ShiftLeft), (">>", Operator::ShiftRight)];
         self.left(&operators, Self::sum)
     }
 
-    fn sum(&mut self) -> Result<Node, Mistake> {
+    fn sum(&mut self) -> Result<Node, ExpressionError> {
         self.left(&[("+", Operator::Add), ("-", Operator::Subtract)], Self::product)
     }
 
-    fn product(&mut self) -> Result<Node, Mistake> {
+    fn product(&mut self) -> Result<Node, ExpressionError> {
         let operators = [
             ("*", Operator::Multiply),
             ("/", Operator::Divide),
@@ -308,11 +314,11 @@ impl Parser<'_> {
         self.left(&operators, Self::bit_xor)
     }
 
-    fn bit_xor(&mut self) -> Result<Node, Mistake> {
+    fn bit_xor(&mut self) -> Result<Node, ExpressionError> {
         self.left(&[("^", Operator::BitXor)], Self::unary)
     }
 
-    fn unary(&mut self) -> Result<Node, Mistake> {
+    fn unary(&mut self) -> Result<Node, ExpressionError> {
         let at = self.at();
         let makes: [(&str, Unary); 4] = [
             ("-", NodeKind::Minus),
@@ -329,7 +335,7 @@ impl Parser<'_> {
         self.primary()
     }
 
-    fn primary(&mut self) -> Result<Node, Mistake> {
+    fn primary(&mut self) -> Result<Node, ExpressionError> {
         let at = self.at();
         let Some(kind) = self.peek().cloned() else {
             return Err(self.unexpected("a value"));
@@ -359,9 +365,9 @@ impl Parser<'_> {
         Ok(node(at, kind))
     }
 
-    fn only_column(&self) -> Result<(), Mistake> {
+    fn only_column(&self) -> Result<(), ExpressionError> {
         match self.peek() {
-            Some(TokenKind::Symbol(".")) => Err(Mistake::new(
+            Some(TokenKind::Symbol(".")) => Err(ExpressionError::new(
                 self.at(),
                 "only columns of the table itself can be named, without the table in front",
             )),
@@ -370,7 +376,7 @@ impl Parser<'_> {
     }
 
     /// What begins with a word: a constant, a function, or a column.
-    fn named(&mut self, at: usize, word: String) -> Result<Node, Mistake> {
+    fn named(&mut self, at: usize, word: String) -> Result<Node, ExpressionError> {
         let upper = word.to_ascii_uppercase();
         match upper.as_str() {
             "NULL" => return Ok(node(at, NodeKind::Null)),
@@ -382,7 +388,7 @@ impl Parser<'_> {
                 let words = "a value";
                 let mistake = self.unexpected(words);
                 let hint = "; put a column of this name between `";
-                return Err(Mistake::new(mistake.at, mistake.what + hint));
+                return Err(ExpressionError::new(mistake.at, mistake.what + hint));
             }
             _ => {}
         }
@@ -403,13 +409,16 @@ impl Parser<'_> {
             return Ok(node(at, NodeKind::Call(upper, Vec::new())));
         }
         if matches!(self.peek(), Some(TokenKind::Symbol("*"))) {
-            return Err(Mistake::new(at, format!("the function {upper} is not supported")));
+            return Err(ExpressionError::new(
+                at,
+                format!("the function {upper} is not supported"),
+            ));
         }
         let arguments = self.list()?;
         Ok(node(at, NodeKind::Call(upper, arguments)))
     }
 
-    fn target(&mut self) -> Result<Target, Mistake> {
+    fn target(&mut self) -> Result<CastTarget, ExpressionError> {
         let at = self.at();
         let Some(TokenKind::Word(word)) = self.peek().cloned() else {
             return Err(self.unexpected("a type"));
@@ -423,7 +432,7 @@ impl Parser<'_> {
                 match self.peek().cloned() {
                     Some(TokenKind::Integer(digits)) => {
                         let size = wide(&digits, 16_383)
-                            .ok_or_else(|| Mistake::new(self.at(), "the number is too large"))?;
+                            .ok_or_else(|| ExpressionError::new(self.at(), "the number is too large"))?;
                         sizes.push(size);
                         self.next += 1;
                     }
@@ -435,10 +444,10 @@ impl Parser<'_> {
             }
             self.expect(")")?;
         }
-        let wrong_size = || Mistake::new(at, format!("{upper} does not have such a size"));
+        let wrong_size = || ExpressionError::new(at, format!("{upper} does not have such a size"));
         let target = match (upper.as_str(), sizes.as_slice()) {
-            ("CHAR" | "CHARACTER", []) => Target::Char(None),
-            ("CHAR" | "CHARACTER", [size]) => Target::Char(Some(*size)),
+            ("CHAR" | "CHARACTER", []) => CastTarget::Char(None),
+            ("CHAR" | "CHARACTER", [size]) => CastTarget::Char(Some(*size)),
             ("DEC" | "DECIMAL" | "NUMERIC", sizes) => {
                 let (precision, scale) = match sizes {
                     [] => (10, 0),
@@ -450,15 +459,15 @@ impl Parser<'_> {
                     return Err(wrong_size());
                 }
                 // Both are below 256.
-                Target::Decimal(precision as u8, scale as u8)
+                CastTarget::Decimal(precision as u8, scale as u8)
             }
-            ("SIGNED", []) => Target::Signed,
-            ("UNSIGNED", []) => Target::Unsigned,
-            ("DATE", []) => Target::Date,
-            ("TIME", [] | [6]) => Target::Time,
-            ("DATETIME", [] | [6]) => Target::DateTime,
+            ("SIGNED", []) => CastTarget::Signed,
+            ("UNSIGNED", []) => CastTarget::Unsigned,
+            ("DATE", []) => CastTarget::Date,
+            ("TIME", [] | [6]) => CastTarget::Time,
+            ("DATETIME", [] | [6]) => CastTarget::DateTime,
             ("DOUBLE" | "FLOAT" | "REAL", _) => {
-                return Err(Mistake::new(
+                return Err(ExpressionError::new(
                     at,
                     "floating point numbers are not exact and cannot be used; cast to DECIMAL(p, s)",
                 ));
@@ -467,7 +476,7 @@ impl Parser<'_> {
                 return Err(wrong_size());
             }
             _ => {
-                return Err(Mistake::new(
+                return Err(ExpressionError::new(
                     at,
                     format!(
                         "CAST to {upper} is not supported; there are CHAR, DECIMAL, SIGNED, UNSIGNED, DATE, TIME and DATETIME"
@@ -475,7 +484,7 @@ impl Parser<'_> {
                 ));
             }
         };
-        if matches!(target, Target::Signed | Target::Unsigned) {
+        if matches!(target, CastTarget::Signed | CastTarget::Unsigned) {
             self.word("integer");
         }
         Ok(target)

@@ -1,15 +1,15 @@
-//! What of a condition can be said to a server.
+//! Predicate pushdown: extracts the part of a condition that the source server can evaluate.
 //!
-//! Only comparisons of integers, dates and DATETIMEs with constants, and tests for NULL: of these the server's meaning
-//! is known to be ours, except that to the server a comparison with NULL is neither true nor false. What is rendered is
-//! two-valued for that reason, see [`RowCondition`].
+//! Only NULL tests and comparisons of integers, dates and DATETIMEs with constants are pushed down. For these the
+//! server's semantics are known to match ours, except that on the server a comparison with NULL is neither true nor
+//! false. The rendered SQL is therefore two-valued; see [`RowCondition`].
 
 use oms_core::{CivilDateTime, ConditionValue, RowCondition, RowOperator};
 
 use super::{
-    expression::{Conversion, Expression, Op},
+    expression::{Conversion, Expression, ExpressionKind},
     syntax::Comparison,
-    value::{Ty, Val},
+    value::{ScalarValue, ValueType},
 };
 
 /// A condition that is true wherever the expression is.
@@ -18,11 +18,11 @@ pub(super) fn weaker(expression: &Expression) -> Option<RowCondition> {
         return Some(exact);
     }
     match &expression.op {
-        Op::And(parts) => {
+        ExpressionKind::And(parts) => {
             let parts: Vec<_> = parts.iter().filter_map(weaker).collect();
             (!parts.is_empty()).then_some(RowCondition::And(parts))
         }
-        Op::Or(parts) => all(parts, weaker).map(RowCondition::Or),
+        ExpressionKind::Or(parts) => all(parts, weaker).map(RowCondition::Or),
         _ => None,
     }
 }
@@ -30,18 +30,18 @@ pub(super) fn weaker(expression: &Expression) -> Option<RowCondition> {
 /// A condition that is true exactly where the expression is.
 fn exact(expression: &Expression) -> Option<RowCondition> {
     match &expression.op {
-        Op::And(parts) => all(parts, exact).map(RowCondition::And),
-        Op::Or(parts) => all(parts, exact).map(RowCondition::Or),
-        Op::Not(a) => Some(RowCondition::Not(Box::new(exact(a)?))),
-        Op::IsNull(a) => match &a.op {
-            Op::Column(read) => Some(RowCondition::IsNull(read.name.clone())),
+        ExpressionKind::And(parts) => all(parts, exact).map(RowCondition::And),
+        ExpressionKind::Or(parts) => all(parts, exact).map(RowCondition::Or),
+        ExpressionKind::Not(a) => Some(RowCondition::Not(Box::new(exact(a)?))),
+        ExpressionKind::IsNull(a) => match &a.op {
+            ExpressionKind::Column(read) => Some(RowCondition::IsNull(read.name.clone())),
             _ => None,
         },
-        Op::Compare(comparison, a, b) => {
+        ExpressionKind::Compare(comparison, a, b) => {
             compare(*comparison, a, b).or_else(|| compare(mirrored(*comparison), b, a))
         }
-        Op::Among(a, list) => {
-            let column = plain(a, Ty::Integer)?;
+        ExpressionKind::Among(a, list) => {
+            let column = plain(a, ValueType::Integer)?;
             if list.is_empty() {
                 return None;
             }
@@ -76,9 +76,9 @@ fn mirrored(comparison: Comparison) -> Comparison {
 }
 
 /// The name of a column that is read as it is.
-fn plain(expression: &Expression, ty: Ty) -> Option<String> {
+fn plain(expression: &Expression, ty: ValueType) -> Option<String> {
     match &expression.op {
-        Op::Column(read) if expression.ty == ty && read.plain => Some(read.name.clone()),
+        ExpressionKind::Column(read) if expression.ty == ty && read.plain => Some(read.name.clone()),
         _ => None,
     }
 }
@@ -88,17 +88,20 @@ fn in_bounds(n: i128) -> Option<i128> {
 }
 
 fn compare(comparison: Comparison, a: &Expression, b: &Expression) -> Option<RowCondition> {
-    let Op::Constant(constant) = &b.op else {
+    let ExpressionKind::Constant(constant) = &b.op else {
         return None;
     };
     // A date that is compared as a moment, with midnight.
     let date = match &a.op {
-        Op::Convert(Conversion::ToDateTime, inner) => plain(inner, Ty::Date),
+        ExpressionKind::Convert(Conversion::ToDateTime, inner) => plain(inner, ValueType::Date),
         _ => None,
     };
     let (column, value) = match (constant, date) {
-        (Val::Integer(n), None) => (plain(a, Ty::Integer)?, ConditionValue::Integer(in_bounds(*n)?)),
-        (Val::DateTime(at), Some(column)) => {
+        (ScalarValue::Integer(n), None) => (
+            plain(a, ValueType::Integer)?,
+            ConditionValue::Integer(in_bounds(*n)?),
+        ),
+        (ScalarValue::DateTime(at), Some(column)) => {
             let midnight = CivilDateTime {
                 date: at.date,
                 ..CivilDateTime::default()
@@ -108,7 +111,9 @@ fn compare(comparison: Comparison, a: &Expression, b: &Expression) -> Option<Row
             }
             (column, ConditionValue::Date(at.date))
         }
-        (Val::DateTime(at), None) if is_whole(at) => (plain(a, Ty::DateTime)?, ConditionValue::DateTime(*at)),
+        (ScalarValue::DateTime(at), None) if is_whole(at) => {
+            (plain(a, ValueType::DateTime)?, ConditionValue::DateTime(*at))
+        }
         _ => return None,
     };
     let operator = match comparison {

@@ -1,4 +1,4 @@
-//! What a condition says, before anything is known about its columns.
+//! The syntax tree of a condition, before its columns are resolved.
 
 /// An expression and the number of the character at which it, or its operator, begins.
 #[derive(Clone, Debug, PartialEq)]
@@ -36,7 +36,7 @@ pub(super) enum NodeKind {
     In(Box<Node>, Vec<Node>, Negated),
     Like(Box<Node>, String, Negated),
     Call(String, Vec<Node>),
-    Cast(Box<Node>, Target),
+    Cast(Box<Node>, CastTarget),
 }
 
 impl Node {
@@ -109,9 +109,9 @@ pub(super) enum Operator {
     ShiftRight,
 }
 
-/// What CAST makes.
+/// The target type of a CAST.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Target {
+pub(super) enum CastTarget {
     /// CHAR, cut to so many characters.
     Char(Option<usize>),
     Decimal(u8, u8),

@@ -1,4 +1,4 @@
-//! Dates and times as texts.
+//! Conversions between strings and date and time values.
 
 use oms_core::{CivilDate, CivilDateTime, Duration, format_fraction};
 

@@ -112,7 +112,7 @@ fn row() -> Row {
     RowBuilder::build(values.into_iter()).unwrap()
 }
 
-fn condition(text: &str) -> Result<Condition, Vec<Mistake>> {
+fn condition(text: &str) -> Result<Condition, Vec<ExpressionError>> {
     Condition::new(text, &table(), Arc::new(Latin1))
 }
 
@@ -431,13 +431,13 @@ fn what_cannot_be_computed_is_an_error_unless_it_has_no_say() {
 fn computed_columns_fit_their_types() {
     let compute = |text: &str, ty: &str| {
         let ty = crate::added_column_type(ty).unwrap();
-        let computed = Computed::new(text, &ty, &table(), Arc::new(Latin1))?;
+        let computed = ComputedColumn::new(text, &ty, &table(), Arc::new(Latin1))?;
         let mut builder = RowBuilder::new();
         builder.begin(1);
         computed
             .push(&row(), &mut builder)
-            .map_err(|e| vec![Mistake::new(e.at, e.why)])?;
-        Ok::<_, Vec<Mistake>>(builder.finish().unwrap())
+            .map_err(|e| vec![ExpressionError::new(e.at, e.why)])?;
+        Ok::<_, Vec<ExpressionError>>(builder.finish().unwrap())
     };
     let value = |text: &str, ty: &str| compute(text, ty).unwrap_or_else(|e| panic!("{text} {ty}: {e:?}"));
     assert_eq!(value("'eu'", "VARCHAR(2)").get(0), Value::Text(b"eu"));

@@ -1,10 +1,10 @@
 //! Tokens of conditions: those of the lexer, with exact numbers and operators, and without comments.
 
-use oms_sql::{Dialect, Escapes, Lexer};
+use oms_sql::{Dialect, EscapeMode, Lexer};
 
-use super::Mistake;
+use super::ExpressionError;
 
-/// What a token is. Texts and names are decoded.
+/// The kind of a token. String literals and identifiers are unescaped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum TokenKind {
     /// A word without quotes: a keyword, a function, a name.
@@ -45,9 +45,9 @@ const SYMBOLS: &[&str] = &[
 ];
 
 /// Splits a condition.
-pub(super) fn tokenize(text: &str) -> Result<Vec<Token>, Mistake> {
+pub(super) fn tokenize(text: &str) -> Result<Vec<Token>, ExpressionError> {
     let dialect = Dialect {
-        escapes: Escapes::Always,
+        escapes: EscapeMode::Always,
         ..Dialect::PRINTED
     };
     let mut tokenizer = Tokenizer {
@@ -87,7 +87,7 @@ struct Tokenizer<'t> {
 }
 
 impl Tokenizer<'_> {
-    fn next(&mut self) -> Result<TokenKind, Mistake> {
+    fn next(&mut self) -> Result<TokenKind, ExpressionError> {
         let Some(first) = self.lexer.rest().chars().next() else {
             return Ok(TokenKind::End);
         };
@@ -96,10 +96,10 @@ impl Tokenizer<'_> {
         match (first, after) {
             ('\'', _) => self.quoted('\'').map(TokenKind::Text),
             ('`', _) => match self.quoted('`')? {
-                name if name.is_empty() => Err(Mistake::new(at, "the name is empty")),
+                name if name.is_empty() => Err(ExpressionError::new(at, "the name is empty")),
                 name => Ok(TokenKind::Name(name)),
             },
-            ('"', _) => Err(Mistake::new(
+            ('"', _) => Err(ExpressionError::new(
                 at,
                 "double quotes are not used: put names between ` and texts between '",
             )),
@@ -119,17 +119,20 @@ impl Tokenizer<'_> {
                 Ok(TokenKind::Word(word.to_owned()))
             }
             _ => match SYMBOLS.iter().find(|s| self.lexer.rest().starts_with(**s)) {
-                Some(&"/*") => Err(Mistake::new(at, "comments are not part of conditions")),
+                Some(&"/*") => Err(ExpressionError::new(at, "comments are not part of conditions")),
                 Some(symbol) => {
                     self.lexer.take(symbol.len());
                     Ok(TokenKind::Symbol(symbol))
                 }
-                None => Err(Mistake::new(at, format!("unexpected character {first:?}"))),
+                None => Err(ExpressionError::new(
+                    at,
+                    format!("unexpected character {first:?}"),
+                )),
             },
         }
     }
 
-    fn number(&mut self, at: usize) -> Result<TokenKind, Mistake> {
+    fn number(&mut self, at: usize) -> Result<TokenKind, ExpressionError> {
         let whole = self.lexer.take_while(|c| c.is_ascii_digit());
         let fraction = if self.lexer.rest().starts_with('.') {
             self.lexer.take(1);
@@ -149,7 +152,7 @@ impl Tokenizer<'_> {
             } else {
                 "a number ends in letters; put a name that begins with a digit between `".to_owned()
             };
-            return Err(Mistake::new(at, words));
+            return Err(ExpressionError::new(at, words));
         }
         Ok(match fraction {
             None => TokenKind::Integer(whole.to_owned()),
@@ -157,15 +160,15 @@ impl Tokenizer<'_> {
         })
     }
 
-    fn quoted(&mut self, quote: char) -> Result<String, Mistake> {
+    fn quoted(&mut self, quote: char) -> Result<String, ExpressionError> {
         let what = if quote == '`' { "name" } else { "text" };
-        let open = |_| Mistake::new(self.at, format!("the {what} has no closing {quote}"));
+        let open = |_| ExpressionError::new(self.at, format!("the {what} has no closing {quote}"));
         self.lexer.quoted().map_err(open)
     }
 }
 
-fn hexadecimal(digits: &str, at: usize) -> Result<TokenKind, Mistake> {
-    let wrong = || Mistake::new(at, "a hexadecimal literal has pairs of the digits 0-9 and a-f");
+fn hexadecimal(digits: &str, at: usize) -> Result<TokenKind, ExpressionError> {
+    let wrong = || ExpressionError::new(at, "a hexadecimal literal has pairs of the digits 0-9 and a-f");
     if !digits.len().is_multiple_of(2) || digits.is_empty() {
         return Err(wrong());
     }

@@ -4,9 +4,9 @@ use std::{borrow::Cow, cmp::Ordering};
 
 use oms_core::{CivilDate, CivilDateTime};
 
-/// What kind of values an expression has. Every one may also be NULL, except truths.
+/// The type of an expression. Every type except boolean is nullable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ty {
+pub(super) enum ValueType {
     /// Only NULL.
     Null,
     /// True or false.
@@ -31,7 +31,7 @@ pub(super) enum Ty {
     Opaque,
 }
 
-impl Ty {
+impl ValueType {
     /// The kind in words.
     pub(super) fn words(self) -> &'static str {
         match self {
@@ -52,7 +52,7 @@ impl Ty {
 
 /// A value, borrowed from the row or the condition where possible.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Val<'v> {
+pub(super) enum ScalarValue<'v> {
     Null,
     Truth(bool),
     Integer(i128),
@@ -67,36 +67,39 @@ pub(super) enum Val<'v> {
     Opaque,
 }
 
-impl Val<'_> {
+impl ScalarValue<'_> {
     /// The same value, borrowed.
-    pub(super) fn borrowed(&self) -> Val<'_> {
+    pub(super) fn borrowed(&self) -> ScalarValue<'_> {
         match self {
-            Val::Decimal(v) => Val::Decimal(Cow::Borrowed(v)),
-            Val::Text(v) => Val::Text(Cow::Borrowed(v)),
-            Val::Bytes(v) => Val::Bytes(Cow::Borrowed(v)),
-            Val::Null => Val::Null,
-            Val::Truth(v) => Val::Truth(*v),
-            Val::Integer(v) => Val::Integer(*v),
-            Val::Date(v) => Val::Date(*v),
-            Val::DateTime(v) => Val::DateTime(*v),
-            Val::Time(v) => Val::Time(*v),
-            Val::Instant(v) => Val::Instant(*v),
-            Val::Opaque => Val::Opaque,
+            ScalarValue::Decimal(v) => ScalarValue::Decimal(Cow::Borrowed(v)),
+            ScalarValue::Text(v) => ScalarValue::Text(Cow::Borrowed(v)),
+            ScalarValue::Bytes(v) => ScalarValue::Bytes(Cow::Borrowed(v)),
+            ScalarValue::Null => ScalarValue::Null,
+            ScalarValue::Truth(v) => ScalarValue::Truth(*v),
+            ScalarValue::Integer(v) => ScalarValue::Integer(*v),
+            ScalarValue::Date(v) => ScalarValue::Date(*v),
+            ScalarValue::DateTime(v) => ScalarValue::DateTime(*v),
+            ScalarValue::Time(v) => ScalarValue::Time(*v),
+            ScalarValue::Instant(v) => ScalarValue::Instant(*v),
+            ScalarValue::Opaque => ScalarValue::Opaque,
         }
     }
 
     /// The order of two values of one kind. `None`: one is NULL (or they are of two kinds, which the check excludes).
-    pub(super) fn order(&self, other: &Val<'_>) -> Option<Ordering> {
+    pub(super) fn order(&self, other: &ScalarValue<'_>) -> Option<Ordering> {
         Some(match (self, other) {
-            (Val::Truth(a), Val::Truth(b)) => a.cmp(b),
-            (Val::Integer(a), Val::Integer(b)) => a.cmp(b),
-            (Val::Decimal(a), Val::Decimal(b)) => super::decimal::compare(a, b),
+            (ScalarValue::Truth(a), ScalarValue::Truth(b)) => a.cmp(b),
+            (ScalarValue::Integer(a), ScalarValue::Integer(b)) => a.cmp(b),
+            (ScalarValue::Decimal(a), ScalarValue::Decimal(b)) => super::decimal::compare(a, b),
             // Trailing spaces do not count; the order of UTF-8 bytes is that of code points.
-            (Val::Text(a), Val::Text(b)) => a.trim_end_matches(' ').cmp(b.trim_end_matches(' ')),
-            (Val::Bytes(a), Val::Bytes(b)) => a.cmp(b),
-            (Val::Date(a), Val::Date(b)) => a.cmp(b),
-            (Val::DateTime(a), Val::DateTime(b)) => a.cmp(b),
-            (Val::Time(a), Val::Time(b)) | (Val::Instant(a), Val::Instant(b)) => a.cmp(b),
+            (ScalarValue::Text(a), ScalarValue::Text(b)) => {
+                a.trim_end_matches(' ').cmp(b.trim_end_matches(' '))
+            }
+            (ScalarValue::Bytes(a), ScalarValue::Bytes(b)) => a.cmp(b),
+            (ScalarValue::Date(a), ScalarValue::Date(b)) => a.cmp(b),
+            (ScalarValue::DateTime(a), ScalarValue::DateTime(b)) => a.cmp(b),
+            (ScalarValue::Time(a), ScalarValue::Time(b))
+            | (ScalarValue::Instant(a), ScalarValue::Instant(b)) => a.cmp(b),
             _ => return None,
         })
     }
@@ -104,8 +107,8 @@ impl Val<'_> {
     /// Whether it is true: NULL is not, numbers are if they are not zero.
     pub(super) fn is_true(&self) -> bool {
         match self {
-            Val::Truth(truth) => *truth,
-            Val::Integer(n) => *n != 0,
+            ScalarValue::Truth(truth) => *truth,
+            ScalarValue::Integer(n) => *n != 0,
             _ => false,
         }
     }

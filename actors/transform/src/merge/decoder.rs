@@ -1,8 +1,8 @@
-//! Changes of several tables as changes of the one that stands for them.
+//! A log decoder that attributes the changes of merged tables to their group's representative table.
 
 use oms_core::{CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent};
 
-/// Gives changes of tables after the first so many the number of the table that stands for them.
+/// Renumbers changes of the hidden tables, which are listed after the visible ones, to their representative table.
 pub(super) struct MergedDecoder {
     inner: Box<dyn LogDecoder>,
     /// How many tables are seen.

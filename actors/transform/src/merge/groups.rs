@@ -1,10 +1,10 @@
-//! Which tables are one, and what they must have in common.
+//! Groups the source tables that share a destination table, and checks that their schemas are compatible.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{ColumnType, Key, TableName, TableSchema};
 
-/// Tables of a source that go to one table of the destination. The first of them stands for all.
+/// Groups of source tables that share a destination table. The first table of a group is its representative.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MergedTables {
     groups: BTreeMap<TableName, Vec<TableName>>,

@@ -1,4 +1,4 @@
-//! Keys that were read, to see whether one comes from two tables.
+//! Detects keys that may occur in more than one table of a merge group.
 
 use std::{
     cmp::Ordering,
@@ -11,14 +11,14 @@ use oms_core::{Row, RowBuilder, RowError, Value};
 /// Most keys that are looked at again; more than these need not be known to stop.
 const SUSPECTS: usize = 500;
 
-/// The keys of what is being read of several tables. Holds eight bytes for each.
+/// Finds possible duplicates among the keys read from merged tables. Stores an eight-byte hash for each key.
 #[derive(Debug, Default)]
-pub(super) struct SeenKeys {
+pub(super) struct DuplicateKeyDetector {
     hashes: HashSet<u64>,
     suspects: Vec<Row>,
 }
 
-impl SeenKeys {
+impl DuplicateKeyDetector {
     /// Takes a row's key, given by its columns. A key that may have been there before is suspected.
     pub(super) fn see(&mut self, row: &Row, columns: &[usize]) -> Result<(), RowError> {
         let mut hasher = DefaultHasher::new();
@@ -89,14 +89,14 @@ mod tests {
 
     #[test]
     fn a_key_that_comes_twice_is_suspected() {
-        let mut seen = SeenKeys::default();
+        let mut seen = DuplicateKeyDetector::default();
         for n in 0..1_000 {
             seen.see(&row(&[Value::Text(b"x"), Value::Int(n)]), &[1]).unwrap();
         }
         assert!(seen.suspects().is_empty());
         seen.see(&row(&[Value::Null, Value::Int(7)]), &[1]).unwrap();
         assert_eq!(seen.suspects(), [row(&[Value::Int(7)])]);
-        let mut seen = SeenKeys::default();
+        let mut seen = DuplicateKeyDetector::default();
         for text in ["a", "a  ", "A", " a"] {
             seen.see(&row(&[Value::Text(text.as_bytes())]), &[0]).unwrap();
         }

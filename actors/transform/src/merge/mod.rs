@@ -1,9 +1,9 @@
-//! Several tables of a source seen as one.
+//! Table merging: presents several source tables as one.
 //!
-//! [`MergedSource`] stands between a source and everybody who reads it: of the tables that go to one destination table
-//! the first stands for all, and has the rows and the changes of all of them. Import, incremental synchronization and
-//! verification therefore need not know of the others. Why that is right, and how keys that are in several of the
-//! tables are found, is in `node/docs/design/merged-tables.md`.
+//! [`MergedSource`] wraps a source for all of its readers. Of the tables that share a destination table, the first is
+//! the representative and has the rows and changes of all of them. Import, incremental synchronization and verification
+//! therefore need not know of the others. `node/docs/design/merged-tables.md` explains why this is correct and how keys
+//! that occur in several of the tables are detected.
 
 mod decoder;
 mod groups;

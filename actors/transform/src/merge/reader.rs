@@ -1,4 +1,4 @@
-//! Rows of several tables as rows of the one that stands for them.
+//! A snapshot reader that returns the rows of merged tables as rows of their group's representative table.
 
 use std::{
     cmp::Ordering,
@@ -14,8 +14,8 @@ use oms_core::{
 use tokio::sync::Semaphore;
 
 use super::{
-    keys::{SeenKeys, key_bytes, order},
-    source::{KnownTables, Members},
+    keys::{DuplicateKeyDetector, key_bytes, order},
+    source::{MergeGroupRegistry, MergeGroupSchemas},
 };
 
 /// How often a key must be found in several tables. Orders alternate, so that a row that moves from one table to another
@@ -24,22 +24,22 @@ const ROUNDS: usize = 3;
 /// Bytes of a batch when keys are looked at again.
 const BATCH: usize = 1 << 20;
 
-/// Reads the tables one after the other, over the one connection.
+/// Reads the tables of a merge group one after another, over a single connection.
 pub(super) struct MergedReader {
     inner: Box<dyn SnapshotReader>,
-    known: Arc<KnownTables>,
+    known: Arc<MergeGroupRegistry>,
     reading: Option<Reading>,
 }
 
 /// What is being read of merged tables.
 struct Reading {
-    members: Members,
+    members: MergeGroupSchemas,
     /// The columns of the key.
     key: Vec<usize>,
     /// The table that comes next.
     next: usize,
     what: What,
-    seen: SeenKeys,
+    seen: DuplicateKeyDetector,
 }
 
 enum What {
@@ -61,7 +61,7 @@ fn key_is_one_integer(table: &TableSchema) -> bool {
 }
 
 impl MergedReader {
-    pub(super) fn new(inner: Box<dyn SnapshotReader>, known: Arc<KnownTables>) -> Self {
+    pub(super) fn new(inner: Box<dyn SnapshotReader>, known: Arc<MergeGroupRegistry>) -> Self {
         Self {
             inner,
             known,
@@ -69,7 +69,7 @@ impl MergedReader {
         }
     }
 
-    async fn begin(&mut self, members: Members, what: What) -> Result<(), Failure> {
+    async fn begin(&mut self, members: MergeGroupSchemas, what: What) -> Result<(), Failure> {
         let key = members
             .own
             .first()
@@ -80,7 +80,7 @@ impl MergedReader {
             key,
             next: 0,
             what,
-            seen: SeenKeys::default(),
+            seen: DuplicateKeyDetector::default(),
         });
         self.start_next().await.map(|_| ())
     }

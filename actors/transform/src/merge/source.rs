@@ -1,4 +1,4 @@
-//! A source whose merged tables are seen as one.
+//! A source wrapper that presents each group of merged tables as one table.
 
 use std::{
     collections::BTreeMap,
@@ -13,22 +13,23 @@ use oms_core::{
 
 use super::{MergedTables, decoder::MergedDecoder, merge_problems, reader::MergedReader};
 
-/// A source of which several tables are seen as one: the first, which has the rows and the changes of all.
+/// A source that presents each group of merged tables as its first table, with the rows and changes of the whole group.
 ///
-/// It remembers the definitions that it gave out ([`Source::load_tables`]) and takes them back. It looks whether a key
-/// that it reads is in several of the tables (`OMS-SRC-0018`). Rows of merged tables come in no order.
+/// It remembers the schemas that it returned ([`Source::load_tables`]) and recognizes them when they are passed back.
+/// It checks whether a key that it reads occurs in several of the tables (`OMS-SRC-0018`). Rows of merged tables are
+/// unordered.
 #[derive(Clone)]
 pub struct MergedSource {
     inner: Arc<dyn Source>,
-    known: Arc<KnownTables>,
+    known: Arc<MergeGroupRegistry>,
 }
 
 /// Definitions of tables that are seen as one, the first first.
 type Definitions = Arc<Vec<Arc<TableSchema>>>;
 
-/// Tables that are seen as one.
+/// The schemas of the tables in one merge group.
 #[derive(Clone)]
-pub(super) struct Members {
+pub(super) struct MergeGroupSchemas {
     /// As they are defined.
     pub(super) own: Definitions,
     /// As they are to be read: verification reads by views, which have one key and maybe take its values in another
@@ -36,8 +37,8 @@ pub(super) struct Members {
     pub(super) read: Definitions,
 }
 
-/// The definitions of tables that stand for others, as they were given out.
-pub(super) struct KnownTables {
+/// The member schemas of each merge group, recorded when the representative's schema was returned.
+pub(super) struct MergeGroupRegistry {
     tables: MergedTables,
     /// The members' own, the first first.
     known: Mutex<BTreeMap<TableName, Definitions>>,
@@ -57,7 +58,7 @@ impl MergedSource {
     pub fn new(inner: Arc<dyn Source>, tables: MergedTables) -> Self {
         Self {
             inner,
-            known: Arc::new(KnownTables {
+            known: Arc::new(MergeGroupRegistry {
                 tables,
                 known: Mutex::default(),
             }),
@@ -65,13 +66,13 @@ impl MergedSource {
     }
 }
 
-impl KnownTables {
+impl MergeGroupRegistry {
     fn known(&self) -> MutexGuard<'_, BTreeMap<TableName, Definitions>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What of the inner source the table stands for; `None`: only for itself.
-    pub(super) fn find(&self, table: &TableSchema) -> Result<Option<Members>, Failure> {
+    pub(super) fn find(&self, table: &TableSchema) -> Result<Option<MergeGroupSchemas>, Failure> {
         if self.tables.members(&table.name).is_none() {
             return Ok(None);
         }
@@ -100,7 +101,7 @@ impl KnownTables {
             };
             Arc::new(own.iter().map(|member| Arc::new(view(member))).collect())
         };
-        Ok(Some(Members { own, read }))
+        Ok(Some(MergeGroupSchemas { own, read }))
     }
 
     /// The table that stands for these, and remembers them.
@@ -213,7 +214,7 @@ impl Source for MergedSource {
         for (number, table) in (0u32..).zip(tables.iter()) {
             match self.known.find(table)? {
                 None => all.push(table.clone()),
-                Some(Members { own, .. }) => {
+                Some(MergeGroupSchemas { own, .. }) => {
                     all.extend(own.first().cloned());
                     for member in own.iter().skip(1) {
                         hidden.push(member.clone());

@@ -1,17 +1,17 @@
-//! What becomes of a change.
+//! Applies a table's transform to one row change.
 
 use oms_core::{Failure, RowBuilder, RowChange};
 
-use super::{Shape, left_out::LeftOutCounts};
+use super::{CompiledTransform, left_out::FilterCounts};
 
-impl Shape {
+impl CompiledTransform {
     /// The change as it is seen through the choice; `None`: it is not seen. An update across the border of the filter
     /// becomes an insert or a delete.
     pub(super) fn change(
         &self,
         change: RowChange,
         builder: &mut RowBuilder,
-        counts: &mut LeftOutCounts,
+        counts: &mut FilterCounts,
     ) -> Result<Option<RowChange>, Failure> {
         let program = self.log();
         let RowChange {

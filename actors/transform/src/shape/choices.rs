@@ -1,35 +1,35 @@
-//! What is chosen of the tables of a project.
+//! The transforms of a project's tables, by source table name.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use oms_charset::{Charsets, Utf8Charsets};
 use oms_core::{TableName, TableSchema};
 
-use super::{Shape, TableShape};
+use super::{CompiledTransform, TableTransform};
 
-/// What is chosen of tables, by their names at the source. Of the others everything is.
+/// Table transforms by source table name. Tables without an entry pass through unchanged.
 #[derive(Clone)]
-pub struct TableChoices {
-    tables: Arc<BTreeMap<TableName, TableShape>>,
+pub struct TableTransforms {
+    tables: Arc<BTreeMap<TableName, TableTransform>>,
     texts: Arc<dyn Charsets>,
 }
 
-impl fmt::Debug for TableChoices {
+impl fmt::Debug for TableTransforms {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("TableChoices").field(&self.tables).finish()
+        f.debug_tuple("TableTransforms").field(&self.tables).finish()
     }
 }
 
-impl Default for TableChoices {
+impl Default for TableTransforms {
     /// Everything of all tables.
     fn default() -> Self {
         Self::new(BTreeMap::new(), Arc::new(Utf8Charsets))
     }
 }
 
-impl TableChoices {
+impl TableTransforms {
     /// These choices.
-    pub fn new(tables: BTreeMap<TableName, TableShape>, texts: Arc<dyn Charsets>) -> Self {
+    pub fn new(tables: BTreeMap<TableName, TableTransform>, texts: Arc<dyn Charsets>) -> Self {
         Self {
             tables: Arc::new(tables),
             texts,
@@ -37,7 +37,7 @@ impl TableChoices {
     }
 
     /// What is chosen of a table; `None`: everything.
-    pub fn of(&self, table: &TableName) -> Option<&TableShape> {
+    pub fn of(&self, table: &TableName) -> Option<&TableTransform> {
         self.tables.get(table)
     }
 
@@ -48,7 +48,9 @@ impl TableChoices {
     pub fn seen(&self, plain: Arc<TableSchema>) -> Result<Arc<TableSchema>, Vec<String>> {
         match self.tables.get(&plain.name) {
             None => Ok(plain),
-            Some(choice) => Shape::new(choice, plain, &self.texts).map(|shape| shape.seen().clone()),
+            Some(choice) => {
+                CompiledTransform::new(choice, plain, &self.texts).map(|shape| shape.seen().clone())
+            }
         }
     }
 }

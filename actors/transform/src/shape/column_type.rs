@@ -1,4 +1,4 @@
-//! Types of added columns, from their SQL.
+//! Parses the SQL types of added columns.
 
 use oms_core::ColumnType;
 

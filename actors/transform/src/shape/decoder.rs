@@ -1,29 +1,29 @@
-//! Changes of the log, seen through what is chosen.
+//! A log decoder that applies table transforms to changes.
 
 use std::sync::Arc;
 
 use oms_core::{CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, Row, RowBuilder, codes};
 
-use super::{LeftOut, LeftOutCounts, Shape};
+use super::{CompiledTransform, FilterCounters, FilterCounts};
 
-/// Filters and converts what a decoder gives. Begin and commit of a transaction are always seen, so that transactions
-/// keep their numbers.
-pub(super) struct ShapedDecoder {
+/// Filters and converts the output of a log decoder. Begin and commit events always pass, so that transactions keep
+/// their numbers.
+pub(super) struct TransformedDecoder {
     inner: Box<dyn LogDecoder>,
     /// By number of the table.
-    shapes: Vec<Option<Arc<Shape>>>,
+    shapes: Vec<Option<Arc<CompiledTransform>>>,
     any_shaped: bool,
     builder: RowBuilder,
     /// Its blocks hold only rows that are seen.
     kept: RowBuilder,
-    left_out: Arc<LeftOut>,
+    left_out: Arc<FilterCounters>,
 }
 
-impl ShapedDecoder {
+impl TransformedDecoder {
     pub(super) fn new(
         inner: Box<dyn LogDecoder>,
-        shapes: Vec<Option<Arc<Shape>>>,
-        left_out: Arc<LeftOut>,
+        shapes: Vec<Option<Arc<CompiledTransform>>>,
+        left_out: Arc<FilterCounters>,
     ) -> Self {
         Self {
             inner,
@@ -55,7 +55,7 @@ impl ShapedDecoder {
         if !self.any_shaped {
             return Ok(());
         }
-        let mut counts = LeftOutCounts::default();
+        let mut counts = FilterCounts::default();
         let decoded = out.split_off(known);
         for event in decoded {
             let LogEvent::Row(change) = event else {
@@ -78,7 +78,7 @@ impl ShapedDecoder {
     }
 }
 
-impl LogDecoder for ShapedDecoder {
+impl LogDecoder for TransformedDecoder {
     fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
         let known = out.len();
         self.inner.decode(record, out)?;
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
     use oms_charset::{Charsets, Utf8Charsets};
 
-    use crate::{ChangeKinds, TableShape};
+    use crate::{ChangeKinds, TableTransform};
 
     struct Silent;
 
@@ -137,16 +137,16 @@ mod tests {
             estimated_bytes: 0,
             cascades: Vec::new(),
         };
-        let no_inserts = TableShape {
+        let no_inserts = TableTransform {
             changes: ChangeKinds {
                 insert: false,
                 ..ChangeKinds::default()
             },
-            ..TableShape::default()
+            ..TableTransform::default()
         };
         let texts: Arc<dyn Charsets> = Arc::new(Utf8Charsets);
-        let shape = Shape::new(&no_inserts, Arc::new(table), &texts).unwrap();
-        let mut decoder = ShapedDecoder::new(
+        let shape = CompiledTransform::new(&no_inserts, Arc::new(table), &texts).unwrap();
+        let mut decoder = TransformedDecoder::new(
             Box::new(Silent),
             vec![Some(Arc::new(shape)), None],
             Arc::default(),

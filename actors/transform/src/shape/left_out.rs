@@ -1,10 +1,10 @@
-//! What did not move because it was not chosen.
+//! Counters of the rows and changes that filters excluded.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counts what filters and the choice of changes left out, since the component started. Raised without locks.
+/// Lock-free counters of the rows and changes excluded by row and change-kind filters since the component started.
 #[derive(Debug, Default)]
-pub struct LeftOut {
+pub struct FilterCounters {
     rows: AtomicU64,
     filtered: AtomicU64,
     unwanted: AtomicU64,
@@ -12,9 +12,9 @@ pub struct LeftOut {
     left: AtomicU64,
 }
 
-/// A reading of [`LeftOut`].
+/// The values of [`FilterCounters`] at one time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LeftOutCounts {
+pub struct FilterCounts {
     /// Rows of the snapshot that were read and for which the filter is not true.
     pub rows: u64,
     /// Changes of rows for which the filter is true neither before nor after.
@@ -27,11 +27,11 @@ pub struct LeftOutCounts {
     pub left: u64,
 }
 
-impl LeftOut {
+impl FilterCounters {
     /// The totals now.
-    pub fn read(&self) -> LeftOutCounts {
+    pub fn read(&self) -> FilterCounts {
         let read = |n: &AtomicU64| n.load(Ordering::Relaxed);
-        LeftOutCounts {
+        FilterCounts {
             rows: read(&self.rows),
             filtered: read(&self.filtered),
             unwanted: read(&self.unwanted),
@@ -40,7 +40,7 @@ impl LeftOut {
         }
     }
 
-    pub(super) fn add(&self, counts: LeftOutCounts) {
+    pub(super) fn add(&self, counts: FilterCounts) {
         for (total, n) in [
             (&self.rows, counts.rows),
             (&self.filtered, counts.filtered),
@@ -55,7 +55,7 @@ impl LeftOut {
     }
 }
 
-impl LeftOutCounts {
+impl FilterCounts {
     /// The counts in words; empty if there are none.
     pub fn words(&self) -> String {
         let parts = [

@@ -1,9 +1,9 @@
-//! Tables seen through a choice of rows, columns and changes.
+//! Table transforms: row filters, column projections and filters on the kind of change.
 //!
-//! [`ShapedSource`] stands between a source and everybody who reads it: definitions, rows of the snapshot and changes of
-//! the log come out of it as if the source had only the chosen rows and columns, under their names at the destination.
-//! Import, incremental synchronization and verification therefore need not know of the choice. Why that is right is in
-//! `node/docs/design/row-and-column-filters.md`.
+//! [`TransformedSource`] wraps a source for all of its readers. It returns schemas, snapshot rows and log changes as if
+//! the source had only the selected rows and columns, under their destination names. Import, incremental
+//! synchronization and verification therefore need not know of the transform.
+//! `node/docs/design/row-and-column-filters.md` explains why this is correct.
 
 mod change;
 mod choices;
@@ -15,9 +15,9 @@ mod reader;
 mod source;
 mod spec;
 
-pub use choices::TableChoices;
+pub use choices::TableTransforms;
 pub use column_type::added_column_type;
-pub use left_out::{LeftOut, LeftOutCounts};
-pub use program::Shape;
-pub use source::ShapedSource;
-pub use spec::{AddedColumn, ChangeKinds, TableShape};
+pub use left_out::{FilterCounters, FilterCounts};
+pub use program::CompiledTransform;
+pub use source::TransformedSource;
+pub use spec::{AddedColumn, ChangeKinds, TableTransform};

@@ -1,31 +1,31 @@
-//! What is chosen of a table, checked against its definition.
+//! Validates a table's transform against its schema and compiles it.
 
 use std::sync::Arc;
 
 use oms_charset::Charsets;
 use oms_core::{Column, Failure, Key, KeyPart, Row, RowBuilder, RowCondition, TableName, TableSchema, codes};
 
-use super::{TableShape, column_type::added_column_type, spec::ChangeKinds};
-use crate::condition::{Computed, Condition, NoValue};
+use super::{TableTransform, column_type::added_column_type, spec::ChangeKinds};
+use crate::condition::{ComputedColumn, Condition, EvaluationError};
 
-/// What is chosen of one table as it is defined at one moment.
+/// A table's transform, compiled against one version of its schema.
 #[derive(Debug)]
-pub struct Shape {
+pub struct CompiledTransform {
     /// The table as it is at the source.
     plain: Arc<TableSchema>,
     /// The table as it is seen from here: chosen columns under their names at the destination, then the added ones.
     seen: Arc<TableSchema>,
     changes: ChangeKinds,
     /// For rows of the log, which have all columns.
-    log: Program,
+    log: RowTransform,
     /// For rows of the snapshot, of which only the columns are read that are needed.
-    snapshot: Program,
+    snapshot: RowTransform,
     push_down: Option<RowCondition>,
 }
 
 /// Filters and converts rows of one layout.
 #[derive(Debug)]
-pub(super) struct Program {
+pub(super) struct RowTransform {
     /// The layout of the rows that go in.
     pub(super) layout: Arc<TableSchema>,
     pub(super) filter: Option<Condition>,
@@ -38,16 +38,16 @@ enum Cell {
     /// A column of the row that goes in.
     Copied(usize),
     /// An added column: its name and value.
-    Computed(String, Box<Computed>),
+    Computed(String, Box<ComputedColumn>),
 }
 
-impl Shape {
+impl CompiledTransform {
     /// Checks what is chosen against a table.
     ///
     /// # Errors
     /// All mistakes, each with its place.
     pub fn new(
-        shape: &TableShape,
+        shape: &TableTransform,
         plain: Arc<TableSchema>,
         texts: &Arc<dyn Charsets>,
     ) -> Result<Self, Vec<String>> {
@@ -102,7 +102,7 @@ impl Shape {
                 problems.push(format!("two columns would be named `{}`", column.name));
             }
         }
-        let log = Program::new(shape, plain.clone(), &chosen, &seen, texts, &mut problems);
+        let log = RowTransform::new(shape, plain.clone(), &chosen, &seen, texts, &mut problems);
         let (Some(log), true) = (log, problems.is_empty()) else {
             problems.dedup();
             return Err(problems);
@@ -118,14 +118,14 @@ impl Shape {
         read.sort_unstable();
         read.dedup();
         let snapshot = if read.len() == plain.columns.len() {
-            Program::new(shape, plain.clone(), &chosen, &seen, texts, &mut problems)
+            RowTransform::new(shape, plain.clone(), &chosen, &seen, texts, &mut problems)
         } else {
             let layout = Arc::new(subset(&plain, &read));
             let places: Vec<usize> = chosen
                 .iter()
                 .filter_map(|c| read.iter().position(|r| r == c))
                 .collect();
-            Program::new(shape, layout, &places, &seen, texts, &mut problems)
+            RowTransform::new(shape, layout, &places, &seen, texts, &mut problems)
         };
         let Some(snapshot) = snapshot else {
             return Err(problems);
@@ -161,11 +161,11 @@ impl Shape {
         self.changes
     }
 
-    pub(super) fn log(&self) -> &Program {
+    pub(super) fn log(&self) -> &RowTransform {
         &self.log
     }
 
-    pub(super) fn snapshot(&self) -> &Program {
+    pub(super) fn snapshot(&self) -> &RowTransform {
         &self.snapshot
     }
 }
@@ -175,7 +175,7 @@ fn same(a: &str, b: &str) -> bool {
 }
 
 /// Indexes of the columns that move, in the order of the table.
-fn chosen(shape: &TableShape, plain: &TableSchema, problems: &mut Vec<String>) -> Vec<usize> {
+fn chosen(shape: &TableTransform, plain: &TableSchema, problems: &mut Vec<String>) -> Vec<usize> {
     if !shape.columns.is_empty() && !shape.omitted.is_empty() {
         problems
             .push("columns: name those that move here, or those that do not in `omit_columns`".to_owned());
@@ -248,10 +248,10 @@ fn subset(plain: &TableSchema, chosen: &[usize]) -> TableSchema {
     }
 }
 
-impl Program {
+impl RowTransform {
     /// `places` are the chosen columns within the layout.
     fn new(
-        shape: &TableShape,
+        shape: &TableTransform,
         layout: Arc<TableSchema>,
         places: &[usize],
         seen: &TableSchema,
@@ -270,7 +270,7 @@ impl Program {
             let Some(column) = seen.columns.iter().find(|c| c.name == added.name) else {
                 continue;
             };
-            match Computed::new(&added.value, &column.ty, &layout, texts.clone()) {
+            match ComputedColumn::new(&added.value, &column.ty, &layout, texts.clone()) {
                 Ok(computed) => cells.push(Cell::Computed(added.name.clone(), Box::new(computed))),
                 Err(mistakes) => problems.extend(
                     mistakes
@@ -343,7 +343,7 @@ impl Program {
     }
 }
 
-fn failure(table: &TableName, what: &str, e: NoValue) -> Failure {
+fn failure(table: &TableName, what: &str, e: EvaluationError) -> Failure {
     let code = if e.absent {
         codes::apply::PARTIAL_IMAGE
     } else {

@@ -1,4 +1,4 @@
-//! Rows of the snapshot, seen through what is chosen.
+//! A snapshot reader that applies table transforms to rows.
 
 use std::sync::Arc;
 
@@ -9,19 +9,20 @@ use oms_core::{
 };
 use tokio::sync::Semaphore;
 
-use super::{LeftOutCounts, Shape, source::SeenTables};
+use super::{CompiledTransform, FilterCounts, source::TransformRegistry};
 
-/// Filters and converts what a reader gives. Chunks are bounded by the keys of all rows, seen or not.
-pub(super) struct ShapedReader {
+/// Filters and converts the output of a snapshot reader. Chunk bounds come from the keys of all rows, including those
+/// that are filtered out.
+pub(super) struct TransformedReader {
     inner: Box<dyn SnapshotReader>,
-    seen: Arc<SeenTables>,
+    seen: Arc<TransformRegistry>,
     /// What is chosen of the table that is being read.
-    reading: Option<Arc<Shape>>,
+    reading: Option<Arc<CompiledTransform>>,
     builder: RowBuilder,
 }
 
-impl ShapedReader {
-    pub(super) fn new(inner: Box<dyn SnapshotReader>, seen: Arc<SeenTables>) -> Self {
+impl TransformedReader {
+    pub(super) fn new(inner: Box<dyn SnapshotReader>, seen: Arc<TransformRegistry>) -> Self {
         Self {
             inner,
             seen,
@@ -43,7 +44,7 @@ impl ShapedReader {
 }
 
 /// The columns of the digest as the server has them. `None`: its digest would not be of the rows that are seen.
-fn digested(shape: &Shape, columns: &[DigestColumn]) -> Option<Vec<DigestColumn>> {
+fn digested(shape: &CompiledTransform, columns: &[DigestColumn]) -> Option<Vec<DigestColumn>> {
     let program = shape.snapshot();
     if program.filter.is_some() {
         return None;
@@ -58,7 +59,7 @@ fn digested(shape: &Shape, columns: &[DigestColumn]) -> Option<Vec<DigestColumn>
 }
 
 #[async_trait]
-impl SnapshotReader for ShapedReader {
+impl SnapshotReader for TransformedReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
         match self.seen.view(table)? {
             None => self.inner.key_span(table).await,
@@ -207,9 +208,9 @@ impl SnapshotReader for ShapedReader {
                     rows.push(program.convert(row, &mut self.builder)?);
                 }
             }
-            self.seen.left_out.add(LeftOutCounts {
+            self.seen.left_out.add(FilterCounts {
                 rows: read - rows.len() as u64,
-                ..LeftOutCounts::default()
+                ..FilterCounts::default()
             });
             if rows.is_empty() && read > 0 {
                 continue;

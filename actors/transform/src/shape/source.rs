@@ -1,4 +1,4 @@
-//! A source seen through what is chosen of its tables.
+//! A source wrapper that applies table transforms.
 
 use std::{
     collections::BTreeMap,
@@ -13,48 +13,51 @@ use oms_core::{
     TableSchema, codes,
 };
 
-use super::{LeftOut, Shape, TableShape, decoder::ShapedDecoder, reader::ShapedReader};
+use super::{
+    CompiledTransform, FilterCounters, TableTransform, decoder::TransformedDecoder, reader::TransformedReader,
+};
 
 /// Most definitions of one table that are remembered: as it is, and as statements of the log changed it.
 const REMEMBERED: usize = 64;
 
-/// A source of which only chosen rows, columns and changes are seen.
+/// A source that exposes only the selected rows, columns and changes.
 ///
-/// It remembers the definitions that it gave out ([`Source::load_tables`], [`Source::seen`]) and takes them back:
-/// tables of another making are refused where something of them is chosen.
+/// It remembers the schemas that it returned ([`Source::load_tables`], [`Source::seen`]) and recognizes them when they
+/// are passed back. For a table with a transform, it rejects any other schema.
 #[derive(Clone)]
-pub struct ShapedSource {
+pub struct TransformedSource {
     inner: Arc<dyn Source>,
-    seen: Arc<SeenTables>,
+    seen: Arc<TransformRegistry>,
 }
 
-pub(super) struct SeenTables {
-    choice: BTreeMap<TableName, TableShape>,
+/// The configured transforms, and their compiled forms for each schema that the source has returned.
+pub(super) struct TransformRegistry {
+    choice: BTreeMap<TableName, TableTransform>,
     texts: Arc<dyn Charsets>,
     /// The latest last.
-    known: Mutex<BTreeMap<TableName, Vec<Arc<Shape>>>>,
-    pub(super) left_out: Arc<LeftOut>,
+    known: Mutex<BTreeMap<TableName, Vec<Arc<CompiledTransform>>>>,
+    pub(super) left_out: Arc<FilterCounters>,
 }
 
-impl fmt::Debug for ShapedSource {
+impl fmt::Debug for TransformedSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ShapedSource")
+        f.debug_struct("TransformedSource")
             .field("inner", &self.inner)
             .field("choice", &self.seen.choice)
             .finish_non_exhaustive()
     }
 }
 
-impl ShapedSource {
+impl TransformedSource {
     /// Sees a source through what is chosen; tables that are not named are seen as they are.
     pub fn new(
         inner: Arc<dyn Source>,
-        choice: BTreeMap<TableName, TableShape>,
+        choice: BTreeMap<TableName, TableTransform>,
         texts: Arc<dyn Charsets>,
     ) -> Self {
         Self {
             inner,
-            seen: Arc::new(SeenTables {
+            seen: Arc::new(TransformRegistry {
                 choice,
                 texts,
                 known: Mutex::default(),
@@ -64,13 +67,13 @@ impl ShapedSource {
     }
 
     /// What it leaves out, counted.
-    pub fn left_out(&self) -> Arc<LeftOut> {
+    pub fn left_out(&self) -> Arc<FilterCounters> {
         self.seen.left_out.clone()
     }
 }
 
-impl SeenTables {
-    fn known(&self) -> MutexGuard<'_, BTreeMap<TableName, Vec<Arc<Shape>>>> {
+impl TransformRegistry {
+    fn known(&self) -> MutexGuard<'_, BTreeMap<TableName, Vec<Arc<CompiledTransform>>>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -79,7 +82,7 @@ impl SeenTables {
             return Ok(plain);
         };
         let name = plain.name.clone();
-        let shape = Shape::new(choice, Arc::new(plain), &self.texts).map_err(|problems| {
+        let shape = CompiledTransform::new(choice, Arc::new(plain), &self.texts).map_err(|problems| {
             Failure::new(codes::filter::NOT_USABLE, problems.join("; ")).context(&name)
         })?;
         let seen = TableSchema::clone(shape.seen());
@@ -94,7 +97,7 @@ impl SeenTables {
     }
 
     /// What is chosen of a table that was given out; `None`: all of it.
-    pub(super) fn find(&self, table: &TableSchema) -> Result<Option<Arc<Shape>>, Failure> {
+    pub(super) fn find(&self, table: &TableSchema) -> Result<Option<Arc<CompiledTransform>>, Failure> {
         if !self.choice.contains_key(&table.name) {
             return Ok(None);
         }
@@ -113,9 +116,9 @@ impl SeenTables {
 }
 
 /// What is chosen of a table, and how that is read.
-type Viewed = (Arc<Shape>, Arc<TableSchema>);
+type Viewed = (Arc<CompiledTransform>, Arc<TableSchema>);
 
-impl SeenTables {
+impl TransformRegistry {
     /// What is chosen of a table that is to be read, and how that is to be read; `None`: all of it.
     ///
     /// Verification reads by views of what was given out: with one key only, whose values may come in another character
@@ -190,7 +193,7 @@ fn is_alike(a: &TableSchema, b: &TableSchema) -> bool {
 }
 
 #[async_trait]
-impl Source for ShapedSource {
+impl Source for TransformedSource {
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
         let tables = self.inner.load_tables(names).await?;
         let mut seen = Vec::with_capacity(tables.len());
@@ -275,7 +278,7 @@ impl Source for ShapedSource {
             map = map.following_definitions();
         }
         let inner = self.inner.decoder(Arc::new(map), from)?;
-        Ok(Box::new(ShapedDecoder::new(
+        Ok(Box::new(TransformedDecoder::new(
             inner,
             shapes,
             self.seen.left_out.clone(),
@@ -284,6 +287,6 @@ impl Source for ShapedSource {
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         let inner = self.inner.open_snapshot().await?;
-        Ok(Box::new(ShapedReader::new(inner, self.seen.clone())))
+        Ok(Box::new(TransformedReader::new(inner, self.seen.clone())))
     }
 }

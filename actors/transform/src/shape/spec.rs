@@ -1,10 +1,10 @@
-//! What a user chose of a table.
+//! The user's specification of a table's transform.
 
 use crate::condition::columns_read;
 
-/// Which rows, columns and changes of a table move, and as what.
+/// A table's transform: which rows, columns and changes are replicated, and under which column names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TableShape {
+pub struct TableTransform {
     /// Only rows for which this condition is true.
     pub filter: Option<String>,
     /// Only these columns; empty: all.
@@ -60,7 +60,7 @@ impl ChangeKinds {
     }
 }
 
-impl TableShape {
+impl TableTransform {
     /// Whether it chooses columns or changes their names.
     pub fn changes_columns(&self) -> bool {
         !(self.columns.is_empty()

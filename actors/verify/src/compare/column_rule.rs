@@ -1,4 +1,4 @@
-//! How two columns are compared.
+//! Rules for comparing a source column with its destination column.
 
 use oms_charset::{Charsets, is_utf8_family};
 use oms_core::{ColumnType, Row, RowBuilder, Value};
@@ -6,9 +6,9 @@ use oms_core::{ColumnType, Row, RowBuilder, Value};
 use super::normal_form;
 use crate::Side;
 
-/// How a pair of columns is compared: as encoded values, or through a form that both have.
+/// How a pair of columns is compared: as encoded values, or after conversion to a common normal form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum ComparisonForm {
     /// Canonical values are equal when their bytes are.
     Same,
     /// Exact numbers of any kind.
@@ -42,7 +42,7 @@ pub(crate) struct ColumnRule {
     pub(crate) computed: bool,
     pub(crate) source_type: ColumnType,
     pub(crate) destination_type: ColumnType,
-    pub(crate) form: Form,
+    pub(crate) form: ComparisonForm,
 }
 
 impl ColumnRule {
@@ -68,12 +68,16 @@ impl ColumnRule {
         if a == b
             && matches!(
                 self.form,
-                Form::Same | Form::Real | Form::Json | Form::JsonDigits | Form::Exact
+                ComparisonForm::Same
+                    | ComparisonForm::Real
+                    | ComparisonForm::Json
+                    | ComparisonForm::JsonDigits
+                    | ComparisonForm::Exact
             )
         {
             return true;
         }
-        if self.form == Form::Same {
+        if self.form == ComparisonForm::Same {
             return false;
         }
         let (mut x, mut y) = (Vec::new(), Vec::new());
@@ -112,55 +116,55 @@ impl ColumnRule {
 }
 
 /// What a pair of types means; `None` when nothing is defined.
-pub(crate) fn form(a: &ColumnType, b: &ColumnType) -> Option<Form> {
+pub(crate) fn form(a: &ColumnType, b: &ColumnType) -> Option<ComparisonForm> {
     use ColumnType::*;
     Some(match (a, b) {
-        (Integer { unsigned: x, .. }, Integer { unsigned: y, .. }) if x == y => Form::Same,
-        (Decimal { scale: x, .. }, Decimal { scale: y, .. }) if x == y => Form::Same,
-        (Bit { .. }, Bit { .. }) | (Year, Year) => Form::Same,
+        (Integer { unsigned: x, .. }, Integer { unsigned: y, .. }) if x == y => ComparisonForm::Same,
+        (Decimal { scale: x, .. }, Decimal { scale: y, .. }) if x == y => ComparisonForm::Same,
+        (Bit { .. }, Bit { .. }) | (Year, Year) => ComparisonForm::Same,
         (
             Integer { .. } | Decimal { .. } | Bit { .. } | Year,
             Integer { .. } | Decimal { .. } | Bit { .. } | Year,
         )
         | (Integer { .. }, Double)
-        | (Double, Integer { .. }) => Form::Exact,
-        (Float, Float) | (Double, Double) => Form::Same,
-        (Float | Double, Float | Double) => Form::Real,
+        | (Double, Integer { .. }) => ComparisonForm::Exact,
+        (Float, Float) | (Double, Double) => ComparisonForm::Same,
+        (Float | Double, Float | Double) => ComparisonForm::Real,
         (Date, Date)
         | (Time { .. }, Time { .. })
         | (DateTime { .. }, DateTime { .. })
-        | (Timestamp { .. }, Timestamp { .. }) => Form::Same,
-        (Date, DateTime { .. }) | (DateTime { .. }, Date) => Form::Moment,
+        | (Timestamp { .. }, Timestamp { .. }) => ComparisonForm::Same,
+        (Date, DateTime { .. }) | (DateTime { .. }, Date) => ComparisonForm::Moment,
         (Binary { .. } | VarBinary { .. } | Blob { .. }, Binary { .. } | VarBinary { .. } | Blob { .. }) => {
-            Form::Same
+            ComparisonForm::Same
         }
-        (Geometry { .. }, Geometry { .. }) => Form::Same,
-        (Json, Json) => Form::JsonDigits,
-        (Json, x) | (x, Json) if has_characters(x) => Form::Json,
+        (Geometry { .. }, Geometry { .. }) => ComparisonForm::Same,
+        (Json, Json) => ComparisonForm::JsonDigits,
+        (Json, x) | (x, Json) if has_characters(x) => ComparisonForm::Json,
         (Enum { members: x, .. }, Enum { members: y, .. }) => {
             if x == y {
-                Form::Same
+                ComparisonForm::Same
             } else {
-                Form::Label
+                ComparisonForm::Label
             }
         }
         (Set { members: x, .. }, Set { members: y, .. }) => {
             if x == y {
-                Form::Same
+                ComparisonForm::Same
             } else {
-                Form::Labels
+                ComparisonForm::Labels
             }
         }
-        (Uuid, Uuid) | (Inet4, Inet4) | (Inet6, Inet6) => Form::Same,
+        (Uuid, Uuid) | (Inet4, Inet4) | (Inet6, Inet6) => ComparisonForm::Same,
         (x, y) if has_characters(x) && has_characters(y) => match (x.charset(), y.charset()) {
-            (Some(p), Some(q)) if same_charset_family(p, q) => Form::Same,
-            _ => Form::Text,
+            (Some(p), Some(q)) if same_charset_family(p, q) => ComparisonForm::Same,
+            _ => ComparisonForm::Text,
         },
         (Enum { .. } | Set { .. } | Uuid | Inet4 | Inet6, x)
         | (x, Enum { .. } | Set { .. } | Uuid | Inet4 | Inet6)
             if has_characters(x) =>
         {
-            Form::Text
+            ComparisonForm::Text
         }
         _ => return None,
     })

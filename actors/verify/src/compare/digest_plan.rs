@@ -1,12 +1,12 @@
-//! Which tables the servers may digest themselves.
+//! Decides whether a table can be compared by server-side checksums (digests), and how each column enters them.
 
 use oms_core::{ColumnType, DigestColumn, DigestForm, TablePair};
 
-use super::column_rule::{ColumnRule, Form};
+use super::column_rule::{ColumnRule, ComparisonForm};
 use crate::Side;
 
-/// What both servers are asked to digest: the same forms in the same order. The longest string comes last, because
-/// that is where strings cost the servers least.
+/// The columns that both servers checksum, in the same forms and the same order. The longest string comes last, because
+/// strings cost the servers least in that position.
 #[derive(Clone, Debug)]
 pub(crate) struct DigestPlan {
     source: Vec<DigestColumn>,
@@ -70,30 +70,34 @@ fn form(rule: &ColumnRule) -> Option<DigestForm> {
         }
     };
     Some(match (rule.form, &rule.source_type, &rule.destination_type) {
-        (Form::Same | Form::Exact, Integer { .. }, Integer { .. })
-        | (Form::Same, Decimal { .. }, Decimal { .. })
-        | (Form::Same, Bit { .. }, Bit { .. })
-        | (Form::Same, Year, Year) => DigestForm::Number,
-        (Form::Same | Form::Real, Float | Double, Float | Double) => DigestForm::Real,
-        (Form::Same, Date, Date) => DigestForm::Time,
-        (Form::Same, Time { fraction: a }, Time { fraction: b })
-        | (Form::Same, DateTime { fraction: a }, DateTime { fraction: b })
-        | (Form::Same, Timestamp { fraction: a }, Timestamp { fraction: b })
+        (ComparisonForm::Same | ComparisonForm::Exact, Integer { .. }, Integer { .. })
+        | (ComparisonForm::Same, Decimal { .. }, Decimal { .. })
+        | (ComparisonForm::Same, Bit { .. }, Bit { .. })
+        | (ComparisonForm::Same, Year, Year) => DigestForm::Number,
+        (ComparisonForm::Same | ComparisonForm::Real, Float | Double, Float | Double) => DigestForm::Real,
+        (ComparisonForm::Same, Date, Date) => DigestForm::Time,
+        (ComparisonForm::Same, Time { fraction: a }, Time { fraction: b })
+        | (ComparisonForm::Same, DateTime { fraction: a }, DateTime { fraction: b })
+        | (ComparisonForm::Same, Timestamp { fraction: a }, Timestamp { fraction: b })
             if a == b =>
         {
             DigestForm::Time
         }
         // Its padding is told by the length of the definition.
-        (Form::Same, Binary { length: a }, Binary { length: b }) if a == b => DigestForm::Bytes,
-        (Form::Same, VarBinary { .. }, VarBinary { .. }) => DigestForm::Bytes,
-        (Form::Same, Blob { tier: a }, Blob { tier: b }) => long(*a.max(b)),
-        (Form::Same, Char { .. } | VarChar { .. }, Char { .. } | VarChar { .. }) => DigestForm::Bytes,
-        (Form::Same, Text { tier: a, .. }, Text { tier: b, .. }) => long(*a.max(b)),
-        (Form::Same, Enum { .. }, Enum { .. }) | (Form::Same, Set { .. }, Set { .. }) => DigestForm::Member,
-        (Form::JsonDigits, Json, Json)
-        | (Form::Same, Uuid, Uuid)
-        | (Form::Same, Inet4, Inet4)
-        | (Form::Same, Inet6, Inet6) => DigestForm::Characters,
+        (ComparisonForm::Same, Binary { length: a }, Binary { length: b }) if a == b => DigestForm::Bytes,
+        (ComparisonForm::Same, VarBinary { .. }, VarBinary { .. }) => DigestForm::Bytes,
+        (ComparisonForm::Same, Blob { tier: a }, Blob { tier: b }) => long(*a.max(b)),
+        (ComparisonForm::Same, Char { .. } | VarChar { .. }, Char { .. } | VarChar { .. }) => {
+            DigestForm::Bytes
+        }
+        (ComparisonForm::Same, Text { tier: a, .. }, Text { tier: b, .. }) => long(*a.max(b)),
+        (ComparisonForm::Same, Enum { .. }, Enum { .. }) | (ComparisonForm::Same, Set { .. }, Set { .. }) => {
+            DigestForm::Member
+        }
+        (ComparisonForm::JsonDigits, Json, Json)
+        | (ComparisonForm::Same, Uuid, Uuid)
+        | (ComparisonForm::Same, Inet4, Inet4)
+        | (ComparisonForm::Same, Inet6, Inet6) => DigestForm::Characters,
         _ => return None,
     })
 }

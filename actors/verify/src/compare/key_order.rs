@@ -1,14 +1,14 @@
-//! The order of keys where it is the same on both sides.
+//! Orders key values, for key columns that the source and the destination sort identically.
 
 use std::cmp::Ordering;
 
 use oms_core::{ColumnType, Value};
 
-use super::column_rule::{ColumnRule, Form, same_charset_family};
+use super::column_rule::{ColumnRule, ComparisonForm, same_charset_family};
 
-/// How a key column is ordered on both sides alike.
+/// The sort order of a key column that is the same on both sides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum KeyColumnOrder {
     /// Numbers, times, bytes.
     Natural,
     /// Bytes of text, the shorter one filled up with spaces.
@@ -19,10 +19,10 @@ pub(super) enum Order {
 ///
 /// Text needs a `_bin` collation of a character set whose byte order is its code order, with equal
 /// padding on both sides. MariaDB's UUID is ordered by rearranged bytes, its INETs by address.
-pub(super) fn common(rule: &ColumnRule) -> Option<Order> {
+pub(super) fn common(rule: &ColumnRule) -> Option<KeyColumnOrder> {
     let (a, b) = (&rule.source_type, &rule.destination_type);
     match rule.form {
-        Form::Same | Form::Exact | Form::Moment => {}
+        ComparisonForm::Same | ComparisonForm::Exact | ComparisonForm::Moment => {}
         _ => return None,
     }
     match a {
@@ -33,11 +33,11 @@ pub(super) fn common(rule: &ColumnRule) -> Option<Order> {
         ColumnType::Uuid | ColumnType::Inet4 | ColumnType::Inet6 => None,
         ColumnType::Float | ColumnType::Double | ColumnType::Json | ColumnType::Geometry { .. } => None,
         _ if matches!(b, ColumnType::Double) => None,
-        _ => Some(Order::Natural),
+        _ => Some(KeyColumnOrder::Natural),
     }
 }
 
-fn binary_text(ty: &ColumnType) -> Option<Order> {
+fn binary_text(ty: &ColumnType) -> Option<KeyColumnOrder> {
     let charset = ty.charset()?.to_ascii_lowercase();
     let collation = ty.collation()?.to_ascii_lowercase();
     if !matches!(
@@ -48,14 +48,18 @@ fn binary_text(ty: &ColumnType) -> Option<Order> {
         return None;
     }
     let unpadded = collation.contains("_0900_") || collation.contains("nopad");
-    Some(if unpadded { Order::Natural } else { Order::Padded })
+    Some(if unpadded {
+        KeyColumnOrder::Natural
+    } else {
+        KeyColumnOrder::Padded
+    })
 }
 
 /// Compares two values of a key column, of either side. `None`: they have no order, so the caller
 /// must not rely on one.
-pub(super) fn compare(order: Order, a: Value<'_>, b: Value<'_>) -> Option<Ordering> {
+pub(super) fn compare(order: KeyColumnOrder, a: Value<'_>, b: Value<'_>) -> Option<Ordering> {
     match (a, b) {
-        (Value::Text(x), Value::Text(y)) if order == Order::Padded => Some(padded(x, y)),
+        (Value::Text(x), Value::Text(y)) if order == KeyColumnOrder::Padded => Some(padded(x, y)),
         (Value::Text(x), Value::Text(y)) | (Value::Bytes(x), Value::Bytes(y)) => Some(x.cmp(y)),
         (Value::Date(x), Value::Date(y)) => Some(x.cmp(&y)),
         (Value::DateTime(x), Value::DateTime(y)) => Some(x.cmp(&y)),
@@ -152,10 +156,13 @@ mod tests {
 
     #[test]
     fn mixed_kinds_compare_as_numbers() {
-        let less = |a, b| assert_eq!(compare(Order::Natural, a, b), Some(Ordering::Less));
+        let less = |a, b| assert_eq!(compare(KeyColumnOrder::Natural, a, b), Some(Ordering::Less));
         less(Value::Int(-1), Value::UInt(u64::MAX));
         less(Value::Decimal("1.50"), Value::Int(2));
         less(Value::Bit(3), Value::Decimal("3.1"));
-        assert_eq!(compare(Order::Natural, Value::Int(1), Value::Text(b"1")), None);
+        assert_eq!(
+            compare(KeyColumnOrder::Natural, Value::Int(1), Value::Text(b"1")),
+            None
+        );
     }
 }

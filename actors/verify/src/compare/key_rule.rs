@@ -1,4 +1,4 @@
-//! The key of a table on both sides.
+//! Extracts, compares and converts the row keys of a source table and its destination table.
 
 use std::{cmp::Ordering, sync::Arc};
 
@@ -6,22 +6,21 @@ use oms_charset::Charsets;
 use oms_core::{ColumnType, Key, KeyPart, Row, RowBuilder, TablePair, TableSchema};
 
 use super::{
-    column_rule::{ColumnRule, Form, same_charset_family},
-    key_order::{self, Order},
+    column_rule::{ColumnRule, ComparisonForm, same_charset_family},
+    key_order::{self, KeyColumnOrder},
 };
 use crate::{Side, VerifyError};
 
-/// The key of a table pair: its order, and the definitions that readers are asked with.
+/// The key of a table pair: its sort order, and the table schemas that are passed to the readers.
 ///
-/// Readers take the row key from the definition they are given, so each side gets one whose only
-/// key is the pair's, with the columns in the same order. For keys that come from the other side
-/// there is a second definition: text that had to be converted is UTF-8, and the reader must write
-/// it out as such; the server converts it to the column's character set.
+/// Readers take the row key from the schema they are given, so each side gets a schema whose only key is the pair's,
+/// with the columns in the same order. A second schema serves keys that come from the other side: text that had to be
+/// converted is UTF-8, and the reader must write it out as such; the server converts it to the column's character set.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyRule {
     /// The key's columns.
     pub(crate) columns: Vec<ColumnRule>,
-    order: Option<Vec<Order>>,
+    order: Option<Vec<KeyColumnOrder>>,
     scan: [Arc<TableSchema>; 2],
     lookup: [Arc<TableSchema>; 2],
 }
@@ -98,7 +97,7 @@ impl KeyRule {
     pub(crate) fn has_common_ranges(&self) -> bool {
         let common = |rule: &ColumnRule| {
             let by_name = || {
-                rule.form == Form::Same
+                rule.form == ComparisonForm::Same
                     && rule.source_type.collation().is_some()
                     && rule.source_type.collation() == rule.destination_type.collation()
             };
@@ -227,11 +226,11 @@ fn with_key(schema: &TableSchema, side: Side, columns: &[ColumnRule]) -> Result<
 
 /// The definition with UTF-8 in the key columns whose values are converted for it.
 fn foreign(view: &Arc<TableSchema>, side: Side, columns: &[ColumnRule]) -> Arc<TableSchema> {
-    if columns.iter().all(|r| r.form != Form::Text) {
+    if columns.iter().all(|r| r.form != ComparisonForm::Text) {
         return view.clone();
     }
     let mut foreign = TableSchema::clone(view);
-    for rule in columns.iter().filter(|r| r.form == Form::Text) {
+    for rule in columns.iter().filter(|r| r.form == ComparisonForm::Text) {
         let other = rule.ty(side.other()).charset();
         let Some(column) = foreign.columns.get_mut(rule.index(side)) else {
             continue;

@@ -1,4 +1,4 @@
-//! When two rows are equal, and when two keys have an order.
+//! Comparison rules: row equality and key ordering across the source and the destination.
 
 mod column_rule;
 mod digest_plan;
@@ -8,7 +8,7 @@ mod key_rule;
 mod normal_form;
 mod table_rule;
 
-pub(crate) use column_rule::{ColumnRule, Form};
+pub(crate) use column_rule::{ColumnRule, ComparisonForm};
 pub(crate) use key_rule::KeyRule;
 pub(crate) use oms_charset::is_utf8_family;
 pub use oms_charset::{Charsets, Utf8Charsets};

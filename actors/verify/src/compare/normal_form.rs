@@ -1,4 +1,4 @@
-//! Values in a form that both sides share, and keys in the form of the other side.
+//! Normalizes values to a form common to both sides, and converts key values to the other side's column types.
 
 use std::borrow::Cow;
 
@@ -6,7 +6,7 @@ use oms_charset::{Charsets, is_utf8_family};
 use oms_core::{CivilDateTime, ColumnType, RowBuilder, Value, enum_label, set_labels};
 
 use super::{
-    column_rule::{Form, same_charset_family, text_charset},
+    column_rule::{ComparisonForm, same_charset_family, text_charset},
     json,
 };
 use crate::Side;
@@ -20,7 +20,7 @@ const EMPTY_MEMBER: u8 = 3;
 
 /// Appends the form of a value.
 pub(super) fn push(
-    form: Form,
+    form: ComparisonForm,
     side: Side,
     ty: &ColumnType,
     value: Value<'_>,
@@ -32,15 +32,15 @@ pub(super) fn push(
         return;
     }
     let done = match form {
-        Form::Same => false,
-        Form::Exact => exact(value).map(|text| put(out, text.as_bytes())).is_some(),
-        Form::Real => real(value)
+        ComparisonForm::Same => false,
+        ComparisonForm::Exact => exact(value).map(|text| put(out, text.as_bytes())).is_some(),
+        ComparisonForm::Real => real(value)
             .map(|v| put(out, &v.to_bits().to_le_bytes()))
             .is_some(),
-        Form::Text => text(ty, value, charsets)
+        ComparisonForm::Text => text(ty, value, charsets)
             .map(|t| put(out, t.as_bytes()))
             .is_some(),
-        Form::Label => match (value, enum_label(ty, value)) {
+        ComparisonForm::Label => match (value, enum_label(ty, value)) {
             (Value::Enum(0), _) => {
                 out.push(EMPTY_MEMBER);
                 true
@@ -51,7 +51,7 @@ pub(super) fn push(
             }
             _ => false,
         },
-        Form::Labels => match set_labels(ty, value) {
+        ComparisonForm::Labels => match set_labels(ty, value) {
             Some(mut labels) => {
                 labels.sort_unstable();
                 out.push(NORMAL);
@@ -63,16 +63,16 @@ pub(super) fn push(
             }
             None => false,
         },
-        Form::Json | Form::JsonDigits => text(ty, value, charsets)
-            .and_then(|t| json::canonical(&t, form == Form::JsonDigits))
+        ComparisonForm::Json | ComparisonForm::JsonDigits => text(ty, value, charsets)
+            .and_then(|t| json::canonical(&t, form == ComparisonForm::JsonDigits))
             .map(|c| put(out, &c))
             .is_some(),
-        Form::Moment => moment(value)
+        ComparisonForm::Moment => moment(value)
             .map(|m| put_value(out, Value::DateTime(m)))
             .is_some(),
     };
     if !done {
-        if form != Form::Same {
+        if form != ComparisonForm::Same {
             // It has no meaning that the other side could share: equal only to itself.
             out.extend_from_slice(&[RAW, side as u8]);
         }
@@ -164,7 +164,7 @@ pub(crate) fn text<'v>(
 /// Appends a key value as a value of the other side's column. Texts that need it become UTF-8; the
 /// definition that a lookup is made with says so (see `KeyRule`).
 pub(super) fn convert(
-    form: Form,
+    form: ComparisonForm,
     from: &ColumnType,
     to: &ColumnType,
     value: Value<'_>,
@@ -172,16 +172,16 @@ pub(super) fn convert(
     out: &mut RowBuilder,
 ) -> bool {
     let converted = match form {
-        Form::Same => Some(value),
-        Form::Exact => match (value, to) {
+        ComparisonForm::Same => Some(value),
+        ComparisonForm::Exact => match (value, to) {
             (Value::UInt(n), ColumnType::Year) => u16::try_from(n).ok().map(Value::Year),
             (Value::Int(n), ColumnType::Year) => u16::try_from(n).ok().map(Value::Year),
             (Value::Bit(n), _) => Some(Value::UInt(n)),
             (Value::Year(n), _) => Some(Value::UInt(u64::from(n))),
             (other, _) => Some(other),
         },
-        Form::Real | Form::Json | Form::JsonDigits => None,
-        Form::Text => {
+        ComparisonForm::Real | ComparisonForm::Json | ComparisonForm::JsonDigits => None,
+        ComparisonForm::Text => {
             if let Value::Text(bytes) = value
                 && let (Some(a), Some(b)) = (from.charset(), to.charset())
                 && same_charset_family(a, b)
@@ -202,20 +202,20 @@ pub(super) fn convert(
                 }
             }
         }
-        Form::Label => match (value, to) {
+        ComparisonForm::Label => match (value, to) {
             (Value::Enum(0), _) => Some(value),
             (_, ColumnType::Enum { members, .. }) => enum_label(from, value)
                 .and_then(|l| member(members, l))
                 .map(Value::Enum),
             _ => None,
         },
-        Form::Labels => match to {
+        ComparisonForm::Labels => match to {
             ColumnType::Set { members, .. } => {
                 set_labels(from, value).and_then(|l| set(members, l.into_iter()))
             }
             _ => None,
         },
-        Form::Moment => match (value, to) {
+        ComparisonForm::Moment => match (value, to) {
             (Value::Date(_), ColumnType::DateTime { .. }) => moment(value).map(Value::DateTime),
             (Value::DateTime(v), ColumnType::Date)
                 if v == (CivilDateTime {

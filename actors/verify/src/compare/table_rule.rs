@@ -1,4 +1,4 @@
-//! How two tables are compared.
+//! Rules for comparing the rows of a source table with those of its destination table.
 
 use std::sync::Arc;
 
@@ -7,13 +7,13 @@ use oms_core::{Row, TablePair};
 use ring::digest;
 
 use super::{
-    column_rule::{ColumnRule, Form, form, text_charset},
+    column_rule::{ColumnRule, ComparisonForm, form, text_charset},
     digest_plan::DigestPlan,
     key_rule::KeyRule,
 };
 use crate::{Side, VerifyError};
 
-/// A digest of a row's values in the form that both sides share.
+/// A checksum of a row's normalized values, comparable between the two sides.
 pub(crate) type RowDigest = [u8; 32];
 
 /// A table pair, prepared for comparing.
@@ -67,7 +67,7 @@ impl TableRule {
                     to.name
                 ))
             })?;
-            if matches!(form, Form::Text | Form::Json) {
+            if matches!(form, ComparisonForm::Text | ComparisonForm::Json) {
                 for ty in [&from.ty, &to.ty] {
                     let charset = text_charset(ty);
                     if !oms_charset::is_utf8_family(charset) && !charsets.is_known(charset) {
@@ -152,7 +152,7 @@ impl TableRule {
             scratch.clear();
             let index = rule.index(side);
             let cell = match rule.form {
-                Form::Same => row.cell(index),
+                ComparisonForm::Same => row.cell(index),
                 _ => {
                     rule.normal(side, row.get(index), self.charsets.as_ref(), scratch);
                     scratch.as_slice()

@@ -1,12 +1,12 @@
-//! Reads recorded differences again.
+//! Re-reads the rows of recorded differences to show their current values.
 
 use std::{collections::HashMap, sync::Arc};
 
 use oms_core::{Failure, Row, SnapshotReader, SqlDialect, TablePair, Value, json};
 
-use super::statement::Correction;
+use super::statement::CorrectionWriter;
 use crate::{
-    Charsets, Difference, DifferenceKey, DifferenceKind, Side, Sides, VerifyError,
+    Charsets, Difference, DifferenceKey, DifferenceKind, ReaderFactory, Side, VerifyError,
     compare::{ColumnRule, KeyRule, RowDigest, TableRule},
 };
 
@@ -32,7 +32,7 @@ pub struct ColumnValues {
     pub destination: Option<String>,
 }
 
-/// A recorded difference as it is now.
+/// A recorded difference with the current state of its rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InspectedDifference {
     /// As it was recorded.
@@ -54,17 +54,21 @@ pub struct InspectedDifference {
     pub destination_count: u64,
 }
 
-/// Reads both rows of recorded differences as they are now. What it returns holds row values: it is
-/// for the user who asked, and must not be logged.
+/// Reads the current source and destination rows of recorded differences. Its results contain row values: they are for
+/// the requesting user and must not be logged.
 pub struct Inspector {
-    sides: Arc<dyn Sides>,
+    sides: Arc<dyn ReaderFactory>,
     charsets: Arc<dyn Charsets>,
     dialect: Arc<dyn SqlDialect>,
 }
 
 impl Inspector {
     /// An inspector of the project's databases.
-    pub fn new(sides: Arc<dyn Sides>, charsets: Arc<dyn Charsets>, dialect: Arc<dyn SqlDialect>) -> Self {
+    pub fn new(
+        sides: Arc<dyn ReaderFactory>,
+        charsets: Arc<dyn Charsets>,
+        dialect: Arc<dyn SqlDialect>,
+    ) -> Self {
         Self {
             sides,
             charsets,
@@ -183,7 +187,7 @@ impl Inspector {
         destination: Option<Row>,
         with_correction: bool,
     ) -> Result<InspectedDifference, VerifyError> {
-        let write = Correction {
+        let write = CorrectionWriter {
             rule,
             dialect: &*self.dialect,
         };
@@ -223,7 +227,7 @@ impl Inspector {
         let DifferenceKey::Digest(digest) = &difference.key else {
             return Err(VerifyError::Internal("a key in a table without one"));
         };
-        let write = Correction {
+        let write = CorrectionWriter {
             rule,
             dialect: &*self.dialect,
         };

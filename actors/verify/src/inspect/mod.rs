@@ -1,4 +1,4 @@
-//! Recorded differences, read again: values and correction statements.
+//! Inspection of recorded differences: current row values and correction statements.
 
 mod inspector;
 mod statement;

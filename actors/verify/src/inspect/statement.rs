@@ -1,4 +1,4 @@
-//! Statements that make the destination equal.
+//! Generates the SQL statements that correct a destination row to match the source.
 
 use oms_core::{ColumnType, Row, SqlDialect};
 
@@ -8,12 +8,12 @@ use crate::{
 };
 
 /// Writes the correction statements of a table.
-pub(super) struct Correction<'c> {
+pub(super) struct CorrectionWriter<'c> {
     pub(super) rule: &'c TableRule,
     pub(super) dialect: &'c dyn SqlDialect,
 }
 
-impl Correction<'_> {
+impl CorrectionWriter<'_> {
     fn table(&self) -> String {
         self.dialect.table(&self.rule.pair.destination.name)
     }

@@ -1,4 +1,4 @@
-//! One row that differs.
+//! The record of a row that differs between the source and the destination.
 
 use bytes::Bytes;
 use oms_core::Row;

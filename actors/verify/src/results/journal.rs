@@ -1,4 +1,4 @@
-//! The journal of a table: enough to continue after the last finished chunk, on any node.
+//! The per-table journal, which lets any node resume a verification after the last finished chunk.
 
 use std::{sync::Arc, time::Duration};
 
@@ -63,7 +63,7 @@ enum Entry {
     Drained { below: u64 },
 }
 
-/// What a journal tells.
+/// The state recovered from a table's journal.
 #[derive(Debug, Default)]
 pub(crate) struct JournalState {
     /// Chunks done, in no order.
@@ -74,18 +74,18 @@ pub(crate) struct JournalState {
     pub(crate) differences: Vec<Difference>,
 }
 
-/// Which candidates had been noted at a moment.
+/// A position in the journal's list of candidates. It covers all candidates recorded before it was taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Mark(u64);
+pub(crate) struct CandidateMark(u64);
 
 /// A chunk that is done so long after the last ones were noted is noted at once, and does not wait for others.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Appends to a table's journal. Candidates are durable before the chunk that they were found in, and
-/// what became of them before they are removed; so an end anywhere costs work and loses nothing: without [`Journal::write`] the
-/// last few chunks.
+/// Appends to a table's journal. Candidates are durable before the chunk in which they were found, and their re-check
+/// results are durable before they are removed. An interruption at any point therefore loses no result and only repeats
+/// work: the last few chunks, unless [`TableJournal::write`] was called.
 #[derive(Debug)]
-pub(crate) struct Journal {
+pub(crate) struct TableJournal {
     writer: Arc<dyn RecordWriter>,
     entries: String,
     candidates: String,
@@ -96,7 +96,7 @@ pub(crate) struct Journal {
     written: Instant,
 }
 
-impl Journal {
+impl TableJournal {
     /// Opens a table's journal (lists of entries and of candidates), and begins a new one when there is
     /// none or it was written for other definitions.
     pub(crate) async fn open(
@@ -202,12 +202,16 @@ impl Journal {
     }
 
     /// The candidates noted so far.
-    pub(crate) fn mark(&self) -> Mark {
-        Mark(self.next_candidates)
+    pub(crate) fn mark(&self) -> CandidateMark {
+        CandidateMark(self.next_candidates)
     }
 
     /// Notes what became of the candidates up to the mark, and forgets them.
-    pub(crate) async fn drained(&mut self, mark: Mark, found: &[Difference]) -> Result<(), VerifyError> {
+    pub(crate) async fn drained(
+        &mut self,
+        mark: CandidateMark,
+        found: &[Difference],
+    ) -> Result<(), VerifyError> {
         // Some 25 KiB each: keys of usual size.
         for part in found.chunks(100) {
             self.append(&Entry::Found {

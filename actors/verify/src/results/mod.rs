@@ -1,4 +1,4 @@
-//! What was found, in records that the component keeps at the destination.
+//! Verification results, stored in records that the component keeps at the destination.
 //!
 //! | List | Content |
 //! |---|---|
@@ -19,7 +19,7 @@ mod run;
 mod table_result;
 
 pub use difference::{Difference, DifferenceKey, DifferenceKind};
-pub(crate) use journal::{DoneChunk, Journal, JournalState};
-pub(crate) use recorder::Recorder;
-pub use run::{DifferenceReader, Results, RunResults};
+pub(crate) use journal::{DoneChunk, JournalState, TableJournal};
+pub(crate) use recorder::ResultRecorder;
+pub use run::{DifferenceReader, RunResults, VerifyResults};
 pub use table_result::{RunSummary, TableResult, TableVerdict};

@@ -1,4 +1,4 @@
-//! Values in records.
+//! Serializes values into result records of bounded size, and reads them back.
 
 use bytes::Bytes;
 use oms_core::{Record, RecordReader};

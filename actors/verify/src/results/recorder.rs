@@ -1,4 +1,4 @@
-//! Writing results.
+//! Writes the results of a verification run to the destination.
 
 use std::sync::Arc;
 
@@ -6,12 +6,12 @@ use oms_core::{Record, RecordWriter, TableName};
 
 use super::{
     difference::Difference,
-    journal::{Journal, JournalState},
+    journal::{JournalState, TableJournal},
     packing::{encode, pack},
-    run::{DONE, Manifest, RUNS, Results, RunResults, VERSION, list, table_list},
+    run::{DONE, RUNS, RunManifest, RunResults, VERSION, VerifyResults, list, table_list},
     table_result::{RunSummary, TableResult},
 };
-use crate::{Scope, VerifyError};
+use crate::{RunScope, VerifyError};
 
 /// Records that are written in one transaction: some hundred KiB.
 pub(super) const TOGETHER: usize = 8;
@@ -20,7 +20,7 @@ const RESULTS_TOGETHER: usize = 500;
 
 /// Writes the results of a run, under the claim of its component.
 #[derive(Clone, Debug)]
-pub(crate) struct Recorder {
+pub(crate) struct ResultRecorder {
     run: RunResults,
     writer: Arc<dyn RecordWriter>,
 }
@@ -48,17 +48,17 @@ fn same(a: &[(TableName, TableName)], b: &[(TableName, TableName)]) -> bool {
     a.len() == b.len() && (a == b || sorted(a) == sorted(b))
 }
 
-impl Recorder {
+impl ResultRecorder {
     /// Begins a run, or takes up the one with this number that was begun before: its tables then have the order in which it
     /// was begun ([`RunResults::places`]), whichever they are given in now.
     ///
     /// # Errors
     /// When the number was begun with another scope or other tables.
     pub(crate) async fn begin(
-        results: &Results,
+        results: &VerifyResults,
         writer: Arc<dyn RecordWriter>,
         number: u32,
-        scope: Scope,
+        scope: RunScope,
         tables: Vec<(TableName, TableName)>,
     ) -> Result<Self, VerifyError> {
         if let Some(run) = results.find(number).await? {
@@ -79,7 +79,7 @@ impl Recorder {
         };
         let records: Vec<Record> = (0..).zip(packed).map(record).collect();
         put(writer.as_ref(), &records).await?;
-        let manifest = Manifest {
+        let manifest = RunManifest {
             version: VERSION,
             scope,
             tables: tables.len(),
@@ -109,12 +109,12 @@ impl Recorder {
         &self,
         table: usize,
         fingerprint: &str,
-    ) -> Result<(Journal, JournalState), VerifyError> {
+    ) -> Result<(TableJournal, JournalState), VerifyError> {
         let lists = [
             table_list(self.run.number, "journal", table),
             table_list(self.run.number, "candidates", table),
         ];
-        Journal::open(self.run.records.as_ref(), self.writer.clone(), lists, fingerprint).await
+        TableJournal::open(self.run.records.as_ref(), self.writer.clone(), lists, fingerprint).await
     }
 
     /// Ends a table: differences first, then the result that says they are complete.
@@ -174,17 +174,17 @@ impl Recorder {
         };
         put(writer, &[done]).await?;
         let mut groups = vec![list(run, "journal"), list(run, "candidates")];
-        let results = Results {
+        let results = VerifyResults {
             records: self.run.records.clone(),
         };
-        if self.run.scope == Scope::All {
+        if self.run.scope == RunScope::All {
             let earlier = results.runs().await?.into_iter().filter(|n| *n < run);
             groups.extend(earlier.map(|n| n.to_string()));
         }
         for group in groups {
             writer.remove_group(&group).await.map_err(VerifyError::Records)?;
         }
-        if self.run.scope == Scope::All {
+        if self.run.scope == RunScope::All {
             for runs in [DONE, RUNS] {
                 let removed = writer.remove_below(runs, u64::from(run)).await;
                 removed.map_err(VerifyError::Records)?;

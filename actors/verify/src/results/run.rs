@@ -1,4 +1,4 @@
-//! Reading results.
+//! Reads the stored results of verification runs.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -13,7 +13,7 @@ use super::{
     packing,
     table_result::{RunSummary, TableResult},
 };
-use crate::{Scope, VerifyError};
+use crate::{RunScope, VerifyError};
 
 pub(super) const VERSION: u32 = 1;
 pub(super) const RUNS: &str = "runs";
@@ -29,22 +29,22 @@ pub(super) fn table_list(run: u32, what: &str, table: usize) -> String {
     format!("{run}/{what}/{table}")
 }
 
-/// What the list of runs says of one.
+/// A run's entry in the list of runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Manifest {
+pub(super) struct RunManifest {
     pub(super) version: u32,
-    pub(super) scope: Scope,
+    pub(super) scope: RunScope,
     pub(super) tables: usize,
 }
 
-/// The results of a project's verifications, as the destination keeps them: every node reads the same.
+/// The results of a project's verifications. They are stored at the destination, so every node reads the same ones.
 /// Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Results {
+pub struct VerifyResults {
     pub(crate) records: Arc<dyn RecordReader>,
 }
 
-impl Results {
+impl VerifyResults {
     /// The results in the records of a verification component.
     pub fn new(records: Arc<dyn RecordReader>) -> Self {
         Self { records }
@@ -64,7 +64,7 @@ impl Results {
     /// Numbers of the runs that are kept, ascending. When a run over all rows is complete, those before it
     /// are no longer kept.
     pub async fn runs(&self) -> Result<Vec<u32>, VerifyError> {
-        let all: Vec<(u64, Manifest)> = packing::all(self.records.as_ref(), RUNS, 0).await?;
+        let all: Vec<(u64, RunManifest)> = packing::all(self.records.as_ref(), RUNS, 0).await?;
         Ok(all
             .into_iter()
             .filter_map(|(number, _)| u32::try_from(number).ok())
@@ -83,7 +83,7 @@ impl Results {
 
     pub(super) async fn find(&self, number: u32) -> Result<Option<RunResults>, VerifyError> {
         let records = self.records.as_ref();
-        let manifest: Option<Manifest> = packing::one(records, RUNS, u64::from(number)).await?;
+        let manifest: Option<RunManifest> = packing::one(records, RUNS, u64::from(number)).await?;
         let Some(manifest) = manifest else { return Ok(None) };
         let damaged = |detail: String| VerifyError::Damaged {
             list: RUNS.to_owned(),
@@ -114,7 +114,7 @@ impl Results {
 pub struct RunResults {
     pub(super) records: Arc<dyn RecordReader>,
     pub(super) number: u32,
-    pub(super) scope: Scope,
+    pub(super) scope: RunScope,
     /// Source and destination, in the order in which the run was begun.
     pub(super) tables: Arc<Vec<(TableName, TableName)>>,
 }
@@ -126,7 +126,7 @@ impl RunResults {
     }
 
     /// What it looks at.
-    pub fn scope(&self) -> Scope {
+    pub fn scope(&self) -> RunScope {
         self.scope
     }
 
@@ -185,7 +185,7 @@ impl RunResults {
     }
 }
 
-/// Reads the differences of a table one after the other; memory for some hundred of them.
+/// Streams the differences of a table, holding a few hundred in memory.
 #[derive(Debug)]
 pub struct DifferenceReader {
     records: Arc<dyn RecordReader>,

@@ -3,7 +3,7 @@
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
 
-use crate::Scope;
+use crate::RunScope;
 
 /// How a table ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,7 +73,7 @@ pub struct RunSummary {
     /// Number of the run.
     pub run: u32,
     /// What it looked at.
-    pub scope: Scope,
+    pub scope: RunScope,
     /// Tables.
     pub tables: u64,
     /// Rows compared.
@@ -92,7 +92,7 @@ pub struct RunSummary {
 
 impl RunSummary {
     /// Adds the tables up.
-    pub fn of(run: u32, scope: Scope, tables: &[TableResult]) -> Self {
+    pub fn of(run: u32, scope: RunScope, tables: &[TableResult]) -> Self {
         let sum = |value: fn(&TableResult) -> u64| tables.iter().map(value).sum();
         Self {
             run,

@@ -1,13 +1,13 @@
-//! Comparing one chunk.
+//! Compares one chunk of a table, by server-side checksums, a merge of both sides or key lookups.
 
 use std::cmp::Ordering;
 
 use oms_core::{ChunkRange, KeyOrder, Row, RowBuilder, Value};
 
 use super::{
-    Digesting, NextChunk, Pace, Readers,
+    ChecksumHeuristic, NextChunk, ReadThrottle, ReaderPair,
     differing::differing,
-    fetch::{Fetch, Wanted},
+    fetch::{LookupKey, RowFetcher},
     readers::RowStream,
 };
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
     results::DifferenceKey,
 };
 
-/// What a chunk gave.
+/// The counts and candidate differences from comparing one chunk.
 #[derive(Debug, Default)]
 pub(crate) struct ChunkOutcome {
     /// Rows compared.
@@ -29,18 +29,18 @@ pub(crate) struct ChunkOutcome {
     pub(crate) candidates: Vec<DifferenceKey>,
 }
 
-/// How a chunk ended.
+/// Whether a chunk was compared or its keys arrived in an unexpected order.
 #[derive(Debug)]
-pub(crate) enum Scanned {
+pub(crate) enum ChunkScanResult {
     /// It was compared.
     Done(ChunkOutcome),
     /// A server does not order rows as we believed: the table must be compared by looking keys up.
     Disordered,
 }
 
-/// How the rows of a chunk are compared when digests do not tell that they are equal.
+/// How the rows of a chunk are compared when checksums do not prove them equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum ChunkScanMethod {
     /// Both sides are read by range.
     Merge,
     /// The rows of the chunk's side are looked up by key at the other side.
@@ -64,34 +64,34 @@ pub(crate) struct ChunkScan<'s> {
     pub(crate) rule: &'s TableRule,
     pub(crate) key: &'s KeyRule,
     pub(crate) options: &'s VerifyOptions,
-    pub(crate) pace: &'s Pace,
-    pub(crate) digesting: &'s Digesting,
+    pub(crate) pace: &'s ReadThrottle,
+    pub(crate) digesting: &'s ChecksumHeuristic,
 }
 
 impl ChunkScan<'_> {
     /// Compares a chunk.
     pub(crate) async fn run(
         &self,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
         chunk: &NextChunk,
-        way: Way,
-    ) -> Result<Scanned, VerifyError> {
+        way: ChunkScanMethod,
+    ) -> Result<ChunkScanResult, VerifyError> {
         let mut outcome = ChunkOutcome::default();
         let ordered = match way {
-            Way::LookUp => {
+            ChunkScanMethod::LookUp => {
                 self.look_up(readers, chunk.side, &chunk.range, &mut outcome)
                     .await?;
                 true
             }
-            Way::Merge | Way::LookUpBoth => {
+            ChunkScanMethod::Merge | ChunkScanMethod::LookUpBoth => {
                 self.read_what_differs(readers, &chunk.range, way, &mut outcome)
                     .await?
             }
         };
         Ok(if ordered {
-            Scanned::Done(outcome)
+            ChunkScanResult::Done(outcome)
         } else {
-            Scanned::Disordered
+            ChunkScanResult::Disordered
         })
     }
 
@@ -112,7 +112,7 @@ impl ChunkScan<'_> {
     }
 
     /// Lets both servers digest the range, at the same time.
-    async fn digests(&self, readers: &mut Readers, range: &ChunkRange) -> Result<Told, VerifyError> {
+    async fn digests(&self, readers: &mut ReaderPair, range: &ChunkRange) -> Result<Told, VerifyError> {
         let (Some(plan), Some(there)) = (&self.rule.digests, self.at_destination(range)?) else {
             return Ok(Told::Unknown);
         };
@@ -150,9 +150,9 @@ impl ChunkScan<'_> {
     /// destination.
     async fn read_what_differs(
         &self,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
         range: &ChunkRange,
-        way: Way,
+        way: ChunkScanMethod,
         outcome: &mut ChunkOutcome,
     ) -> Result<bool, VerifyError> {
         let mut ranges = None;
@@ -175,7 +175,7 @@ impl ChunkScan<'_> {
             }
         }
         for range in ranges.as_deref().unwrap_or(std::slice::from_ref(range)) {
-            let fine = if way == Way::Merge {
+            let fine = if way == ChunkScanMethod::Merge {
                 self.merge(readers, range, outcome).await?
             } else {
                 self.look_up_both(readers, range, outcome).await?
@@ -194,7 +194,7 @@ impl ChunkScan<'_> {
     /// the bound that both sides had there.
     async fn differing_ranges(
         &self,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
         range: &ChunkRange,
         outcome: &mut ChunkOutcome,
     ) -> Result<Option<Vec<ChunkRange>>, VerifyError> {
@@ -279,7 +279,7 @@ impl ChunkScan<'_> {
     /// `false`: a bound means nothing at the destination.
     async fn look_up_both(
         &self,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
         range: &ChunkRange,
         outcome: &mut ChunkOutcome,
     ) -> Result<bool, VerifyError> {
@@ -297,7 +297,7 @@ impl ChunkScan<'_> {
     /// Reads both sides by range. `false`: keys do not come in the order that we believed.
     async fn merge(
         &self,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
         range: &ChunkRange,
         outcome: &mut ChunkOutcome,
     ) -> Result<bool, VerifyError> {
@@ -407,7 +407,7 @@ impl ChunkScan<'_> {
     /// only need to have a row at the source, because those were compared from there.
     async fn look_up(
         &self,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
         side: Side,
         range: &ChunkRange,
         outcome: &mut ChunkOutcome,
@@ -448,9 +448,9 @@ impl ChunkScan<'_> {
     ) -> Result<(), VerifyError> {
         let wanted = pending
             .iter()
-            .map(|(key, _)| Wanted::new(self.rule, self.key, side, key, side.other()))
+            .map(|(key, _)| LookupKey::new(self.rule, self.key, side, key, side.other()))
             .collect::<Result<Vec<_>, _>>()?;
-        let fetch = Fetch {
+        let fetch = RowFetcher {
             rule: self.rule,
             key: self.key,
             pace: self.pace,

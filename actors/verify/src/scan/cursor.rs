@@ -1,4 +1,4 @@
-//! Which chunk comes next.
+//! Plans the next chunk of a table scan, skipping chunks that are already done.
 
 use oms_core::{ChunkRange, Row};
 
@@ -12,10 +12,10 @@ pub(crate) struct NextChunk {
     pub(crate) range: ChunkRange,
 }
 
-/// Where the scan of a table is. Chunks are planned one after the other, along the keys of the side
-/// that is scanned, and together hold every key: the first is open below, the last above.
+/// The position of a table scan. Chunks are planned sequentially along the keys of the scanned side and together cover
+/// every key: the first has no lower bound, the last no upper bound.
 #[derive(Debug)]
-pub(crate) struct Cursor {
+pub(crate) struct ChunkCursor {
     /// Parts that were planned before and not finished.
     holes: Vec<NextChunk>,
     /// The scans to do, each with where it is.
@@ -29,8 +29,8 @@ struct Scan {
     after: Option<Row>,
 }
 
-/// What is to be planned.
-pub(crate) enum Plan {
+/// The next planning step of a [`ChunkCursor`].
+pub(crate) enum ChunkPlan {
     /// A range that is known.
     Known(NextChunk),
     /// The chunk behind this key, whose end is to be asked for.
@@ -43,7 +43,7 @@ pub(crate) enum Plan {
     Exhausted,
 }
 
-impl Cursor {
+impl ChunkCursor {
     /// Nothing to scan.
     pub(crate) fn exhausted() -> Self {
         Self {
@@ -88,21 +88,21 @@ impl Cursor {
     }
 
     /// What comes next.
-    pub(crate) fn plan(&mut self) -> Plan {
+    pub(crate) fn plan(&mut self) -> ChunkPlan {
         if let Some(hole) = self.holes.pop() {
-            return Plan::Known(hole);
+            return ChunkPlan::Known(hole);
         }
         match self.scans.last() {
-            Some(scan) => Plan::Behind {
+            Some(scan) => ChunkPlan::Behind {
                 side: scan.side,
                 number: scan.number,
                 after: scan.after.clone(),
             },
-            None => Plan::Exhausted,
+            None => ChunkPlan::Exhausted,
         }
     }
 
-    /// The chunk that [`Plan::Behind`] asked for ends here; `None`: it is the last.
+    /// The chunk that [`ChunkPlan::Behind`] asked for ends here; `None`: it is the last.
     pub(crate) fn planned(&mut self, through: Option<Row>) {
         match (self.scans.last_mut(), through) {
             (Some(scan), Some(key)) => {
@@ -133,11 +133,11 @@ mod tests {
     }
 
     /// Runs a cursor over keys 0..100 with chunks of ten, as a worker does.
-    fn next(cursor: &mut Cursor) -> Option<NextChunk> {
+    fn next(cursor: &mut ChunkCursor) -> Option<NextChunk> {
         match cursor.plan() {
-            Plan::Known(chunk) => Some(chunk),
-            Plan::Exhausted => None,
-            Plan::Behind { side, number, after } => {
+            ChunkPlan::Known(chunk) => Some(chunk),
+            ChunkPlan::Exhausted => None,
+            ChunkPlan::Behind { side, number, after } => {
                 let start = after.as_ref().map_or(0, |k| match k.get(0) {
                     Value::Int(n) => n + 1,
                     _ => unreachable!(),
@@ -159,7 +159,7 @@ mod tests {
         fn resumed_chunks_cover_all_keys_once(crashes in prop::collection::vec(prop::collection::vec(any::<bool>(), 1..9), 0..6)) {
             let mut done: Vec<DoneChunk> = Vec::new();
             for crash in crashes {
-                let mut cursor = Cursor::new(&[Side::Source], &done);
+                let mut cursor = ChunkCursor::new(&[Side::Source], &done);
                 for finished in crash {
                     let Some(chunk) = next(&mut cursor) else { break };
                     if finished {
@@ -167,11 +167,11 @@ mod tests {
                     }
                 }
             }
-            let mut cursor = Cursor::new(&[Side::Source], &done);
+            let mut cursor = ChunkCursor::new(&[Side::Source], &done);
             while let Some(chunk) = next(&mut cursor) {
                 done.push(DoneChunk::new(chunk.side, chunk.number, &chunk.range));
             }
-            prop_assert!(cursor.is_exhausted() && Cursor::new(&[Side::Source], &done).is_exhausted());
+            prop_assert!(cursor.is_exhausted() && ChunkCursor::new(&[Side::Source], &done).is_exhausted());
             for n in -5..120 {
                 let holds = |c: &&DoneChunk| {
                     let bound = |k: &Option<Row>| k.as_ref().map(|k| match k.get(0) { Value::Int(v) => v, _ => 0 });

@@ -1,4 +1,4 @@
-//! Where two chunks differ, told by the digests of their rows.
+//! Locates the differing row ranges of a chunk from the per-row checksums of both sides.
 
 use std::{collections::HashMap, ops::Range};
 

@@ -1,4 +1,4 @@
-//! Whether asking for digests is worth while.
+//! Suspends server-side checksums for a table while they fail to save reads.
 
 use std::sync::atomic::{AtomicI32, Ordering};
 
@@ -7,14 +7,15 @@ const PATIENCE: i32 = 16;
 /// Chunks that are then read at once.
 const REST: i32 = 64;
 
-/// Remembers of one table how digests went. Many workers at once; it decides about speed only.
+/// Tracks whether checksums have recently saved reads for one table. Shared by concurrent workers. It affects speed
+/// only.
 #[derive(Debug, Default)]
-pub(crate) struct Digesting {
+pub(crate) struct ChecksumHeuristic {
     /// Up with each chunk that had to be read all the same, down with each that had not. Below zero it rests.
     missed: AtomicI32,
 }
 
-impl Digesting {
+impl ChecksumHeuristic {
     /// Whether the next chunk should be digested.
     pub(crate) fn is_wanted(&self) -> bool {
         if self.missed.load(Ordering::Relaxed) < 0 {
@@ -50,7 +51,7 @@ mod tests {
 
     #[test]
     fn differing_chunks_bring_a_rest_and_equal_ones_end_it() {
-        let digesting = Digesting::default();
+        let digesting = ChecksumHeuristic::default();
         for _ in 0..PATIENCE {
             assert!(digesting.is_wanted());
             digesting.missed();

@@ -1,18 +1,19 @@
-//! Rows by key, as digests: memory does not depend on the size of rows unless they are asked for.
+//! Looks rows up by key and returns their checksums. Memory use is independent of row size unless the caller requests
+//! the rows themselves.
 
 use std::collections::HashMap;
 
 use oms_core::Row;
 
-use super::{Pace, readers::RowStream};
+use super::{ReadThrottle, readers::RowStream};
 use crate::{
     Side, VerifyError,
     compare::{KeyRule, RowDigest, TableRule},
 };
 
-/// A key to look up on a side.
+/// A key to look up on one side.
 #[derive(Clone, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct LookupKey {
     /// In the terms of the side that is read; `None`: that side cannot have such a key.
     key: Option<Row>,
     /// Whether it comes from the other side.
@@ -20,7 +21,7 @@ pub(crate) struct Wanted {
     identity: Vec<u8>,
 }
 
-impl Wanted {
+impl LookupKey {
     /// A key of `of`, to be looked up at `at`.
     pub(crate) fn new(
         rule: &TableRule,
@@ -43,9 +44,9 @@ impl Wanted {
     }
 }
 
-/// A row that was found.
+/// A row returned by a key lookup.
 #[derive(Clone, Debug)]
-pub(crate) struct Found {
+pub(crate) struct FetchedRow {
     pub(crate) digest: RowDigest,
     pub(crate) identity: Vec<u8>,
     /// In the terms of the side that was read.
@@ -54,18 +55,18 @@ pub(crate) struct Found {
     pub(crate) row: Option<Row>,
 }
 
-/// What reading by key needs.
+/// Looks up rows of one table by key.
 #[derive(Clone, Copy)]
-pub(crate) struct Fetch<'f> {
+pub(crate) struct RowFetcher<'f> {
     pub(crate) rule: &'f TableRule,
     pub(crate) key: &'f KeyRule,
-    pub(crate) pace: &'f Pace,
+    pub(crate) pace: &'f ReadThrottle,
     pub(crate) batch_bytes: usize,
     /// Whether the rows themselves are wanted, too.
     pub(crate) with_rows: bool,
 }
 
-impl Fetch<'_> {
+impl RowFetcher<'_> {
     /// The rows that the side's server finds for the keys, in their order.
     ///
     /// The server finds by its collations, so the row that is found may have another key (`a` for
@@ -75,9 +76,9 @@ impl Fetch<'_> {
         &self,
         reader: &mut dyn oms_core::SnapshotReader,
         side: Side,
-        wanted: &[Wanted],
-    ) -> Result<Vec<Option<Found>>, VerifyError> {
-        let mut out: Vec<Option<Found>> = vec![None; wanted.len()];
+        wanted: &[LookupKey],
+    ) -> Result<Vec<Option<FetchedRow>>, VerifyError> {
+        let mut out: Vec<Option<FetchedRow>> = vec![None; wanted.len()];
         for foreign in [false, true] {
             let mut numbers: HashMap<&[u8], Vec<usize>> = HashMap::new();
             let mut keys = Vec::new();
@@ -93,7 +94,7 @@ impl Fetch<'_> {
                 continue;
             }
             let mut strays = false;
-            let mut place = |found: Found| match numbers.get(found.identity.as_slice()) {
+            let mut place = |found: FetchedRow| match numbers.get(found.identity.as_slice()) {
                 Some(same) => {
                     for number in same {
                         if let Some(slot) = out.get_mut(*number) {
@@ -130,7 +131,7 @@ impl Fetch<'_> {
         side: Side,
         foreign: bool,
         keys: &[Row],
-        place: &mut (dyn FnMut(Found) + Send),
+        place: &mut (dyn FnMut(FetchedRow) + Send),
     ) -> Result<(), VerifyError> {
         let view = if foreign {
             self.key.lookup_view(side)
@@ -142,7 +143,7 @@ impl Fetch<'_> {
         let mut scratch = Vec::new();
         while let Some(row) = rows.next().await? {
             let key = self.key.key_of(side, &row)?;
-            place(Found {
+            place(FetchedRow {
                 digest: self.rule.digest(side, &row, &mut scratch),
                 identity: self.key.identity(side, &key, self.rule.charsets.as_ref()),
                 key,

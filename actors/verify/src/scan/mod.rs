@@ -10,11 +10,11 @@ mod pace;
 mod readers;
 mod recheck;
 
-pub(crate) use chunk_scan::{ChunkOutcome, ChunkScan, Scanned, Way};
-pub(crate) use cursor::{Cursor, NextChunk, Plan};
-pub(crate) use digesting::Digesting;
-pub(crate) use fetch::{Fetch, Found, Wanted};
+pub(crate) use chunk_scan::{ChunkOutcome, ChunkScan, ChunkScanMethod, ChunkScanResult};
+pub(crate) use cursor::{ChunkCursor, ChunkPlan, NextChunk};
+pub(crate) use digesting::ChecksumHeuristic;
+pub(crate) use fetch::{FetchedRow, LookupKey, RowFetcher};
 pub(crate) use multiset::compare_multisets;
-pub(crate) use pace::Pace;
-pub(crate) use readers::{Readers, RowStream};
-pub(crate) use recheck::{Recheck, Rounds};
+pub(crate) use pace::ReadThrottle;
+pub(crate) use readers::{ReaderPair, RowStream};
+pub(crate) use recheck::{CandidateRechecker, RecheckRounds};

@@ -1,12 +1,12 @@
-//! Tables without a key: rows are a multiset.
+//! Compares tables without a key as multisets of rows.
 //!
-//! First both tables are added up in buckets: per bucket the number of rows and the sums of two
-//! independent 128-bit digests. Only buckets that differ are looked into, in as many passes as
-//! memory demands. Rows that differ there are counted again in rounds, like keyed candidates.
+//! Both tables are first summed into buckets: each holds a row count and the sums of two independent 128-bit checksums.
+//! Only buckets that differ are examined, in as many passes as the memory limit requires. Rows that differ there are
+//! recounted in rounds, like the candidates of keyed tables.
 
 use std::collections::HashMap;
 
-use super::{Pace, Readers, Rounds, readers::RowStream};
+use super::{ReadThrottle, ReaderPair, RecheckRounds, readers::RowStream};
 use crate::{
     Difference, DifferenceKey, DifferenceKind, Side, VerifyError,
     compare::{RowDigest, TableRule},
@@ -52,7 +52,7 @@ fn slice_of(digest: &RowDigest) -> u16 {
     u16::from_le_bytes([*a, *b])
 }
 
-/// Rows compared, and what differs.
+/// The row count and the differences from comparing a table without a key.
 #[derive(Debug, Default)]
 pub(crate) struct MultisetOutcome {
     pub(crate) rows: u64,
@@ -65,9 +65,9 @@ pub(crate) struct MultisetOutcome {
 /// [`VerifyError::TooMany`] when so many different rows differ that counting them again is not worth it.
 pub(crate) async fn compare_multisets(
     rule: &TableRule,
-    pace: &Pace,
-    rounds: Rounds<'_>,
-    readers: &mut Readers,
+    pace: &ReadThrottle,
+    rounds: RecheckRounds<'_>,
+    readers: &mut ReaderPair,
     recorded: Option<Vec<RowDigest>>,
     limit: u64,
     seen: &(dyn Fn(u64) + Send + Sync),
@@ -106,8 +106,8 @@ struct Pass {
 
 struct Compare<'c> {
     rule: &'c TableRule,
-    pace: &'c Pace,
-    rounds: Rounds<'c>,
+    pace: &'c ReadThrottle,
+    rounds: RecheckRounds<'c>,
     limit: u64,
     seen: &'c (dyn Fn(u64) + Send + Sync),
 }
@@ -115,7 +115,7 @@ struct Compare<'c> {
 impl Compare<'_> {
     async fn each(
         &self,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
         side: Side,
         take: &mut (dyn FnMut(RowDigest) -> Result<(), VerifyError> + Send),
     ) -> Result<(), VerifyError> {
@@ -134,7 +134,7 @@ impl Compare<'_> {
         Ok(())
     }
 
-    async fn sums(&self, readers: &mut Readers, side: Side, count: bool) -> Result<Vec<Sum>, VerifyError> {
+    async fn sums(&self, readers: &mut ReaderPair, side: Side, count: bool) -> Result<Vec<Sum>, VerifyError> {
         let mut sums = vec![Sum::default(); BUCKETS];
         let mut unseen = 0u64;
         self.each(readers, side, &mut |digest| {
@@ -157,7 +157,7 @@ impl Compare<'_> {
     }
 
     /// Rows of the source, and per bucket the rows of the side that has more; 0 where both agree.
-    async fn differing_buckets(&self, readers: &mut Readers) -> Result<(u64, Vec<u64>), VerifyError> {
+    async fn differing_buckets(&self, readers: &mut ReaderPair) -> Result<(u64, Vec<u64>), VerifyError> {
         let mut differing = vec![u64::MAX; BUCKETS];
         let mut rows = 0;
         let last = self.rounds.options.recheck_rounds.clamp(1, SUM_ROUNDS);
@@ -247,7 +247,7 @@ impl Compare<'_> {
     /// Digests of the rows whose counts differ, in buckets that differ.
     async fn suspects(
         &self,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
         differing: Vec<u64>,
     ) -> Result<Vec<RowDigest>, VerifyError> {
         let most = self.rounds.options.max_candidates.max(1);
@@ -286,7 +286,7 @@ impl Compare<'_> {
 
     async fn count(
         &self,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
         side: Side,
         suspects: &[RowDigest],
     ) -> Result<HashMap<RowDigest, u64>, VerifyError> {
@@ -303,7 +303,7 @@ impl Compare<'_> {
 
     async fn count_again(
         &self,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
         mut suspects: Vec<RowDigest>,
     ) -> Result<Vec<Difference>, VerifyError> {
         let mut real = Vec::new();

@@ -1,26 +1,26 @@
-//! Keeps reading below a rate, over all workers.
+//! Throttles reads to a rate limit shared by all workers.
 
 use std::{
     sync::{Mutex, PoisonError},
     time::Duration,
 };
 
-use oms_core::Counters;
+use oms_core::ProgressCounters;
 use tokio::time::{Instant, sleep_until};
 
-use crate::{Pacing, VerifyProgress};
+use crate::{ReadRateLimit, VerifyProgress};
 
-/// Counts what was read and makes readers wait.
+/// Counts the rows and bytes read, and delays readers that exceed the rate limit.
 #[derive(Debug)]
-pub(crate) struct Pace {
-    pacing: Pacing,
+pub(crate) struct ReadThrottle {
+    pacing: ReadRateLimit,
     /// When what was read so far is paid for.
     free_at: Mutex<Option<Instant>>,
     progress: std::sync::Arc<VerifyProgress>,
 }
 
-impl Pace {
-    pub(crate) fn new(pacing: Pacing, progress: std::sync::Arc<VerifyProgress>) -> Self {
+impl ReadThrottle {
+    pub(crate) fn new(pacing: ReadRateLimit, progress: std::sync::Arc<VerifyProgress>) -> Self {
         Self {
             pacing,
             free_at: Mutex::new(None),
@@ -28,7 +28,7 @@ impl Pace {
         }
     }
 
-    fn counters(&self) -> &Counters {
+    fn counters(&self) -> &ProgressCounters {
         &self.progress.counters
     }
 

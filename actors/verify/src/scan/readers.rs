@@ -1,18 +1,18 @@
-//! The two connections of a worker.
+//! A worker's source and destination readers, and a row stream over a reader.
 
 use oms_core::{Row, SnapshotReader};
 
-use super::Pace;
-use crate::{Side, Sides, VerifyError, compare::TableRule};
+use super::ReadThrottle;
+use crate::{ReaderFactory, Side, VerifyError, compare::TableRule};
 
-/// A reader of each side.
-pub(crate) struct Readers {
+/// One source reader and one destination reader.
+pub(crate) struct ReaderPair {
     pub(crate) source: Box<dyn SnapshotReader>,
     pub(crate) destination: Box<dyn SnapshotReader>,
 }
 
-impl Readers {
-    pub(crate) async fn open(sides: &dyn Sides) -> Result<Self, VerifyError> {
+impl ReaderPair {
+    pub(crate) async fn open(sides: &dyn ReaderFactory) -> Result<Self, VerifyError> {
         let (source, destination) =
             futures::try_join!(sides.open(Side::Source), sides.open(Side::Destination))?;
         Ok(Self { source, destination })
@@ -26,12 +26,12 @@ impl Readers {
     }
 }
 
-/// Reads the rows of what was started, one after the other, checking their shape.
+/// Streams the rows of a read that has been started, checking each against the table's schema.
 pub(crate) struct RowStream<'r> {
     reader: &'r mut dyn SnapshotReader,
     rule: &'r TableRule,
     side: Side,
-    pace: &'r Pace,
+    pace: &'r ReadThrottle,
     batch_bytes: usize,
     rows: std::vec::IntoIter<Row>,
     ended: bool,
@@ -43,7 +43,7 @@ impl<'r> RowStream<'r> {
         reader: &'r mut dyn SnapshotReader,
         rule: &'r TableRule,
         side: Side,
-        pace: &'r Pace,
+        pace: &'r ReadThrottle,
         batch_bytes: usize,
     ) -> Self {
         Self {

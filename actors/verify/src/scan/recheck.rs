@@ -1,25 +1,26 @@
-//! Reading candidates again until they agree or are proven.
+//! Re-reads candidate differences until the two sides agree or the difference is proven.
 
 use std::{future::Future, time::Duration};
 
 use super::{
-    Pace, Readers,
-    fetch::{Fetch, Found, Wanted},
+    ReadThrottle, ReaderPair,
+    fetch::{FetchedRow, LookupKey, RowFetcher},
 };
 use crate::{
-    Barrier, Difference, DifferenceKey, DifferenceKind, Pause, Side, VerifyError, VerifyOptions,
+    Difference, DifferenceKey, DifferenceKind, ReplicationBarrier, RoundPause, Side, VerifyError,
+    VerifyOptions,
     compare::{KeyRule, RowDigest, TableRule},
 };
 
-/// Waiting between and within rounds.
+/// Controls re-check rounds: waits for the barrier, pauses between rounds and decides when a difference is proven.
 #[derive(Clone, Copy)]
-pub(crate) struct Rounds<'r> {
+pub(crate) struct RecheckRounds<'r> {
     pub(crate) options: &'r VerifyOptions,
-    pub(crate) barrier: Option<&'r dyn Barrier>,
-    pub(crate) pause: &'r dyn Pause,
+    pub(crate) barrier: Option<&'r dyn ReplicationBarrier>,
+    pub(crate) pause: &'r dyn RoundPause,
 }
 
-impl Rounds<'_> {
+impl RecheckRounds<'_> {
     /// Waits until what was committed at the source is applied. `false`: it is not known to be.
     pub(crate) async fn settle(&self) -> Result<bool, VerifyError> {
         let Some(barrier) = self.barrier else {
@@ -52,18 +53,18 @@ async fn within<T>(longest: Duration, future: impl Future<Output = T>) -> Option
 }
 
 /// Re-checks candidates of a table with a key.
-pub(crate) struct Recheck<'r> {
+pub(crate) struct CandidateRechecker<'r> {
     pub(crate) rule: &'r TableRule,
     pub(crate) key: &'r KeyRule,
-    pub(crate) pace: &'r Pace,
-    pub(crate) rounds: Rounds<'r>,
+    pub(crate) pace: &'r ReadThrottle,
+    pub(crate) rounds: RecheckRounds<'r>,
 }
 
 struct Suspect {
     key: DifferenceKey,
     side: Side,
-    at_source: Wanted,
-    at_destination: Wanted,
+    at_source: LookupKey,
+    at_destination: LookupKey,
     before: Option<RowDigest>,
     streak: u32,
 }
@@ -74,12 +75,12 @@ enum Seen {
     Differs { difference: Difference },
 }
 
-impl Recheck<'_> {
+impl CandidateRechecker<'_> {
     /// Reads the candidates in rounds. Returns the real differences, at most `limit` and those
     /// of the batch that reached it.
     pub(crate) async fn run(
         &self,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
         candidates: Vec<DifferenceKey>,
         limit: u64,
     ) -> Result<Vec<Difference>, VerifyError> {
@@ -140,16 +141,16 @@ impl Recheck<'_> {
         };
         Ok(Suspect {
             side: *side,
-            at_source: Wanted::new(self.rule, self.key, *side, row, Side::Source)?,
-            at_destination: Wanted::new(self.rule, self.key, *side, row, Side::Destination)?,
+            at_source: LookupKey::new(self.rule, self.key, *side, row, Side::Source)?,
+            at_destination: LookupKey::new(self.rule, self.key, *side, row, Side::Destination)?,
             key,
             before: None,
             streak: 0,
         })
     }
 
-    fn fetch(&self) -> Fetch<'_> {
-        Fetch {
+    fn fetch(&self) -> RowFetcher<'_> {
+        RowFetcher {
             rule: self.rule,
             key: self.key,
             pace: self.pace,
@@ -159,9 +160,13 @@ impl Recheck<'_> {
     }
 
     /// The first look at the source: before the barrier.
-    async fn look_before(&self, readers: &mut Readers, suspects: &mut [Suspect]) -> Result<(), VerifyError> {
+    async fn look_before(
+        &self,
+        readers: &mut ReaderPair,
+        suspects: &mut [Suspect],
+    ) -> Result<(), VerifyError> {
         for batch in suspects.chunks_mut(self.rounds.options.lookup_keys.max(1)) {
-            let wanted: Vec<Wanted> = batch.iter().map(|s| s.at_source.clone()).collect();
+            let wanted: Vec<LookupKey> = batch.iter().map(|s| s.at_source.clone()).collect();
             let found = self
                 .fetch()
                 .rows(readers.get(Side::Source), Side::Source, &wanted)
@@ -174,13 +179,13 @@ impl Recheck<'_> {
     }
 
     /// Destination, then source again.
-    async fn look(&self, readers: &mut Readers, batch: &[Suspect]) -> Result<Vec<Seen>, VerifyError> {
-        let wanted: Vec<Wanted> = batch.iter().map(|s| s.at_destination.clone()).collect();
+    async fn look(&self, readers: &mut ReaderPair, batch: &[Suspect]) -> Result<Vec<Seen>, VerifyError> {
+        let wanted: Vec<LookupKey> = batch.iter().map(|s| s.at_destination.clone()).collect();
         let at_destination = self
             .fetch()
             .rows(readers.get(Side::Destination), Side::Destination, &wanted)
             .await?;
-        let wanted: Vec<Wanted> = batch.iter().map(|s| s.at_source.clone()).collect();
+        let wanted: Vec<LookupKey> = batch.iter().map(|s| s.at_source.clone()).collect();
         let at_source = self
             .fetch()
             .rows(readers.get(Side::Source), Side::Source, &wanted)
@@ -194,12 +199,12 @@ impl Recheck<'_> {
 
     async fn judge(
         &self,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
         suspect: &Suspect,
-        destination: Option<Found>,
-        source: Option<Found>,
+        destination: Option<FetchedRow>,
+        source: Option<FetchedRow>,
     ) -> Result<Seen, VerifyError> {
-        let digest = |found: &Option<Found>| found.as_ref().map(|f| f.digest);
+        let digest = |found: &Option<FetchedRow>| found.as_ref().map(|f| f.digest);
         let unchanged = suspect.before == digest(&source);
         if digest(&destination) == digest(&source) || digest(&destination) == suspect.before {
             return Ok(Seen::Agrees);
@@ -208,7 +213,7 @@ impl Recheck<'_> {
         // row belongs to that row only if the destination, too, finds it under that row's key.
         let source = match (suspect.side, source, &destination) {
             (Side::Destination, Some(s), Some(d)) if s.identity != d.identity => {
-                let wanted = Wanted::new(self.rule, self.key, Side::Source, &s.key, Side::Destination)?;
+                let wanted = LookupKey::new(self.rule, self.key, Side::Source, &s.key, Side::Destination)?;
                 let fetch = self.fetch();
                 let found = fetch
                     .rows(readers.get(Side::Destination), Side::Destination, &[wanted])

@@ -1,9 +1,9 @@
-//! Two databases in memory that obey the reader's contract, with writes on both sides while they
-//! are read: at the source at once, at the destination later.
+//! Two in-memory databases that implement the reader contract, for tests. Both are written while they are read: a write
+//! reaches the source immediately and the destination later.
 
 mod database;
 mod reader;
 mod world;
 
 pub use database::{MemoryTable, latin1};
-pub use world::{World, Writer};
+pub use world::{MemoryDatabases, WriteGenerator};

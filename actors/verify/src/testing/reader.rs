@@ -1,4 +1,4 @@
-//! The reader.
+//! A snapshot reader over the in-memory test databases.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -8,11 +8,11 @@ use oms_core::{
     RowBuilder, RowDigest, SnapshotReader, TableName, TableRead, TableSchema, Value, codes,
 };
 
-use super::world::World;
+use super::world::MemoryDatabases;
 use crate::Side;
 
 pub(super) struct MemoryReader {
-    pub(super) world: World,
+    pub(super) world: MemoryDatabases,
     pub(super) side: Side,
     pub(super) rows: VecDeque<Row>,
 }

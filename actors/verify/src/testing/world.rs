@@ -1,4 +1,4 @@
-//! Both databases and the writes between them.
+//! In-memory source and destination databases with simulated replication lag.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -10,17 +10,17 @@ use async_trait::async_trait;
 use oms_core::{Failure, Row, SnapshotReader, TableName, codes};
 
 use super::{database::MemoryTable, reader::MemoryReader};
-use crate::{Barrier, Pause, Side, Sides};
+use crate::{ReaderFactory, ReplicationBarrier, RoundPause, Side};
 
-/// What the next write at the source is: table, row before, row after. Called at each access of a
-/// reader, with the source's table contents; `None`: no write now.
-pub type Writer =
+/// Generates the next source write as table, row before and row after. Called on each reader access with the source's
+/// table contents; `None` means no write this time.
+pub type WriteGenerator =
     Box<dyn FnMut(&BTreeMap<TableName, MemoryTable>) -> Option<(TableName, Option<Row>, Option<Row>)> + Send>;
 
-/// Both databases. A write of the [`Writer`] is at the source at once and reaches the destination
-/// in order, `lag` accesses later.
+/// An in-memory source and destination. A write from the [`WriteGenerator`] applies to the source immediately and
+/// reaches the destination in order, `lag` accesses later.
 #[derive(Clone)]
-pub struct World {
+pub struct MemoryDatabases {
     inner: Arc<Mutex<Inner>>,
 }
 
@@ -28,7 +28,7 @@ struct Inner {
     source: BTreeMap<TableName, MemoryTable>,
     destination: BTreeMap<TableName, MemoryTable>,
     names: BTreeMap<TableName, TableName>,
-    writer: Option<Writer>,
+    writer: Option<WriteGenerator>,
     lag: u64,
     now: u64,
     /// Due time, source table, row before, row after.
@@ -39,7 +39,7 @@ struct Inner {
     digests: bool,
 }
 
-impl World {
+impl MemoryDatabases {
     /// Table pairs with their contents.
     pub fn new(tables: Vec<(MemoryTable, MemoryTable)>) -> Self {
         let names = tables
@@ -70,7 +70,7 @@ impl World {
     }
 
     /// Writes while reading, with a lag in accesses. Rows reach the destination as they are.
-    pub fn write_with(&self, writer: Writer, lag: u64) {
+    pub fn write_with(&self, writer: WriteGenerator, lag: u64) {
         let mut inner = self.lock();
         inner.writer = Some(writer);
         inner.lag = lag;
@@ -172,7 +172,7 @@ fn apply(table: Option<&mut MemoryTable>, before: Option<&Row>, after: Option<&R
 }
 
 #[async_trait]
-impl Sides for World {
+impl ReaderFactory for MemoryDatabases {
     async fn open(&self, side: Side) -> Result<Box<dyn SnapshotReader>, Failure> {
         Ok(Box::new(MemoryReader {
             world: self.clone(),
@@ -183,7 +183,7 @@ impl Sides for World {
 }
 
 #[async_trait]
-impl Barrier for World {
+impl ReplicationBarrier for MemoryDatabases {
     /// Lets time pass until what was written before the call is at the destination.
     async fn settled(&self) -> Result<(), Failure> {
         let until = {
@@ -204,7 +204,7 @@ impl Barrier for World {
 }
 
 #[async_trait]
-impl Pause for World {
+impl RoundPause for MemoryDatabases {
     /// Lets as much time pass as half of the lag, at once.
     async fn pause(&self, _time: Duration) {
         let mut inner = self.lock();

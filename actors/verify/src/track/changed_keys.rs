@@ -1,10 +1,10 @@
-//! The keys that were changed and not found equal since. Pure.
+//! The set of keys that have changed and have not been verified equal since. No I/O.
 
 use std::collections::HashMap;
 
 use oms_core::Row;
 
-use super::Untracked;
+use super::UntrackedReason;
 use crate::{DifferenceKey, Side};
 
 /// Bytes that all keys may take.
@@ -16,7 +16,7 @@ const PROVING: u32 = 3;
 
 /// A changed key.
 #[derive(Clone, Debug)]
-pub(super) struct Changed {
+pub(super) struct ChangedKey {
     /// Whose columns the values are of.
     pub(super) side: Side,
     pub(super) key: Row,
@@ -26,7 +26,7 @@ pub(super) struct Changed {
     pub(super) misses: u32,
 }
 
-impl Changed {
+impl ChangedKey {
     pub(super) fn differs(&self) -> bool {
         self.misses >= PROVING
     }
@@ -42,12 +42,12 @@ impl Changed {
 /// The changed keys of one table, by their identity.
 #[derive(Debug, Default)]
 pub(super) struct TableKeys {
-    pub(super) keys: HashMap<Vec<u8>, Changed>,
-    pub(super) untracked: Option<Untracked>,
+    pub(super) keys: HashMap<Vec<u8>, ChangedKey>,
+    pub(super) untracked: Option<UntrackedReason>,
     bytes: usize,
 }
 
-/// Those of all tables, by their places.
+/// The changed keys of all tracked tables, by table index.
 #[derive(Debug)]
 pub(super) struct ChangedKeys {
     tables: Vec<TableKeys>,
@@ -83,7 +83,7 @@ impl ChangedKeys {
     }
 
     /// Notes a change. When there is no room, the table with the most keys is given up.
-    pub(super) fn note(&mut self, table: usize, identity: Vec<u8>, changed: Changed) {
+    pub(super) fn note(&mut self, table: usize, identity: Vec<u8>, changed: ChangedKey) {
         let Some(of) = self.tables.get_mut(table).filter(|t| t.untracked.is_none()) else {
             return;
         };
@@ -95,7 +95,7 @@ impl ChangedKeys {
         if self.bytes > self.most_bytes
             && let Some((fullest, _)) = self.iter().max_by_key(|(_, t)| t.bytes)
         {
-            self.untrack(fullest, &Untracked::TooManyChanges);
+            self.untrack(fullest, &UntrackedReason::TooManyChanges);
         }
     }
 
@@ -115,11 +115,11 @@ impl ChangedKeys {
     }
 
     /// Gives a table up. DDL is the reason that counts most: it explains a verification that fails.
-    pub(super) fn untrack(&mut self, table: usize, why: &Untracked) {
+    pub(super) fn untrack(&mut self, table: usize, why: &UntrackedReason) {
         let Some(of) = self.tables.get_mut(table) else {
             return;
         };
-        if of.untracked.is_none() || *why == Untracked::Ddl {
+        if of.untracked.is_none() || *why == UntrackedReason::Ddl {
             self.bytes -= of.bytes;
             *of = TableKeys {
                 untracked: Some(why.clone()),
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     fn note(keys: &mut ChangedKeys, table: usize, id: u8) {
-        let changed = Changed {
+        let changed = ChangedKey {
             side: Side::Source,
             key: RowBuilder::build([Value::Int(id.into())].into_iter()).unwrap(),
             round: 1,
@@ -156,7 +156,7 @@ mod tests {
         note(&mut keys, 0, 1);
         assert!(keys.is_tracked(0) && keys.is_tracked(1));
         note(&mut keys, 0, 2);
-        assert_eq!(keys.tables[1].untracked, Some(Untracked::TooManyChanges));
+        assert_eq!(keys.tables[1].untracked, Some(UntrackedReason::TooManyChanges));
         assert_eq!((keys.tables[0].keys.len(), keys.bytes), (3, 3 * weight(&[0])));
     }
 

@@ -1,11 +1,11 @@
-//! What the next owner of a tracker needs, in records at the destination.
+//! The change tracker's checkpoint, stored in records at the destination so that the next owner can resume.
 
 use std::sync::Arc;
 
 use oms_core::{Position, Record, RecordReader, RecordWriter, TableName};
 use serde::{Deserialize, Serialize};
 
-use super::Untracked;
+use super::UntrackedReason;
 use crate::{
     DifferenceKey, VerifyError,
     results::packing::{all, encode, one, pack},
@@ -13,30 +13,31 @@ use crate::{
 
 const GROUP: &str = "tracking";
 
-/// A tracked table as it was when tracking began.
+/// A tracked table's names and schema fingerprint from when tracking began.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Defined {
+pub(super) struct TrackedTable {
     pub(super) source: TableName,
     pub(super) destination: TableName,
     /// Of both definitions.
     pub(super) fingerprint: String,
 }
 
-/// Every key that was changed up to these positions was found equal afterwards, or is among the entries.
+/// A checkpoint of the tracker. Every key changed up to its log positions was either found equal afterwards or is among
+/// its entries.
 #[derive(Clone, Debug)]
 pub(super) struct Checkpoint {
     /// The first verification run that began after tracking did.
     pub(super) first_run: u32,
     /// Of source and destination. `None`: a log could not be read on.
     pub(super) positions: Option<[Position; 2]>,
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<CheckpointEntry>,
 }
 
-/// What is open of a table, by its place.
+/// An untracked table or an unverified key in a checkpoint, with its table index.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Entry {
-    Untracked(usize, Untracked),
+pub(super) enum CheckpointEntry {
+    Untracked(usize, UntrackedReason),
     Key(usize, DifferenceKey),
 }
 
@@ -48,21 +49,21 @@ struct Head {
     parts: u64,
 }
 
-/// The records of one switchover's tracker.
+/// Saves and loads the checkpoint of one switchover's tracker.
 #[derive(Clone)]
-pub(super) struct Store {
+pub(super) struct CheckpointStore {
     pub(super) reader: Arc<dyn RecordReader>,
     pub(super) writer: Arc<dyn RecordWriter>,
     pub(super) number: u32,
 }
 
-impl Store {
+impl CheckpointStore {
     fn list(&self, what: &str) -> String {
         format!("{GROUP}/{}/{what}", self.number)
     }
 
-    /// Forgets all earlier tracking, and names the tables. Tracking has begun with the first [`Store::save`].
-    pub(super) async fn begin(&self, tables: &[Defined]) -> Result<(), VerifyError> {
+    /// Forgets all earlier tracking, and names the tables. Tracking has begun with the first [`CheckpointStore::save`].
+    pub(super) async fn begin(&self, tables: &[TrackedTable]) -> Result<(), VerifyError> {
         // First, so that no checkpoint outlasts its tables.
         let forgotten = self.writer.remove_below(&self.list("checkpoint"), u64::MAX).await;
         forgotten.map_err(VerifyError::Records)?;
@@ -102,12 +103,12 @@ impl Store {
     }
 
     /// What was saved last. Nobody else may write meanwhile.
-    pub(super) async fn load(&self) -> Result<Option<(Vec<Defined>, Checkpoint)>, VerifyError> {
+    pub(super) async fn load(&self) -> Result<Option<(Vec<TrackedTable>, Checkpoint)>, VerifyError> {
         let (reader, list) = (self.reader.as_ref(), self.list("checkpoint"));
         let Some(head) = one::<Head>(reader, &list, 0).await? else {
             return Ok(None);
         };
-        let mut parts: Vec<(u64, Vec<Entry>)> = all(reader, &list, 1).await?;
+        let mut parts: Vec<(u64, Vec<CheckpointEntry>)> = all(reader, &list, 1).await?;
         parts.retain(|(number, _)| *number <= head.parts);
         if parts.len() as u64 != head.parts {
             let detail = format!("{} of {} parts are there", parts.len(), head.parts);
@@ -117,7 +118,7 @@ impl Store {
                 detail,
             });
         }
-        let tables: Vec<(u64, Vec<Defined>)> = all(reader, &self.list("tables"), 0).await?;
+        let tables: Vec<(u64, Vec<TrackedTable>)> = all(reader, &self.list("tables"), 0).await?;
         let checkpoint = Checkpoint {
             first_run: head.first_run,
             positions: head.positions,

@@ -1,30 +1,30 @@
-//! Comparing the rows of changed keys once.
+//! Compares the source and destination rows of changed keys once, without re-checks.
 
-use super::changed_keys::Changed;
+use super::changed_keys::ChangedKey;
 use crate::{
     Side, VerifyError,
-    scan::{Fetch, Found, Readers, Wanted},
+    scan::{FetchedRow, LookupKey, ReaderPair, RowFetcher},
 };
 
-/// How the rows of a key compare.
+/// The result of comparing the source and destination rows of one key.
 #[derive(Debug, Default)]
-pub(super) struct Compared {
+pub(super) struct KeyComparison {
     pub(super) equal: bool,
     /// Rows with other keys that a server's collation found for it.
-    pub(super) strays: Vec<(Side, Found)>,
+    pub(super) strays: Vec<(Side, FetchedRow)>,
 }
 
 /// Reads the rows at both sides. The keys come with their identities.
 pub(super) async fn compare(
-    fetch: Fetch<'_>,
-    readers: &mut Readers,
-    keys: &[(Vec<u8>, Changed)],
+    fetch: RowFetcher<'_>,
+    readers: &mut ReaderPair,
+    keys: &[(Vec<u8>, ChangedKey)],
     ignore_destination_only: bool,
-) -> Result<Vec<Compared>, VerifyError> {
+) -> Result<Vec<KeyComparison>, VerifyError> {
     let wanted = |at: Side| {
         let all = keys
             .iter()
-            .map(|(_, c)| Wanted::new(fetch.rule, fetch.key, c.side, &c.key, at));
+            .map(|(_, c)| LookupKey::new(fetch.rule, fetch.key, c.side, &c.key, at));
         all.collect::<Result<Vec<_>, _>>()
     };
     let (of_source, of_destination) = (wanted(Side::Source)?, wanted(Side::Destination)?);
@@ -34,16 +34,16 @@ pub(super) async fn compare(
     )?;
     let found = keys.iter().zip(at_source.into_iter().zip(at_destination));
     let judged = found.map(|((identity, _), (source, destination))| {
-        let digest = |found: &Option<Found>| found.as_ref().map(|f| f.digest);
+        let digest = |found: &Option<FetchedRow>| found.as_ref().map(|f| f.digest);
         if digest(&source) == digest(&destination) {
-            return Compared {
+            return KeyComparison {
                 equal: true,
-                ..Compared::default()
+                ..KeyComparison::default()
             };
         }
         // `a` may find `A` at one side only. That row is not this key's, and is compared under its own.
         let mut strays = Vec::new();
-        let mut own = |side: Side, found: Option<Found>| match found {
+        let mut own = |side: Side, found: Option<FetchedRow>| match found {
             Some(found) if found.identity != *identity => {
                 strays.push((side, found));
                 None
@@ -52,7 +52,7 @@ pub(super) async fn compare(
         };
         let (source, destination) = (own(Side::Source, source), own(Side::Destination, destination));
         let equal = source == destination || ignore_destination_only && source.is_none();
-        Compared { equal, strays }
+        KeyComparison { equal, strays }
     });
     Ok(judged.collect())
 }

@@ -1,4 +1,4 @@
-//! Reading the log of one side for the keys that it changes.
+//! Reads one side's change log and collects the keys of the changed rows.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,9 +8,9 @@ use oms_core::{
 };
 
 use super::{
-    TableTraits, Untracked,
-    changed_keys::{Changed, ChangedKeys},
-    table::Cascades,
+    TrackedTableTraits, UntrackedReason,
+    changed_keys::{ChangedKey, ChangedKeys},
+    table::ForeignKeyCascades,
 };
 use crate::{Side, compare::TableRule};
 
@@ -32,14 +32,14 @@ struct Open {
     decoder: Box<dyn LogDecoder>,
 }
 
-/// The log of one side, and how far it was read.
+/// Reads one side's change log and holds the position reached.
 pub(super) struct LogReader {
     side: Side,
     log: Arc<dyn Source>,
     /// Its changes are found by comparing snapshots, which begins with each connection.
     polled: bool,
     tables: Vec<Decoded>,
-    pub(super) cascades: Cascades,
+    pub(super) cascades: ForeignKeyCascades,
     /// The keys of all transactions up to here are noted.
     pub(super) position: Position,
     open: Option<Open>,
@@ -51,15 +51,15 @@ impl LogReader {
         side: Side,
         (log, polled): (Arc<dyn Source>, bool),
         tables: Vec<(usize, TableName)>,
-        traits: &BTreeMap<TableName, TableTraits>,
+        traits: &BTreeMap<TableName, TrackedTableTraits>,
         position: Position,
     ) -> Result<Self, Failure> {
         let (places, names): (Vec<usize>, Vec<TableName>) = tables.into_iter().unzip();
         let schemas = log.load_tables(&names).await?.into_iter().map(Arc::new);
         let tables: Vec<(usize, Arc<TableSchema>)> = places.into_iter().zip(schemas).collect();
         let cascades = match log.logs_cascades().await? {
-            true => Cascades::default(),
-            false => Cascades::of(&tables, traits),
+            true => ForeignKeyCascades::default(),
+            false => ForeignKeyCascades::of(&tables, traits),
         };
         let decoded = |(place, schema): (usize, Arc<TableSchema>)| {
             let mut names = traits
@@ -196,7 +196,7 @@ impl LogReader {
         self.tables.retain(|table| {
             let lost = all || is_named(table);
             if lost {
-                keys.untrack(table.place, &Untracked::Ddl);
+                keys.untrack(table.place, &UntrackedReason::Ddl);
             }
             !lost
         });
@@ -216,7 +216,7 @@ fn may_name(text: &str, name: &str) -> bool {
     name.contains(['`', '"']) || text.match_indices(&name).any(|(at, _)| stands_alone(at))
 }
 
-fn note_cascades(cascades: &Cascades, parent: usize, change: &RowChange, keys: &mut ChangedKeys) {
+fn note_cascades(cascades: &ForeignKeyCascades, parent: usize, change: &RowChange, keys: &mut ChangedKeys) {
     let Some(before) = change.before.as_ref().filter(|_| change.cascades) else {
         return;
     };
@@ -227,7 +227,7 @@ fn note_cascades(cascades: &Cascades, parent: usize, change: &RowChange, keys: &
             child.on_update_of.iter().any(changed)
         });
         if acts {
-            keys.untrack(child.table, &Untracked::Cascade);
+            keys.untrack(child.table, &UntrackedReason::Cascade);
         }
     }
 }
@@ -244,7 +244,7 @@ fn note_keys(
         return;
     }
     let Some((rule, key_rule)) = rule.and_then(|r| Some((r, r.key.as_ref()?))) else {
-        return keys.untrack(table.place, &Untracked::NoKey);
+        return keys.untrack(table.place, &UntrackedReason::NoKey);
     };
     let columns = || key_rule.columns.iter().map(|c| c.index(side));
     // An after image may leave out what did not change.
@@ -266,13 +266,13 @@ fn note_keys(
     for row in [&change.before, &change.after].into_iter().flatten() {
         let key = key_of(row).filter(|key| !key.iter().any(|value| value.is_null()));
         let Some(key) = key else {
-            return keys.untrack(table.place, &Untracked::KeyNotLogged);
+            return keys.untrack(table.place, &UntrackedReason::KeyNotLogged);
         };
         let identity = key_rule.identity(side, &key, rule.charsets.as_ref());
         keys.note(
             table.place,
             identity,
-            Changed {
+            ChangedKey {
                 side,
                 key,
                 round,

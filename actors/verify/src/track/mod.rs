@@ -9,5 +9,5 @@ mod log_reader;
 mod table;
 mod tracker;
 
-pub use table::{TableTraits, Untracked, untracked_beforehand};
+pub use table::{TrackedTableTraits, UntrackedReason, untracked_beforehand};
 pub use tracker::{ChangeLogs, ChangeTracker};

@@ -1,4 +1,4 @@
-//! Which tables can be tracked. Pure.
+//! Decides which tables the change tracker can track, including the effect of foreign key cascades. No I/O.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -9,12 +9,12 @@ use std::{
 use oms_core::{TableName, TableSchema};
 use serde::{Deserialize, Serialize};
 
-use crate::{Verification, compare::TableRule};
+use crate::{VerifyPlan, compare::TableRule};
 
 /// Why the changes of a table are not tracked, so that all of it has to be compared again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Untracked {
+pub enum UntrackedReason {
     /// It was changed, and no key finds its rows.
     NoKey,
     /// DDL may have changed it.
@@ -35,7 +35,7 @@ pub enum Untracked {
     NotCompared(String),
 }
 
-impl fmt::Display for Untracked {
+impl fmt::Display for UntrackedReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NoKey => "it was written and has no key",
@@ -50,9 +50,9 @@ impl fmt::Display for Untracked {
     }
 }
 
-/// What a project does to a table on its way, as far as that hides changes from a reader of the source.
+/// The merging and filtering that a project applies to a table, where they hide changes from a reader of the source.
 #[derive(Clone, Debug, Default)]
-pub struct TableTraits {
+pub struct TrackedTableTraits {
     /// The source tables that are merged into it, itself among them; none if it is not merged.
     pub members: Vec<TableName>,
     /// Rows or columns are filtered.
@@ -61,36 +61,36 @@ pub struct TableTraits {
     pub leaves_out_changes: bool,
 }
 
-impl TableTraits {
+impl TrackedTableTraits {
     fn is_plain(&self) -> bool {
         self.members.is_empty() && !self.filtered && !self.leaves_out_changes
     }
 }
 
-/// The foreign keys with actions among the tables of one side, where its log does not show what they do.
+/// The foreign keys with referential actions among one side's tables, where its log omits the cascaded changes.
 #[derive(Debug, Default)]
-pub(super) struct Cascades {
+pub(super) struct ForeignKeyCascades {
     /// By the place of the parent.
-    children: HashMap<usize, Vec<Child>>,
+    children: HashMap<usize, Vec<CascadeChild>>,
     /// Tables with a parent whose changes are not all seen.
     pub(super) unseen: Vec<usize>,
 }
 
 #[derive(Debug)]
-pub(super) struct Child {
+pub(super) struct CascadeChild {
     pub(super) table: usize,
     pub(super) on_delete: bool,
     /// The parent's columns whose change acts on it.
     pub(super) on_update_of: Vec<usize>,
 }
 
-impl Cascades {
+impl ForeignKeyCascades {
     /// Among tables with their places.
     pub(super) fn of(
         tables: &[(usize, Arc<TableSchema>)],
-        traits: &BTreeMap<TableName, TableTraits>,
+        traits: &BTreeMap<TableName, TrackedTableTraits>,
     ) -> Self {
-        let is_plain = |name: &TableName| traits.get(name).is_none_or(TableTraits::is_plain);
+        let is_plain = |name: &TableName| traits.get(name).is_none_or(TrackedTableTraits::is_plain);
         let by_name: HashMap<_, _> = tables.iter().map(|(place, t)| (&t.name, (*place, t))).collect();
         let mut all = Self::default();
         for (table, child) in tables {
@@ -113,7 +113,7 @@ impl Cascades {
                     all.unseen.push(*table);
                     continue;
                 };
-                all.children.entry(parent).or_default().push(Child {
+                all.children.entry(parent).or_default().push(CascadeChild {
                     table: *table,
                     on_delete: key.on_delete.is_some(),
                     on_update_of: key.on_update.map(|_| columns).unwrap_or_default(),
@@ -123,13 +123,13 @@ impl Cascades {
         all
     }
 
-    pub(super) fn children(&self, parent: usize) -> &[Child] {
+    pub(super) fn children(&self, parent: usize) -> &[CascadeChild] {
         self.children.get(&parent).map_or(&[], Vec::as_slice)
     }
 }
 
 /// The rule of a table of the plan; `None`: it cannot be compared, which a verification reports.
-pub(super) fn rule_of(plan: &Verification, pair: &oms_core::TablePair) -> Option<TableRule> {
+pub(super) fn rule_of(plan: &VerifyPlan, pair: &oms_core::TablePair) -> Option<TableRule> {
     let both_ways = !plan.options.ignore_destination_only;
     TableRule::new(pair.clone(), plan.charsets.clone(), both_ways).ok()
 }
@@ -137,7 +137,7 @@ pub(super) fn rule_of(plan: &Verification, pair: &oms_core::TablePair) -> Option
 /// The tables that would be compared completely, each with its estimated rows and with when and why.
 pub fn untracked_beforehand(
     tables: &[oms_core::TablePair],
-    traits: &BTreeMap<TableName, TableTraits>,
+    traits: &BTreeMap<TableName, TrackedTableTraits>,
     logs_cascades: bool,
     charsets: &Arc<dyn crate::Charsets>,
 ) -> Vec<(TableName, u64, String)> {
@@ -146,7 +146,7 @@ pub fn untracked_beforehand(
         .map(|pair| pair.source.clone())
         .enumerate()
         .collect();
-    let unseen = Cascades::of(&sources, traits).unseen;
+    let unseen = ForeignKeyCascades::of(&sources, traits).unseen;
     let why = |place: usize, pair: &oms_core::TablePair| {
         let rule = TableRule::new(pair.clone(), charsets.clone(), false).ok()?;
         let cascades = !logs_cascades && !pair.source.cascades.is_empty();
@@ -154,9 +154,9 @@ pub fn untracked_beforehand(
             .get(&pair.source.name)
             .is_some_and(|t| t.leaves_out_changes)
         {
-            Some(Untracked::ChangesLeftOut.to_string())
+            Some(UntrackedReason::ChangesLeftOut.to_string())
         } else if cascades && unseen.contains(&place) {
-            Some(Untracked::Cascade.to_string())
+            Some(UntrackedReason::Cascade.to_string())
         } else if rule.key.is_none() {
             Some("if it is written: it has no key".to_owned())
         } else {

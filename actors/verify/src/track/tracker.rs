@@ -1,4 +1,4 @@
-//! Rounds of reading both logs and comparing what they changed.
+//! The change tracker: repeatedly reads both change logs and compares the rows that changed.
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
@@ -10,17 +10,17 @@ use oms_core::{Failure, Position, Source, TableName, TablePair};
 use tokio::time::Instant;
 
 use super::{
-    TableTraits, Untracked,
-    changed_keys::{Changed, ChangedKeys, TableKeys},
-    checkpoint::{Checkpoint, Defined, Entry, Store},
+    TrackedTableTraits, UntrackedReason,
+    changed_keys::{ChangedKey, ChangedKeys, TableKeys},
+    checkpoint::{Checkpoint, CheckpointEntry, CheckpointStore, TrackedTable},
     compare::compare,
     log_reader::LogReader,
     table::rule_of,
 };
 use crate::{
-    DifferenceKey, Pacing, Side, Verification, VerifyError,
+    DifferenceKey, ReadRateLimit, Side, VerifyError, VerifyPlan,
     compare::TableRule,
-    scan::{Fetch, Pace, Readers},
+    scan::{ReadThrottle, ReaderPair, RowFetcher},
 };
 
 /// Rounds whose positions are remembered while incremental synchronization has not reached them.
@@ -32,7 +32,7 @@ const MOST_DIFFERING: usize = MOST_SAVED / 2;
 /// How often a checkpoint is saved when nothing changes.
 const SAVE_EVERY: Duration = Duration::from_secs(10);
 
-/// The logs of both sides. They must give every change of the tables, whoever made it.
+/// The change logs of both sides. They must contain every change to the tables, whoever made it.
 #[derive(Clone, Debug)]
 pub struct ChangeLogs {
     /// The source, as the project sees it.
@@ -44,7 +44,7 @@ pub struct ChangeLogs {
     /// The destination's log has names in lower case.
     pub folds_names: bool,
     /// Of the tables that do not move as they are, by their names at the source.
-    pub traits: BTreeMap<TableName, TableTraits>,
+    pub traits: BTreeMap<TableName, TrackedTableTraits>,
 }
 
 /// How far both logs were read in a round.
@@ -54,25 +54,26 @@ struct Mark {
     positions: [Position; 2],
 }
 
-/// Keeps a verification true while both sides are written.
+/// Keeps a verification's result valid while both sides are written.
 ///
-/// From its beginning on it notes every key that either log changes, and forgets it when the rows are found equal afterwards. So
-/// a table that a later verification finds equal can differ only in the keys that are left, unless it is [`Untracked`].
+/// From its start it records every key that either log shows as changed, and drops the key once its rows are found
+/// equal afterwards. A table that a later verification finds equal can therefore differ only in the remaining keys,
+/// unless it is untracked (see [`UntrackedReason`]).
 ///
-/// All calls are cancel safe. After an error the tracker must be dropped; the next one goes on from its checkpoint. A log that
-/// cannot be read on is no error: all tables are untracked then.
+/// All calls are cancel safe. After an error the tracker must be dropped; the next one resumes from its checkpoint. A
+/// log that cannot be read further is not an error: all tables then become untracked.
 pub struct ChangeTracker {
-    plan: Verification,
-    store: Store,
+    plan: VerifyPlan,
+    store: CheckpointStore,
     first_run: u32,
-    defined: Vec<Defined>,
+    defined: Vec<TrackedTable>,
     /// By place; `None` of tables that are defined otherwise now.
     rules: Vec<Option<TableRule>>,
     keys: ChangedKeys,
     /// Of source and destination; none when a log could not be read on.
     logs: Vec<LogReader>,
     lost: Option<String>,
-    readers: Option<Readers>,
+    readers: Option<ReaderPair>,
     round: u64,
     marks: VecDeque<Mark>,
     /// The last mark whose keys were all compared.
@@ -82,16 +83,16 @@ pub struct ChangeTracker {
     awaited: u64,
 }
 
-fn defined(rule: &TableRule) -> Defined {
-    Defined {
+fn defined(rule: &TableRule) -> TrackedTable {
+    TrackedTable {
         source: rule.pair.source.name.clone(),
         destination: rule.pair.destination.name.clone(),
         fingerprint: rule.fingerprint(),
     }
 }
 
-fn store(plan: &Verification, number: u32) -> Store {
-    Store {
+fn store(plan: &VerifyPlan, number: u32) -> CheckpointStore {
+    CheckpointStore {
         reader: plan.results.records.clone(),
         writer: plan.recorder.clone(),
         number,
@@ -101,9 +102,9 @@ fn store(plan: &Verification, number: u32) -> Store {
 impl ChangeTracker {
     /// Begins to track the plan's tables at the ends of both logs. The plan's run must not have begun. `number` tells this tracking
     /// from earlier ones, which are forgotten.
-    pub async fn begin(plan: &Verification, logs: &ChangeLogs, number: u32) -> Result<Self, Failure> {
+    pub async fn begin(plan: &VerifyPlan, logs: &ChangeLogs, number: u32) -> Result<Self, Failure> {
         let rules = plan.tables.iter().filter_map(|pair| rule_of(plan, pair));
-        let tables: Vec<Defined> = rules.map(|rule| defined(&rule)).collect();
+        let tables: Vec<TrackedTable> = rules.map(|rule| defined(&rule)).collect();
         store(plan, number).begin(&tables).await?;
         let ends = futures::try_join!(logs.source.start_position(), logs.destination.start_position());
         let (positions, failure) = match ends {
@@ -121,11 +122,7 @@ impl ChangeTracker {
     }
 
     /// Goes on where an earlier owner ended; `None`: tracking has not begun under this number.
-    pub async fn resume(
-        plan: &Verification,
-        logs: &ChangeLogs,
-        number: u32,
-    ) -> Result<Option<Self>, Failure> {
+    pub async fn resume(plan: &VerifyPlan, logs: &ChangeLogs, number: u32) -> Result<Option<Self>, Failure> {
         let Some((tables, checkpoint)) = store(plan, number).load().await? else {
             return Ok(None);
         };
@@ -135,17 +132,17 @@ impl ChangeTracker {
     }
 
     async fn open(
-        plan: &Verification,
+        plan: &VerifyPlan,
         logs: &ChangeLogs,
         number: u32,
-        tables: Vec<Defined>,
+        tables: Vec<TrackedTable>,
         checkpoint: Checkpoint,
         failure: Option<Failure>,
     ) -> Result<Self, Failure> {
         let pairs: HashMap<&TableName, &TablePair> =
             plan.tables.iter().map(|p| (&p.source.name, p)).collect();
         let rule =
-            |table: &Defined| rule_of(plan, pairs.get(&table.source)?).filter(|r| defined(r) == *table);
+            |table: &TrackedTable| rule_of(plan, pairs.get(&table.source)?).filter(|r| defined(r) == *table);
         let mut tracker = Self {
             plan: plan.clone(),
             store: store(plan, number),
@@ -167,19 +164,19 @@ impl ChangeTracker {
         };
         for entry in checkpoint.entries {
             match entry {
-                Entry::Untracked(place, why) => tracker.keys.untrack(place, &why),
-                Entry::Key(place, key) => tracker.note(place, key),
+                CheckpointEntry::Untracked(place, why) => tracker.keys.untrack(place, &why),
+                CheckpointEntry::Key(place, key) => tracker.note(place, key),
             }
         }
         for (place, (table, rule)) in tracker.defined.iter().zip(&tracker.rules).enumerate() {
             if rule.is_none() {
-                tracker.keys.untrack(place, &Untracked::Ddl);
+                tracker.keys.untrack(place, &UntrackedReason::Ddl);
             } else if logs
                 .traits
                 .get(&table.source)
                 .is_some_and(|t| t.leaves_out_changes)
             {
-                tracker.keys.untrack(place, &Untracked::ChangesLeftOut);
+                tracker.keys.untrack(place, &UntrackedReason::ChangesLeftOut);
             }
         }
         match (checkpoint.positions, failure) {
@@ -202,9 +199,9 @@ impl ChangeTracker {
         let redefined: Vec<bool> = self
             .keys
             .iter()
-            .map(|(_, t)| t.untracked == Some(Untracked::Ddl))
+            .map(|(_, t)| t.untracked == Some(UntrackedReason::Ddl))
             .collect();
-        let named = |name: &dyn Fn(&Defined) -> TableName| {
+        let named = |name: &dyn Fn(&TrackedTable) -> TableName| {
             let tables = self.defined.iter().zip(&redefined).enumerate();
             let kept = tables.filter(|(_, (_, redefined))| !**redefined);
             kept.map(|(place, (table, _))| (place, name(table)))
@@ -238,10 +235,10 @@ impl ChangeTracker {
         self.logs = vec![source, destination];
         for log in &mut self.logs {
             for place in log.redefined(&self.rules) {
-                self.keys.untrack(place, &Untracked::Ddl);
+                self.keys.untrack(place, &UntrackedReason::Ddl);
             }
             for place in &log.cascades.unseen {
-                self.keys.untrack(*place, &Untracked::Cascade);
+                self.keys.untrack(*place, &UntrackedReason::Cascade);
             }
             log.connect().await?;
         }
@@ -256,7 +253,7 @@ impl ChangeTracker {
         while let Some(parent) = parents.pop() {
             for child in self.logs.iter().flat_map(|log| log.cascades.children(parent)) {
                 if self.keys.is_tracked(child.table) {
-                    self.keys.untrack(child.table, &Untracked::Cascade);
+                    self.keys.untrack(child.table, &UntrackedReason::Cascade);
                     parents.push(child.table);
                 }
             }
@@ -264,7 +261,7 @@ impl ChangeTracker {
     }
 
     fn untrack_all(&mut self, why: String) {
-        let reason = Untracked::Log(why.clone());
+        let reason = UntrackedReason::Log(why.clone());
         for place in 0..self.defined.len() {
             self.keys.untrack(place, &reason);
         }
@@ -293,7 +290,7 @@ impl ChangeTracker {
                 self.keys.note(
                     place,
                     identity,
-                    Changed {
+                    ChangedKey {
                         side,
                         key,
                         round: self.round,
@@ -301,7 +298,7 @@ impl ChangeTracker {
                     },
                 );
             }
-            _ => self.keys.untrack(place, &Untracked::NoKey),
+            _ => self.keys.untrack(place, &UntrackedReason::NoKey),
         }
     }
 
@@ -356,7 +353,7 @@ impl ChangeTracker {
                 .iter()
                 .max_by_key(|(_, t)| t.keys.values().filter(|c| c.differs()).count());
             if let Some((place, _)) = fullest {
-                self.keys.untrack(place, &Untracked::TooManyDifferences);
+                self.keys.untrack(place, &UntrackedReason::TooManyDifferences);
             }
         }
         if self.saved.0 < self.awaited || self.saved.1.elapsed() > SAVE_EVERY {
@@ -392,7 +389,7 @@ impl ChangeTracker {
         self.save().await?;
         let mut readers = match self.readers.take() {
             Some(readers) => readers,
-            None => Readers::open(self.plan.sides.as_ref()).await?,
+            None => ReaderPair::open(self.plan.sides.as_ref()).await?,
         };
         for (place, keys) in &due {
             match self.compare_table(&mut readers, *place, keys).await {
@@ -401,8 +398,8 @@ impl ChangeTracker {
                 // Most likely DDL that is still to come in the log. The verification at rest will tell.
                 Err(error) => {
                     let why = format!("its changed rows cannot be compared: {error}");
-                    self.keys.untrack(*place, &Untracked::NotCompared(why));
-                    readers = Readers::open(self.plan.sides.as_ref()).await?;
+                    self.keys.untrack(*place, &UntrackedReason::NotCompared(why));
+                    readers = ReaderPair::open(self.plan.sides.as_ref()).await?;
                 }
             }
         }
@@ -413,16 +410,19 @@ impl ChangeTracker {
 
     async fn compare_table(
         &mut self,
-        readers: &mut Readers,
+        readers: &mut ReaderPair,
         place: usize,
-        keys: &[(Vec<u8>, Changed)],
+        keys: &[(Vec<u8>, ChangedKey)],
     ) -> Result<(), VerifyError> {
         let rule = self.rules.get(place).and_then(Option::as_ref);
         let Some((rule, key)) = rule.and_then(|r| Some((r, r.key.as_ref()?))) else {
             return Err(VerifyError::Internal("keys of a table without a key"));
         };
-        let (options, pace) = (&self.plan.options, Pace::new(Pacing::default(), Arc::default()));
-        let fetch = Fetch {
+        let (options, pace) = (
+            &self.plan.options,
+            ReadThrottle::new(ReadRateLimit::default(), Arc::default()),
+        );
+        let fetch = RowFetcher {
             rule,
             key,
             pace: &pace,
@@ -438,7 +438,7 @@ impl ChangeTracker {
                     if changed.misses > 0 || self.keys.holds(place, &stray.identity) {
                         continue;
                     }
-                    let stray_changed = Changed {
+                    let stray_changed = ChangedKey {
                         side,
                         key: stray.key,
                         round: changed.round,
@@ -456,10 +456,15 @@ impl ChangeTracker {
         let round = self.compared.as_ref().map_or(self.round, |mark| mark.round);
         let (mut entries, mut keys) = (Vec::new(), Vec::new());
         for (place, table) in self.keys.iter().filter(|_| self.lost.is_none()) {
-            entries.extend(table.untracked.clone().map(|why| Entry::Untracked(place, why)));
+            entries.extend(
+                table
+                    .untracked
+                    .clone()
+                    .map(|why| CheckpointEntry::Untracked(place, why)),
+            );
             // Those of later rounds are found in the logs again.
             let left = table.keys.values().filter(|changed| changed.round <= round);
-            keys.extend(left.map(|changed| Entry::Key(place, changed.difference_key())));
+            keys.extend(left.map(|changed| CheckpointEntry::Key(place, changed.difference_key())));
         }
         if keys.len() > MOST_SAVED {
             return Ok(());
@@ -482,7 +487,7 @@ impl ChangeTracker {
 
     /// Whether all keys up to [`ChangeTracker::await_present`] are equal, proven to differ or changed again, and that is saved.
     pub fn has_caught_up(&self) -> bool {
-        let open = |changed: &Changed| changed.round <= self.awaited && !changed.differs();
+        let open = |changed: &ChangedKey| changed.round <= self.awaited && !changed.differs();
         self.saved.0 >= self.awaited && !self.keys.iter().any(|(_, t)| t.keys.values().any(open))
     }
 
@@ -497,7 +502,7 @@ impl ChangeTracker {
     }
 
     /// The tables that have to be compared completely again, with their estimated rows.
-    pub fn untracked(&self) -> Vec<(&TableName, u64, &Untracked)> {
+    pub fn untracked(&self) -> Vec<(&TableName, u64, &UntrackedReason)> {
         let rows: HashMap<&TableName, u64> = self
             .plan
             .tables
@@ -521,7 +526,7 @@ impl ChangeTracker {
     }
 
     /// Of the plan's tables that are tracked and defined as they were: the keys that are left.
-    pub fn left(&self, plan: &Verification) -> BTreeMap<TableName, Vec<DifferenceKey>> {
+    pub fn left(&self, plan: &VerifyPlan) -> BTreeMap<TableName, Vec<DifferenceKey>> {
         let tracked = self
             .defined
             .iter()
@@ -535,7 +540,7 @@ impl ChangeTracker {
             rule_of(plan, pair).filter(|rule| defined(rule) == **table)?;
             Some((
                 table.source.clone(),
-                keys.keys.values().map(Changed::difference_key).collect(),
+                keys.keys.values().map(ChangedKey::difference_key).collect(),
             ))
         });
         left.collect()

@@ -1,4 +1,4 @@
-//! Workers over tables.
+//! Runs the worker pool of a verification and distributes the workers over its tables.
 
 use std::{
     collections::HashMap,
@@ -14,14 +14,14 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Verification, failed,
-    table_run::{Step, TableRun},
+    VerifyPlan, failed,
+    table_run::{TableRun, TableStepOutcome},
 };
 use crate::{
-    DifferenceKey, RunResults, RunSummary, Scope, TableResult, TableVerdict, VerifyError, VerifyProgress,
-    progress::TableCell,
-    results::Recorder,
-    scan::{Pace, Readers},
+    DifferenceKey, RunResults, RunScope, RunSummary, TableResult, TableVerdict, VerifyError, VerifyProgress,
+    progress::TableProgressCell,
+    results::ResultRecorder,
+    scan::{ReadThrottle, ReaderPair},
 };
 
 /// How long the end of an interrupted run may take.
@@ -57,7 +57,7 @@ struct Slot {
 struct Opening {
     number: usize,
     pair: TablePair,
-    cell: Arc<TableCell>,
+    cell: Arc<TableProgressCell>,
     recorded: Option<Vec<DifferenceKey>>,
 }
 
@@ -151,13 +151,13 @@ impl Queue {
 }
 
 pub(super) async fn run(
-    plan: &Arc<Verification>,
+    plan: &Arc<VerifyPlan>,
     progress: &Arc<VerifyProgress>,
     cancel: &CancellationToken,
 ) -> Result<RunSummary, VerifyError> {
     let (recorder, chosen) = begin(plan).await?;
     let ended: Vec<TableResult> = recorder.results().tables().await?;
-    let pace = Arc::new(Pace::new(plan.options.pacing, progress.clone()));
+    let pace = Arc::new(ReadThrottle::new(plan.options.pacing, progress.clone()));
     let (sender, receiver) = mpsc::channel(chosen.len().max(1));
     let (mut slots, mut equal) = (Vec::new(), Vec::new());
     for (number, table) in chosen.into_iter().enumerate() {
@@ -227,9 +227,9 @@ pub(super) async fn run(
 
 /// Starts the workers and ends tables as they are scanned, until all have ended.
 async fn work(
-    plan: &Arc<Verification>,
-    recorder: &Recorder,
-    pace: &Arc<Pace>,
+    plan: &Arc<VerifyPlan>,
+    recorder: &ResultRecorder,
+    pace: &Arc<ReadThrottle>,
     queue: &Arc<Queue>,
     mut scanned: mpsc::Receiver<Ready>,
     open: usize,
@@ -274,9 +274,9 @@ async fn work(
 }
 
 struct Worker {
-    plan: Arc<Verification>,
-    recorder: Recorder,
-    pace: Arc<Pace>,
+    plan: Arc<VerifyPlan>,
+    recorder: ResultRecorder,
+    pace: Arc<ReadThrottle>,
     queue: Arc<Queue>,
 }
 
@@ -293,8 +293,8 @@ impl Worker {
                 }
             };
             let exhausted = match step(&self.plan, &run, &mut readers).await {
-                Ok(Step::Worked) => false,
-                Ok(Step::Exhausted) => true,
+                Ok(TableStepOutcome::Worked) => false,
+                Ok(TableStepOutcome::Exhausted) => true,
                 Err(error) if error.ends_run() => return Err(error),
                 Err(error) => {
                     // What was being read when it failed is in an unknown state.
@@ -326,9 +326,9 @@ impl Worker {
 
 /// Notes that a table cannot be compared.
 async fn refuse(
-    recorder: &Recorder,
+    recorder: &ResultRecorder,
     number: usize,
-    cell: &TableCell,
+    cell: &TableProgressCell,
     (source, destination): (TableName, TableName),
     error: VerifyError,
 ) -> Result<(), VerifyError> {
@@ -340,23 +340,23 @@ async fn refuse(
 }
 
 async fn step(
-    plan: &Verification,
+    plan: &VerifyPlan,
     run: &TableRun,
-    readers: &mut Option<Readers>,
-) -> Result<Step, VerifyError> {
+    readers: &mut Option<ReaderPair>,
+) -> Result<TableStepOutcome, VerifyError> {
     let open = match readers {
         Some(open) => open,
-        None => readers.insert(Readers::open(plan.sides.as_ref()).await?),
+        None => readers.insert(ReaderPair::open(plan.sides.as_ref()).await?),
     };
     run.step(open).await
 }
 
-async fn end_table(plan: &Verification, run: Arc<TableRun>) -> Result<(), VerifyError> {
+async fn end_table(plan: &VerifyPlan, run: Arc<TableRun>) -> Result<(), VerifyError> {
     let completed = async {
         if !run.is_incomplete() {
             return Ok(());
         }
-        let mut readers = Readers::open(plan.sides.as_ref()).await?;
+        let mut readers = ReaderPair::open(plan.sides.as_ref()).await?;
         run.complete(&mut readers).await
     };
     match completed.await {
@@ -384,7 +384,7 @@ impl Chosen {
 }
 
 /// Begins or takes up the run, and chooses the tables of its scope.
-async fn begin(plan: &Verification) -> Result<(Recorder, Vec<Chosen>), VerifyError> {
+async fn begin(plan: &VerifyPlan) -> Result<(ResultRecorder, Vec<Chosen>), VerifyError> {
     let all = plan.tables.iter().map(|pair| {
         let narrowed = plan.narrowed.get(&pair.source.name);
         Chosen::Pair(pair.clone(), narrowed.map(|n| n.keys.clone()))
@@ -395,9 +395,9 @@ async fn begin(plan: &Verification) -> Result<(Recorder, Vec<Chosen>), VerifyErr
         .map(|(s, d, f)| Chosen::Refused(s.clone(), d.clone(), f.clone()));
     let all = all.chain(refused);
     let (of, only_recorded) = match plan.scope {
-        Scope::All => (None, false),
-        Scope::TablesWithDifferences { of } => (Some(of), false),
-        Scope::Differences { of } => (Some(of), true),
+        RunScope::All => (None, false),
+        RunScope::TablesWithDifferences { of } => (Some(of), false),
+        RunScope::Differences { of } => (Some(of), true),
     };
     let mut chosen = Vec::new();
     match of {
@@ -420,7 +420,8 @@ async fn begin(plan: &Verification) -> Result<(Recorder, Vec<Chosen>), VerifyErr
         }
     }
     let names = chosen.iter().map(Chosen::names).collect();
-    let recorder = Recorder::begin(&plan.results, plan.recorder.clone(), plan.run, plan.scope, names).await?;
+    let recorder =
+        ResultRecorder::begin(&plan.results, plan.recorder.clone(), plan.run, plan.scope, names).await?;
     // What could be paired when the run was begun may not be now, or the other way round: a statement may have changed the
     // table at one side only. It has its place all the same.
     let places = recorder.results().places();
@@ -431,7 +432,7 @@ async fn begin(plan: &Verification) -> Result<(Recorder, Vec<Chosen>), VerifyErr
 
 /// How tables ended last: in this run, or, where it did not look at them, in the runs it followed.
 async fn verdicts(
-    plan: &Verification,
+    plan: &VerifyPlan,
     last: &RunResults,
 ) -> Result<HashMap<TableName, TableVerdict>, VerifyError> {
     let mut verdicts = HashMap::new();
@@ -441,7 +442,7 @@ async fn verdicts(
             verdicts.entry(table.source).or_insert(table.verdict);
         }
         match run.scope() {
-            Scope::TablesWithDifferences { of } | Scope::Differences { of } if of < run.number() => {
+            RunScope::TablesWithDifferences { of } | RunScope::Differences { of } if of < run.number() => {
                 run = plan.results.run(of).await?;
             }
             _ => return Ok(verdicts),

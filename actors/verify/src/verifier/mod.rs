@@ -12,21 +12,22 @@ use oms_core::{Failure, RecordWriter, TableName, TablePair};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Barrier, Charsets, DifferenceKey, Pause, Results, RunSummary, Scope, Sides, TableResult, TableVerdict,
-    TokioPause, Utf8Charsets, VerifyError, VerifyOptions, VerifyProgress,
+    Charsets, DifferenceKey, ReaderFactory, ReplicationBarrier, RoundPause, RunScope, RunSummary,
+    TableResult, TableVerdict, TokioPause, Utf8Charsets, VerifyError, VerifyOptions, VerifyProgress,
+    VerifyResults,
 };
 
-/// What to verify, and how.
+/// The inputs of a verification run: tables, databases, options and result storage.
 #[derive(Clone)]
-pub struct Verification {
+pub struct VerifyPlan {
     /// Where results are read, also those of earlier runs.
-    pub results: Results,
+    pub results: VerifyResults,
     /// Writes results, under the claim of the component that [`Self::results`] belongs to.
     pub recorder: Arc<dyn RecordWriter>,
     /// Number of the run, from 1. Starting a number again that has begun continues it.
     pub run: u32,
     /// What to look at.
-    pub scope: Scope,
+    pub scope: RunScope,
     /// All tables of the project.
     pub tables: Vec<TablePair>,
     /// Tables of the project that could not even be paired, with the reason; they are reported as
@@ -34,45 +35,45 @@ pub struct Verification {
     pub unpaired: Vec<(TableName, TableName, Arc<Failure>)>,
     /// Tables whose definitions differ, by their names at the source. Their rows are compared, and they are reported as failed.
     pub misdefined: BTreeMap<TableName, Arc<Failure>>,
-    /// Tables that are known to be equal but for some rows, by their names at the source. Only for [`Scope::All`].
-    pub narrowed: BTreeMap<TableName, Narrowed>,
+    /// Tables that are known to be equal but for some rows, by their names at the source. Only for [`RunScope::All`].
+    pub narrowed: BTreeMap<TableName, RemainingRows>,
     /// Settings.
     pub options: VerifyOptions,
     /// The databases.
-    pub sides: Arc<dyn Sides>,
+    pub sides: Arc<dyn ReaderFactory>,
     /// Decodes texts where both sides use different character sets.
     pub charsets: Arc<dyn Charsets>,
     /// Tables that the source does not give in the order of their keys, nor digests: keys are looked up.
     pub unordered: BTreeSet<TableName>,
     /// What incremental synchronization can promise; `None` when it does not run or cannot tell.
-    pub barrier: Option<Arc<dyn Barrier>>,
+    pub barrier: Option<Arc<dyn ReplicationBarrier>>,
     /// Waits between rounds.
-    pub pause: Arc<dyn Pause>,
+    pub pause: Arc<dyn RoundPause>,
 }
 
-/// What is left to compare of a table.
+/// The rows that remain to be compared in a table otherwise known to be equal.
 #[derive(Clone, Debug, Default)]
-pub struct Narrowed {
+pub struct RemainingRows {
     /// The rows that may differ.
     pub keys: Vec<DifferenceKey>,
     /// How many rows were compared before.
     pub rows: u64,
 }
 
-impl Verification {
+impl VerifyPlan {
     /// All rows of the tables, with default settings, UTF-8 only and no barrier.
     pub fn new(
-        results: Results,
+        results: VerifyResults,
         recorder: Arc<dyn RecordWriter>,
         run: u32,
         tables: Vec<TablePair>,
-        sides: Arc<dyn Sides>,
+        sides: Arc<dyn ReaderFactory>,
     ) -> Self {
         Self {
             results,
             recorder,
             run,
-            scope: Scope::All,
+            scope: RunScope::All,
             tables,
             unpaired: Vec::new(),
             misdefined: BTreeMap::new(),
@@ -89,22 +90,22 @@ impl Verification {
 
 /// How a run ended without an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum VerifyOutcome {
     /// All tables have ended; differences are a result, not an error.
     Completed(RunSummary),
     /// It was cancelled; starting the same run again continues it.
     Cancelled,
 }
 
-/// A run of a verification.
+/// Executes one verification run.
 pub struct Verifier {
-    plan: Arc<Verification>,
+    plan: Arc<VerifyPlan>,
     progress: Arc<VerifyProgress>,
 }
 
 impl Verifier {
     /// Prepares a run; nothing is read or written yet.
-    pub fn new(plan: Verification) -> Self {
+    pub fn new(plan: VerifyPlan) -> Self {
         Self {
             plan: Arc::new(plan),
             progress: Arc::new(VerifyProgress::default()),
@@ -126,10 +127,10 @@ impl Verifier {
     /// Transient failures of the databases, which end the run so that the caller decides when to
     /// start it again (the finished chunks stay); records that cannot be read or written; `OMS-APPLY-0004` when a newer
     /// owner of the component has claimed the destination.
-    pub async fn run(&self, cancel: &CancellationToken) -> Result<Ended, Failure> {
+    pub async fn run(&self, cancel: &CancellationToken) -> Result<VerifyOutcome, Failure> {
         match engine::run(&self.plan, &self.progress, cancel).await {
-            Ok(summary) => Ok(Ended::Completed(summary)),
-            Err(VerifyError::Cancelled) => Ok(Ended::Cancelled),
+            Ok(summary) => Ok(VerifyOutcome::Completed(summary)),
+            Err(VerifyError::Cancelled) => Ok(VerifyOutcome::Cancelled),
             Err(error) => Err(error.into()),
         }
     }

@@ -1,4 +1,4 @@
-//! One table of a run.
+//! Verifies one table: plans and compares its chunks, re-checks candidates and records the result.
 
 use std::{
     collections::BTreeMap,
@@ -7,15 +7,16 @@ use std::{
 
 use oms_core::{ChunkEnds, Failure, TablePair};
 
-use super::{Verification, failed};
+use super::{VerifyPlan, failed};
 use crate::{
     Difference, DifferenceKey, DifferenceKind, Side, TableResult, TableStage, TableVerdict, VerifyError,
     compare::TableRule,
-    progress::TableCell,
-    results::{DoneChunk, Journal, JournalState, Recorder},
+    progress::TableProgressCell,
+    results::{DoneChunk, JournalState, ResultRecorder, TableJournal},
     scan::{
-        ChunkOutcome, ChunkScan, Cursor, Digesting, NextChunk, Pace, Plan, Readers, Recheck, Rounds, Scanned,
-        Way, compare_multisets,
+        CandidateRechecker, ChecksumHeuristic, ChunkCursor, ChunkOutcome, ChunkPlan, ChunkScan,
+        ChunkScanMethod, ChunkScanResult, NextChunk, ReadThrottle, ReaderPair, RecheckRounds,
+        compare_multisets,
     },
 };
 
@@ -34,23 +35,23 @@ enum Mode {
     Recorded,
 }
 
-/// A table of a run. Many workers at once.
+/// The verification of one table in a run. Shared by concurrent workers.
 pub(super) struct TableRun {
     number: usize,
-    plan: Arc<Verification>,
-    recorder: Recorder,
+    plan: Arc<VerifyPlan>,
+    recorder: ResultRecorder,
     rule: TableRule,
-    pub(super) cell: Arc<TableCell>,
-    pace: Arc<Pace>,
+    pub(super) cell: Arc<TableProgressCell>,
+    pace: Arc<ReadThrottle>,
     recorded: Option<Vec<DifferenceKey>>,
-    digesting: Digesting,
+    digesting: ChecksumHeuristic,
     /// Held while a chunk is planned, and while candidates are re-checked in the middle of a scan.
-    cursor: tokio::sync::Mutex<Cursor>,
+    cursor: tokio::sync::Mutex<ChunkCursor>,
     /// Where chunks of the source and of the destination end. Locked behind `cursor`.
     ends: [tokio::sync::Mutex<ChunkEnds>; 2],
     /// Locked before `inner`. Held while an entry is made, so that what is in memory and what is noted
     /// change in the same order. `None`: the table has none, or has ended.
-    journal: tokio::sync::Mutex<Option<Journal>>,
+    journal: tokio::sync::Mutex<Option<TableJournal>>,
     inner: Mutex<Inner>,
 }
 
@@ -64,9 +65,9 @@ struct Inner {
     error: Option<Failure>,
 }
 
-/// What a step of a worker was.
+/// The result of one [`TableRun::step`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum TableStepOutcome {
     /// A chunk was compared.
     Worked,
     /// No chunk is left.
@@ -77,11 +78,11 @@ impl TableRun {
     /// Opens the table's journal and continues where it ends.
     pub(super) fn open(
         number: usize,
-        plan: Arc<Verification>,
-        recorder: Recorder,
+        plan: Arc<VerifyPlan>,
+        recorder: ResultRecorder,
         pair: TablePair,
-        cell: Arc<TableCell>,
-        pace: Arc<Pace>,
+        cell: Arc<TableProgressCell>,
+        pace: Arc<ReadThrottle>,
         recorded: Option<Vec<DifferenceKey>>,
     ) -> Result<Self, VerifyError> {
         let both_ways = !plan.options.ignore_destination_only;
@@ -110,8 +111,8 @@ impl TableRun {
             cell,
             pace,
             recorded,
-            digesting: Digesting::default(),
-            cursor: tokio::sync::Mutex::new(Cursor::exhausted()),
+            digesting: ChecksumHeuristic::default(),
+            cursor: tokio::sync::Mutex::new(ChunkCursor::exhausted()),
             ends,
             journal: tokio::sync::Mutex::new(None),
             inner: Mutex::new(Inner {
@@ -133,7 +134,7 @@ impl TableRun {
         Ok(!cursor.is_exhausted())
     }
 
-    async fn restart(&self) -> Result<Cursor, VerifyError> {
+    async fn restart(&self) -> Result<ChunkCursor, VerifyError> {
         let mut journal = self.journal.lock().await;
         let mode = {
             let mut inner = self.lock();
@@ -143,7 +144,7 @@ impl TableRun {
             inner.mode
         };
         if mode == Mode::Multiset {
-            return Ok(Cursor::exhausted());
+            return Ok(ChunkCursor::exhausted());
         }
         let fingerprint = format!("{} {mode:?}", self.rule.fingerprint());
         let (opened, state) = self.recorder.journal(self.number, &fingerprint).await?;
@@ -159,7 +160,7 @@ impl TableRun {
             let before = self.plan.narrowed.get(&self.rule.pair.source.name);
             inner.rows = before.map_or(0, |n| n.rows).max(recorded.len() as u64);
             self.add_candidates(&mut inner, recorded);
-            return Ok(Cursor::exhausted());
+            return Ok(ChunkCursor::exhausted());
         }
         inner.rows = chunks.iter().map(|c| c.rows).sum();
         self.cell.add_rows(inner.rows);
@@ -167,7 +168,7 @@ impl TableRun {
         for difference in differences {
             inner.found.insert(self.identity(&difference.key), difference);
         }
-        Ok(Cursor::new(self.scanned_sides(inner.mode), &chunks))
+        Ok(ChunkCursor::new(self.scanned_sides(inner.mode), &chunks))
     }
 
     fn scanned_sides(&self, mode: Mode) -> &'static [Side] {
@@ -207,8 +208,8 @@ impl TableRun {
             .set_candidates((inner.candidates.len() + inner.found.len()) as u64);
     }
 
-    fn rounds(&self) -> Rounds<'_> {
-        Rounds {
+    fn rounds(&self) -> RecheckRounds<'_> {
+        RecheckRounds {
             options: &self.plan.options,
             barrier: self.plan.barrier.as_deref(),
             pause: self.plan.pause.as_ref(),
@@ -224,24 +225,24 @@ impl TableRun {
     }
 
     /// Plans and compares the next chunk.
-    pub(super) async fn step(&self, readers: &mut Readers) -> Result<Step, VerifyError> {
+    pub(super) async fn step(&self, readers: &mut ReaderPair) -> Result<TableStepOutcome, VerifyError> {
         let Some(key) = &self.rule.key else {
-            return Ok(Step::Exhausted);
+            return Ok(TableStepOutcome::Exhausted);
         };
         let (chunk, mode, attempt) = {
             let mut cursor = self.cursor.lock().await;
             let (mode, attempt) = {
                 let inner = self.lock();
                 if inner.error.is_some() {
-                    return Ok(Step::Exhausted);
+                    return Ok(TableStepOutcome::Exhausted);
                 }
                 (inner.mode, inner.attempt)
             };
             self.cell.set_stage(TableStage::Comparing);
             let chunk = match cursor.plan() {
-                Plan::Exhausted => return Ok(Step::Exhausted),
-                Plan::Known(chunk) => chunk,
-                Plan::Behind { side, number, after } => {
+                ChunkPlan::Exhausted => return Ok(TableStepOutcome::Exhausted),
+                ChunkPlan::Known(chunk) => chunk,
+                ChunkPlan::Behind { side, number, after } => {
                     let view = key.scan_view(side);
                     let rows = self.plan.options.chunk_rows.max(1);
                     let mut ends = self.ends_of(side).lock().await;
@@ -257,9 +258,9 @@ impl TableRun {
             (chunk, mode, attempt)
         };
         let way = match mode {
-            Mode::Merge => Way::Merge,
-            Mode::Digests => Way::LookUpBoth,
-            Mode::LookUp | Mode::Multiset | Mode::Recorded => Way::LookUp,
+            Mode::Merge => ChunkScanMethod::Merge,
+            Mode::Digests => ChunkScanMethod::LookUpBoth,
+            Mode::LookUp | Mode::Multiset | Mode::Recorded => ChunkScanMethod::LookUp,
         };
         let scan = ChunkScan {
             rule: &self.rule,
@@ -269,16 +270,16 @@ impl TableRun {
             digesting: &self.digesting,
         };
         let outcome = match scan.run(readers, &chunk, way).await? {
-            Scanned::Done(outcome) => outcome,
-            Scanned::Disordered => {
+            ChunkScanResult::Done(outcome) => outcome,
+            ChunkScanResult::Disordered => {
                 self.start_over(attempt).await?;
-                return Ok(Step::Worked);
+                return Ok(TableStepOutcome::Worked);
             }
         };
         if self.record(&chunk, attempt, outcome).await? {
             self.drain(readers, true).await?;
         }
-        Ok(Step::Worked)
+        Ok(TableStepOutcome::Worked)
     }
 
     /// The servers do not order alike after all: from now on keys are looked up.
@@ -335,7 +336,7 @@ impl TableRun {
 
     /// Re-checks the candidates that have gathered. In the middle of a scan no chunk is planned
     /// meanwhile, so that candidates cannot grow without bound.
-    async fn drain(&self, readers: &mut Readers, in_scan: bool) -> Result<(), VerifyError> {
+    async fn drain(&self, readers: &mut ReaderPair, in_scan: bool) -> Result<(), VerifyError> {
         let Some(key) = &self.rule.key else { return Ok(()) };
         let _planning = self.cursor.lock().await;
         let (candidates, mark, room) = {
@@ -344,7 +345,7 @@ impl TableRun {
             if in_scan && inner.candidates.len() <= self.plan.options.max_candidates {
                 return Ok(());
             }
-            let mark = journal.as_ref().map(Journal::mark);
+            let mark = journal.as_ref().map(TableJournal::mark);
             let candidates: Vec<DifferenceKey> =
                 std::mem::take(&mut inner.candidates).into_values().collect();
             let room = self
@@ -360,7 +361,7 @@ impl TableRun {
         // Looking again may take minutes.
         self.note().await?;
         self.cell.set_stage(TableStage::Rechecking);
-        let recheck = Recheck {
+        let recheck = CandidateRechecker {
             rule: &self.rule,
             key,
             pace: &self.pace,
@@ -398,7 +399,7 @@ impl TableRun {
     }
 
     /// The last re-check, or the whole comparison of a multiset.
-    pub(super) async fn complete(&self, readers: &mut Readers) -> Result<(), VerifyError> {
+    pub(super) async fn complete(&self, readers: &mut ReaderPair) -> Result<(), VerifyError> {
         let mode = {
             let inner = self.lock();
             if inner.error.is_some() {

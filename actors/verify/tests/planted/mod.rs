@@ -7,9 +7,9 @@ use oms_core::{
     testing::MemoryRecords,
 };
 use oms_verify::{
-    Barrier, Difference, DifferenceKey, DifferenceKind, Ended, Results, RunSummary, Scope, TableResult,
-    Verification, Verifier, VerifyOptions,
-    testing::{MemoryTable, World},
+    Difference, DifferenceKey, DifferenceKind, ReplicationBarrier, RunScope, RunSummary, TableResult,
+    Verifier, VerifyOptions, VerifyOutcome, VerifyPlan, VerifyResults,
+    testing::{MemoryDatabases, MemoryTable},
 };
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
@@ -289,7 +289,7 @@ pub(crate) fn found(planted: &Planted, differences: &[Difference]) -> [BTreeSet<
 
 pub(crate) struct Setup {
     pub(crate) options: VerifyOptions,
-    pub(crate) scope: Scope,
+    pub(crate) scope: RunScope,
     pub(crate) barrier: bool,
     pub(crate) run: u32,
 }
@@ -306,7 +306,7 @@ impl Setup {
         };
         Self {
             options,
-            scope: Scope::All,
+            scope: RunScope::All,
             barrier: false,
             run: 1,
         }
@@ -332,37 +332,39 @@ pub(crate) fn component() -> ComponentId {
     "p_test.full-verification".parse().unwrap()
 }
 
-pub(crate) fn results(records: &MemoryRecords) -> Results {
-    Results::new(records.reader(&component()))
+pub(crate) fn results(records: &MemoryRecords) -> VerifyResults {
+    VerifyResults::new(records.reader(&component()))
 }
 
 /// A run of a new owner.
 pub(crate) fn verification(
     records: &MemoryRecords,
-    world: &World,
+    world: &MemoryDatabases,
     pairs: Vec<TablePair>,
     setup: &Setup,
-) -> Verification {
+) -> VerifyPlan {
     let recorder = records.claim(&component());
     let sides = Arc::new(world.clone());
-    let mut plan = Verification::new(results(records), recorder, setup.run, pairs, sides);
+    let mut plan = VerifyPlan::new(results(records), recorder, setup.run, pairs, sides);
     plan.options = setup.options.clone();
     plan.scope = setup.scope;
     plan.charsets = Arc::new(Latin1);
     plan.pause = Arc::new(world.clone());
-    plan.barrier = setup.barrier.then(|| Arc::new(world.clone()) as Arc<dyn Barrier>);
+    plan.barrier = setup
+        .barrier
+        .then(|| Arc::new(world.clone()) as Arc<dyn ReplicationBarrier>);
     plan
 }
 
 /// Runs to the end.
 pub(crate) async fn verify(
     records: &MemoryRecords,
-    world: &World,
+    world: &MemoryDatabases,
     pairs: Vec<TablePair>,
     setup: &Setup,
 ) -> (RunSummary, Vec<(TableResult, Vec<Difference>)>) {
     let verifier = Verifier::new(verification(records, world, pairs, setup));
-    let Ended::Completed(summary) = verifier.run(&CancellationToken::new()).await.unwrap() else {
+    let VerifyOutcome::Completed(summary) = verifier.run(&CancellationToken::new()).await.unwrap() else {
         panic!("it was not cancelled")
     };
     (summary, outcome(records, setup.run).await)

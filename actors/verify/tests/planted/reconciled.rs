@@ -3,14 +3,17 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use oms_core::{Row, RowChange, TablePair, Value, codes, testing::MemoryRecords};
-use oms_verify::{Reconciled, Reconciler, Side, testing::World};
+use oms_verify::{Reconciler, ReconcilerOutput, Side, testing::MemoryDatabases};
 use proptest::prelude::*;
 use rand::Rng as _;
 
 use super::planted::*;
 
 /// The changes of one comparison, with those of comparisons that began anew left out.
-async fn changes(world: &World, pairs: Vec<TablePair>) -> Result<Vec<RowChange>, oms_core::Failure> {
+async fn changes(
+    world: &MemoryDatabases,
+    pairs: Vec<TablePair>,
+) -> Result<Vec<RowChange>, oms_core::Failure> {
     let reconciler = Reconciler::new(Arc::new(pairs), Arc::new(world.clone()), Arc::new(Latin1))
         .with_options(Setup::new().options);
     let (sender, mut given) = tokio::sync::mpsc::channel(1);
@@ -18,8 +21,8 @@ async fn changes(world: &World, pairs: Vec<TablePair>) -> Result<Vec<RowChange>,
         let mut all = Vec::new();
         while let Some(next) = given.recv().await {
             match next {
-                Reconciled::Change(change) => all.push(change),
-                Reconciled::Anew => all.clear(),
+                ReconcilerOutput::Change(change) => all.push(change),
+                ReconcilerOutput::Anew => all.clear(),
             }
         }
         all
@@ -38,7 +41,7 @@ fn numbers(kind: Kind, key: usize) -> BTreeMap<Vec<u8>, i64> {
 }
 
 /// Applies a change strictly: what it expects must be there.
-fn apply(world: &World, planted: &Planted, numbers: &BTreeMap<Vec<u8>, i64>, change: &RowChange) {
+fn apply(world: &MemoryDatabases, planted: &Planted, numbers: &BTreeMap<Vec<u8>, i64>, change: &RowChange) {
     let key = planted.pair.source.row_key_columns().map_or(1, |k| k.len());
     let there = |image: &Row| {
         let cells: Vec<u8> = (0..key).flat_map(|i| [image.cell(i), b"/"].concat()).collect();
@@ -69,7 +72,7 @@ proptest! {
         let kinds = KINDS.into_iter().filter(|kind| *kind != Kind::Latin1Text);
         let planted: Vec<Planted> = kinds.enumerate().map(|(i, k)| plant(k, i, &mut rng, rows, share)).collect();
         let tables = planted.iter().map(|p| (p.source.clone(), p.destination.clone())).collect();
-        let world = World::new(tables);
+        let world = MemoryDatabases::new(tables);
         let pairs: Vec<TablePair> = planted.iter().map(|p| p.pair.clone()).collect();
         world.set_digests(rng.random_bool(0.5));
         runtime().block_on(async {
@@ -102,7 +105,7 @@ fn rows_that_cannot_be_named_are_not_passed_over() {
     let mut rng = rng(7);
     let planted = plant(Kind::Latin1Text, 0, &mut rng, 100, 0.5);
     assert!(!planted.destination_only.is_empty());
-    let world = World::new(vec![(planted.source.clone(), planted.destination.clone())]);
+    let world = MemoryDatabases::new(vec![(planted.source.clone(), planted.destination.clone())]);
     let refused = runtime()
         .block_on(changes(&world, vec![planted.pair.clone()]))
         .unwrap_err();

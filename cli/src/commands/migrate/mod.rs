@@ -1,4 +1,4 @@
-//! `omsnode migrate`: one migration, by a node that lives as long as the command.
+//! `omsnode migrate`: runs one migration on an embedded node that lives as long as the command.
 
 mod plan;
 mod project;
@@ -9,8 +9,8 @@ use clap::Args;
 use oms_config::NodeConfig;
 use oms_node::{Daemon, StopReason};
 
-use self::plan::Migration;
-use super::start::{Signals, message_of, on_runtime, start_logging};
+use self::plan::MigrationPlan;
+use super::start::{ShutdownSignals, message_of, on_runtime, start_logging};
 use crate::{client::Context, error::CliError, exit::Exit, login::ApiToken, timeout::Timeout};
 
 #[derive(Args, Debug)]
@@ -52,7 +52,7 @@ pub(crate) fn run(arguments: &MigrateArgs, context: &Context) -> Result<Exit, Cl
 }
 
 async fn migrate(arguments: &MigrateArgs, context: &Context) -> Result<Exit, CliError> {
-    let mut signals = Signals::listen()?;
+    let mut signals = ShutdownSignals::listen()?;
     let config = NodeConfig {
         data_dir: arguments.data_dir.clone(),
         listen: "127.0.0.1:0".to_owned(),
@@ -61,7 +61,7 @@ async fn migrate(arguments: &MigrateArgs, context: &Context) -> Result<Exit, Cli
         ..NodeConfig::default()
     };
     let migration = tokio::select! {
-        migration = Migration::of(arguments, context) => migration?,
+        migration = MigrationPlan::of(arguments, context) => migration?,
         () = signals.next() => return Err(CliError::Interrupted),
     };
     let directory = config.data_dir.display().to_string();

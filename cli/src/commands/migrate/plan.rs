@@ -1,4 +1,4 @@
-//! What the arguments of `omsnode migrate` ask for.
+//! Builds the data sources and the project spec from the arguments of `omsnode migrate`.
 
 use oms_proto::v1::{Connection, DatabaseSelection, ProjectSpec, Steps};
 
@@ -8,21 +8,22 @@ use crate::{client::Context, connection::ConnectionArgs, error::CliError, passwo
 /// The name of the one project.
 pub(super) const PROJECT: &str = "migration";
 
-/// A data source that is named after its end.
-pub(super) struct End {
+/// The source or the destination of a migration: a data source named after its role.
+pub(super) struct MigrationEndpoint {
     pub(super) name: &'static str,
     pub(super) connection: Connection,
     pub(super) password: String,
 }
 
-pub(super) struct Migration {
-    pub(super) ends: [End; 2],
+/// The two data sources and the project spec of `omsnode migrate`.
+pub(super) struct MigrationPlan {
+    pub(super) ends: [MigrationEndpoint; 2],
     pub(super) spec: ProjectSpec,
     /// What makes the source keep its log for the migration, also when no command runs.
     pub(super) keeps_log: Option<&'static str>,
 }
 
-impl Migration {
+impl MigrationPlan {
     /// Checks the arguments, then asks for the passwords that they lack.
     pub(super) async fn of(arguments: &MigrateArgs, context: &Context) -> Result<Self, CliError> {
         let read = |name: &str, url: &str| {
@@ -73,8 +74,8 @@ impl Migration {
             ..ProjectSpec::default()
         };
         let ends = [
-            End::new("source", source, context).await?,
-            End::new("destination", destination, context).await?,
+            MigrationEndpoint::new("source", source, context).await?,
+            MigrationEndpoint::new("destination", destination, context).await?,
         ];
         // Only PostgreSQL has schemas, and only it has slots.
         let slot = usual_schema.is_some().then_some("a replication slot");
@@ -88,7 +89,7 @@ impl Migration {
     }
 }
 
-impl End {
+impl MigrationEndpoint {
     async fn new(
         name: &'static str,
         (connection, password): (Connection, Option<String>),

@@ -1,4 +1,4 @@
-//! Brings the project of `omsnode migrate` from wherever it stands to a verdict.
+//! Drives the project of `omsnode migrate` from its current state to a verification result.
 
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, CreateProjectRequest, DecideObjectRequest, DeleteDataSourceRequest,
@@ -9,11 +9,11 @@ use oms_types::codes;
 
 use super::{
     MigrateArgs,
-    plan::{End, Migration, PROJECT},
+    plan::{MigrationEndpoint, MigrationPlan, PROJECT},
 };
 use crate::{
     client::Context,
-    commands::project::{Decision, explain_prechecks, resume_confirmed},
+    commands::project::{ResumeDecisionArgs, explain_prechecks, resume_confirmed},
     confirm::confirm,
     error::CliError,
     exit::Exit,
@@ -22,7 +22,7 @@ use crate::{
 
 pub(super) async fn carry_out(
     context: &Context,
-    migration: Migration,
+    migration: MigrationPlan,
     arguments: &MigrateArgs,
 ) -> Result<Exit, CliError> {
     let mut client = context.projects().await?;
@@ -80,7 +80,7 @@ pub(super) async fn carry_out(
         }
         ProjectState::Suspend | ProjectState::Failed => {
             retry_objects(context, &project).await?;
-            project = resume_confirmed(context, PROJECT.to_owned(), Decision::default()).await?;
+            project = resume_confirmed(context, PROJECT.to_owned(), ResumeDecisionArgs::default()).await?;
         }
         ProjectState::Releasing | ProjectState::Released => {
             return Err(another_migration("a released migration"));
@@ -129,7 +129,7 @@ fn is_same(project: &Project, wanted: &ProjectSpec) -> bool {
 
 /// Stores a data source. One that a migration uses may get another account, but stays the same server: the checkpoints mean
 /// nothing at another.
-async fn register(context: &Context, end: End, is_used: bool) -> Result<(), CliError> {
+async fn register(context: &Context, end: MigrationEndpoint, is_used: bool) -> Result<(), CliError> {
     let mut client = context.data_sources().await?;
     let listed = client.list_data_sources(ListDataSourcesRequest::default()).await;
     let all = listed.map_err(context.failed())?.into_inner().data_sources;

@@ -1,4 +1,4 @@
-//! `omsnode project objects add` and what belongs to it: objects of projects that exist.
+//! `omsnode project objects add` and related commands, which change the objects of an existing project.
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ use crate::{
     confirm::confirm,
     error::CliError,
     exit::Exit,
-    output::{Human, Table, amount},
+    output::{Table, TimeFormatter, amount},
 };
 
 #[derive(Subcommand, Debug)]
@@ -261,7 +261,7 @@ async fn changes(context: &Context, name: String) -> Result<Exit, CliError> {
     } else if project.changes.is_empty() {
         context.out.note("no objects were added or removed")?;
     } else {
-        let human = Human::now();
+        let human = TimeFormatter::now();
         let mut table = Table::new(&["NO", "KIND", "STATE", "OBJECTS", "REQUESTED", "TOOK", "REMARKS"]);
         for change in &project.changes {
             table.row([

@@ -1,4 +1,4 @@
-//! Rows that were changed at both ends.
+//! Lists the write conflicts of a bidirectional project.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::{
     client::Context,
     error::CliError,
     exit::Exit,
-    output::{Human, timestamp},
+    output::{TimeFormatter, timestamp},
     watch::duration,
 };
 
@@ -31,7 +31,9 @@ pub(super) async fn list(context: &Context, arguments: ConflictArgs) -> Result<E
     let mut request = ListConflictsRequest {
         project: arguments.name,
         from: arguments.from.unwrap_or_default(),
-        since_ms: arguments.within.map_or(0, |within| Human::now().earlier(within)),
+        since_ms: arguments
+            .within
+            .map_or(0, |within| TimeFormatter::now().earlier(within)),
         limit: 1_000,
     };
     let mut found = false;

@@ -1,4 +1,4 @@
-//! DDL statements of the source.
+//! Commands that list, skip and edit the source's DDL statements.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! What shows projects.
+//! Commands that list projects and show their details and prechecks.
 
 use clap::Args;
 use oms_proto::v1::{
@@ -11,7 +11,7 @@ use crate::{
     client::Context,
     error::CliError,
     exit::Exit,
-    output::{Human, Table, amount, count, timestamp},
+    output::{Table, TimeFormatter, amount, count, timestamp},
     watch::{retrying_text, step_name},
 };
 
@@ -64,7 +64,7 @@ pub(super) async fn list(context: &Context, arguments: ListArgs) -> Result<Exit,
             .out
             .note("there are no projects; `omsnode project create -f FILE` makes one")?;
     } else {
-        let human = Human::now();
+        let human = TimeFormatter::now();
         let mut table = Table::new(&[
             "NAME",
             "STATE",
@@ -122,7 +122,7 @@ pub(super) async fn show(context: &Context, name: String) -> Result<Exit, CliErr
         context.out.json(&project)?;
         return Ok(Exit::Ok);
     }
-    let human = Human::now();
+    let human = TimeFormatter::now();
     let mut about = properties(&project, &human);
     if let Some(reverse) = reverse_of(context, &project).await? {
         let words = format!("project {}: {}", name_of(&reverse), reverse.state().name());
@@ -192,7 +192,7 @@ async fn reverse_of(context: &Context, project: &Project) -> Result<Option<Proje
     Ok(list.into_inner().projects.into_iter().find(of_it))
 }
 
-fn properties(project: &Project, human: &Human) -> Table {
+fn properties(project: &Project, human: &TimeFormatter) -> Table {
     let spec = project.spec.clone().unwrap_or_default();
     let mut table = Table::properties();
     table.property("Name", name_of(project));

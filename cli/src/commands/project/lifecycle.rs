@@ -1,4 +1,4 @@
-//! What changes a project's state.
+//! Project lifecycle commands: validate, create, start, pause, resume, release, delete and label.
 
 use clap::Args;
 use oms_proto::v1::{
@@ -8,7 +8,7 @@ use oms_proto::v1::{
 use oms_types::codes;
 
 use super::{
-    Watching,
+    WatchArgs,
     inspect::{explain_prechecks, precheck_table},
     several::with_template,
     spec_file::SpecFile,
@@ -26,7 +26,7 @@ use crate::{
 /// How a failed project gets past what stopped it.
 #[derive(Args, Clone, Copy, Debug, Default)]
 #[group(multiple = false)]
-pub(crate) struct Decision {
+pub(crate) struct ResumeDecisionArgs {
     /// After a missing or duplicate row: let the changes that are in the source's log now overwrite the destination's rows
     #[arg(long)]
     safe_mode: bool,
@@ -52,7 +52,7 @@ pub(super) fn name_of(project: &Project) -> &str {
 pub(super) async fn show_or_follow(
     context: &Context,
     project: &Project,
-    watching: &Watching,
+    watching: &WatchArgs,
 ) -> Result<Exit, CliError> {
     match watching.wanted() {
         Some(arguments) => {
@@ -117,7 +117,7 @@ pub(super) async fn create(
     file: &SpecFile,
     template: Option<String>,
     start: bool,
-    watching: &Watching,
+    watching: &WatchArgs,
 ) -> Result<Exit, CliError> {
     let mut spec = file.read()?;
     if let Some(template) = template {
@@ -148,7 +148,7 @@ pub(super) async fn create(
     show_or_follow(context, &project, watching).await
 }
 
-pub(super) async fn start(context: &Context, name: String, watching: &Watching) -> Result<Exit, CliError> {
+pub(super) async fn start(context: &Context, name: String, watching: &WatchArgs) -> Result<Exit, CliError> {
     let mut client = context.projects().await?;
     let project = client
         .start_project(ProjectRequest { project: name })
@@ -173,8 +173,8 @@ pub(super) async fn pause(context: &Context, name: String) -> Result<Exit, CliEr
 pub(super) async fn resume(
     context: &Context,
     name: String,
-    decision: Decision,
-    watching: &Watching,
+    decision: ResumeDecisionArgs,
+    watching: &WatchArgs,
 ) -> Result<Exit, CliError> {
     let project = resume_confirmed(context, name, decision).await?;
     let Some(arguments) = watching.wanted() else {
@@ -189,7 +189,7 @@ pub(super) async fn resume(
 pub(crate) async fn resume_confirmed(
     context: &Context,
     name: String,
-    decision: Decision,
+    decision: ResumeDecisionArgs,
 ) -> Result<Project, CliError> {
     let mut client = context.projects().await?;
     let request = GetProjectRequest {

@@ -35,7 +35,7 @@ use crate::{
 #[cfg(feature = "daemon")]
 pub(crate) use {
     inspect::explain_prechecks,
-    lifecycle::{Decision, resume_confirmed},
+    lifecycle::{ResumeDecisionArgs, resume_confirmed},
 };
 
 #[derive(Subcommand, Debug)]
@@ -69,14 +69,14 @@ pub(crate) enum ProjectCommand {
         #[arg(long)]
         start: bool,
         #[command(flatten)]
-        watching: Watching,
+        watching: WatchArgs,
     },
     /// Start a project
     Start {
         /// Name or id
         name: String,
         #[command(flatten)]
-        watching: Watching,
+        watching: WatchArgs,
     },
     /// Pause a project. Changes at the source are still captured, so that nothing is missed
     Pause {
@@ -88,9 +88,9 @@ pub(crate) enum ProjectCommand {
         /// Name or id
         name: String,
         #[command(flatten)]
-        decision: lifecycle::Decision,
+        decision: lifecycle::ResumeDecisionArgs,
         #[command(flatten)]
-        watching: Watching,
+        watching: WatchArgs,
     },
     /// Show the change that the destination refused, with its key
     FailedChange {
@@ -213,7 +213,7 @@ pub(crate) enum ProjectCommand {
         /// Name or id
         name: String,
         #[command(flatten)]
-        since: super::history::Since,
+        since: super::history::SinceArgs,
     },
     /// Watch a project for five seconds, and say whether the source, the network or the destination bounds its speed
     Diagnose {
@@ -255,7 +255,7 @@ pub(crate) enum ProjectCommand {
 
 /// Following what a command has set going.
 #[derive(Args, Clone, Debug)]
-pub(crate) struct Watching {
+pub(crate) struct WatchArgs {
     /// Watch the project, as `project watch` does
     #[arg(short, long)]
     watch: bool,
@@ -266,7 +266,7 @@ pub(crate) struct Watching {
     timeout: Timeout,
 }
 
-impl Watching {
+impl WatchArgs {
     /// How to follow, if at all.
     fn wanted(&self) -> Option<FollowArgs> {
         (self.watch || self.until.is_some()).then(|| FollowArgs {

@@ -1,4 +1,4 @@
-//! Objects of the schema migration.
+//! Commands that list, retry, skip, remove and edit the objects of a schema migration.
 
 use std::{
     io::{IsTerminal as _, Read as _, Write as _},

@@ -1,4 +1,4 @@
-//! What a project would do, and what one was told to do.
+//! Commands that preview a spec and export the spec of an existing project.
 
 use clap::Args;
 use oms_proto::v1::{

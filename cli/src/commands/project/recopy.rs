@@ -1,9 +1,9 @@
-//! `omsnode project recopy`, `repair`, `restart-capture` and `failed-change`: ways out of wrong rows.
+//! `omsnode project recopy`, `repair`, `restart-capture` and `failed-change`: recovery from inconsistent rows.
 
 use clap::Args;
 use oms_proto::v1::{ObjectName, ProjectRequest, RecopyMode, RecopyTablesRequest, RecopyTablesResponse};
 
-use super::{Watching, changes::source_tables, lifecycle::show_or_follow};
+use super::{WatchArgs, changes::source_tables, lifecycle::show_or_follow};
 use crate::{
     client::Context,
     confirm::confirm,
@@ -26,7 +26,7 @@ pub(crate) struct RecopyArgs {
     #[arg(long, conflicts_with = "table")]
     all: bool,
     #[command(flatten)]
-    watching: Watching,
+    watching: WatchArgs,
 }
 
 #[derive(Args, Debug)]
@@ -38,7 +38,7 @@ pub(crate) struct RepairArgs {
     #[arg(long, value_name = "NAME")]
     table: Vec<String>,
     #[command(flatten)]
-    watching: Watching,
+    watching: WatchArgs,
 }
 
 #[derive(Args, Debug)]
@@ -49,7 +49,7 @@ pub(crate) struct RestartCaptureArgs {
     #[arg(long)]
     resend: bool,
     #[command(flatten)]
-    watching: Watching,
+    watching: WatchArgs,
 }
 
 pub(super) async fn restart_capture(
@@ -95,7 +95,7 @@ async fn run(
     name: String,
     mode: RecopyMode,
     tables: &[String],
-    watching: &Watching,
+    watching: &WatchArgs,
 ) -> Result<Exit, CliError> {
     let mut request = RecopyTablesRequest {
         project: name.clone(),

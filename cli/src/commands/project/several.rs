@@ -1,4 +1,4 @@
-//! What concerns several projects: options, copies, batches, labels and templates.
+//! Commands for project options, copies, batch operations, labels and templates.
 
 use clap::{Args, Subcommand, ValueEnum};
 use oms_proto::v1::{
@@ -14,7 +14,7 @@ use crate::{
     confirm::confirm,
     error::CliError,
     exit::Exit,
-    output::{Human, Table, amount},
+    output::{Table, TimeFormatter, amount},
     spec::print_spec,
 };
 
@@ -379,7 +379,7 @@ pub(super) async fn template(context: &Context, command: TemplateCommand) -> Res
                     .out
                     .note("there are no templates; `omsnode project template save` makes one")?;
             } else {
-                let human = Human::now();
+                let human = TimeFormatter::now();
                 let mut table = Table::new(&["NAME", "SAVED"]);
                 for template in &templates {
                     table.row([template.name.clone(), human.ago(template.updated_at_ms)]);

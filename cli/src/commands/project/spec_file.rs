@@ -1,4 +1,4 @@
-//! The files that say what a project shall do.
+//! Reads the spec file and the optional object list that a command names.
 
 use std::{
     io::Read as _,

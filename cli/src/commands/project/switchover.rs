@@ -17,7 +17,7 @@ use crate::{
     confirm::confirm,
     error::CliError,
     exit::Exit,
-    output::{Human, Table, amount, duration_ms, timestamp},
+    output::{Table, TimeFormatter, amount, duration_ms, timestamp},
     timeout::Timeout,
 };
 
@@ -438,7 +438,7 @@ fn note_failures(context: &Context, project: &Project) -> Result<(), CliError> {
 }
 
 fn print(context: &Context, name: &str, switchover: &Switchover) -> Result<(), CliError> {
-    let human = Human::now();
+    let human = TimeFormatter::now();
     context.out.line(&words(name, switchover))?;
     let mut table = Table::new(&["SUB-STEP", "STATE", "BEGUN", "TOOK", "REMARKS"]);
     for step in &switchover.steps {

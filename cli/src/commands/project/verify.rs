@@ -1,4 +1,4 @@
-//! Verification and its results.
+//! Commands that run or skip a verification and show its results.
 
 use std::time::Duration;
 

@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use oms_codec::{DbType, Format, PartitionRule, Settings};
+use oms_codec::{DbType, Format, MessageSettings, PartitionRule};
 use oms_core::{
-    ApplyMode, BinlogPosition, ClaimToken, Epoch, GtidState, LaneId, LaneState, LogEvent, Message,
-    MessageSink as _, Origin, Position, Proof, RowOp, Sink as _, SinkOptions, Source, TableMap, TableName,
-    TablePair, TableSchema, Watermark,
+    ApplyMode, BinlogPosition, ClaimToken, ContinuityProof, Epoch, GtidState, LaneId, LaneState, LogEvent,
+    Message, MessageSink as _, Position, RowOp, Sink as _, SinkOptions, Source, TableMap, TableName,
+    TablePair, TableSchema, TransactionOrigin, Watermark,
 };
 use oms_kafka::{BareSink, KafkaSettings};
 use oms_mysql::{
     MysqlSource,
     binlog::{CaptureOptions, decode_bytes},
 };
-use oms_publish::{Oversized, Publication, PublishedTable, TopicSink};
+use oms_publish::{OversizePolicy, Publication, PublishedTable, TopicSink};
 use tokio::{sync::mpsc, task::JoinHandle};
 
 use super::bed::DATABASE;
@@ -82,11 +82,11 @@ impl Straight {
             key_columns: Vec::new(),
         };
         let publication = Publication {
-            settings: Settings::new(Format::Debezium, DbType::Mysql),
+            settings: MessageSettings::new(Format::Debezium, DbType::Mysql),
             rule: PartitionRule::Hash,
             split_key_change: false,
             tables: self.tables.iter().map(published).collect(),
-            oversized: Oversized::Whole,
+            oversized: OversizePolicy::Whole,
             follows: None,
             heartbeat: None,
             registry: None,
@@ -178,7 +178,7 @@ fn start() -> Position {
         file: "binlog.000001".to_owned(),
         offset: 4,
         gtid: GtidState::None,
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     })
 }
 
@@ -189,7 +189,7 @@ fn nowhere() -> LaneState {
             position: start(),
         },
         above: Default::default(),
-        newest: Proof::default(),
+        newest: ContinuityProof::default(),
     }
 }
 
@@ -197,7 +197,7 @@ fn nowhere() -> LaneState {
 struct Changes {
     give: mpsc::Sender<Vec<RowOp>>,
     portion: Vec<RowOp>,
-    origin: Option<Arc<Origin>>,
+    origin: Option<Arc<TransactionOrigin>>,
     behind: Position,
     count: u64,
 }
@@ -216,7 +216,7 @@ impl Changes {
     fn take(&mut self, event: LogEvent) {
         match event {
             LogEvent::Begin { id } => {
-                self.origin = Some(Arc::new(Origin {
+                self.origin = Some(Arc::new(TransactionOrigin {
                     number: self.count,
                     id,
                     source_time_us: Some(0),

@@ -1,4 +1,4 @@
-//! Takes the readings for a diagnosis.
+//! Collects the progress samples and network measurements for a project's bottleneck diagnosis.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use oms_proto::{
 };
 use tokio::time::Instant;
 
-use super::Monitoring;
+use super::MonitoringApi;
 use crate::{
     api::project,
-    monitoring::{Interval, Readings, diagnose},
+    monitoring::{DiagnosisInput, ProgressInterval, diagnose},
     peer::measure_link,
 };
 
@@ -30,7 +30,7 @@ fn running(record: &ProjectRecord, kind: ComponentKind) -> Option<(&ProjectRecor
     found.map(|component| (record, component))
 }
 
-impl Monitoring {
+impl MonitoringApi {
     pub(super) async fn diagnose(&self, name: &str) -> Result<Diagnosis, Failure> {
         let (visible, state) = (self.0.visible().await?, self.0.metadata.state()?);
         let record = project::find(&visible, name)?;
@@ -54,7 +54,7 @@ impl Monitoring {
         let interval = |before: Option<StepProgress>, after: Option<StepProgress>| {
             before
                 .zip(after)
-                .map(|(before, after)| Interval { before, after })
+                .map(|(before, after)| ProgressInterval { before, after })
         };
         let seen = interval(before.0, after.0).ok_or_else(|| {
             Failure::new(
@@ -68,7 +68,7 @@ impl Monitoring {
             self.link(&state, worker.1.node, &record.destination_id, true)
         );
         let spec = spec_of(record);
-        Ok(diagnose(&Readings {
+        Ok(diagnose(&DiagnosisInput {
             length,
             worker: seen,
             store: interval(before.1, after.1),

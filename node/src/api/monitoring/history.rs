@@ -1,4 +1,4 @@
-//! History, from the files of all nodes that answer.
+//! Serves metrics history, merged from the files of all reachable nodes.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use futures::future::join_all;
 use oms_core::{Failure, codes};
 use oms_proto::v1::{GetHistoryRequest, History, NodeState};
 
-use super::Monitoring;
+use super::MonitoringApi;
 use crate::{
     access::Principal,
     api::{project, seen_by},
@@ -16,7 +16,7 @@ use crate::{
 /// How long another node may take.
 const ANSWER: Duration = Duration::from_secs(2);
 
-impl Monitoring {
+impl MonitoringApi {
     /// Other nodes fill in the times at which this one was down.
     pub(super) async fn history(
         &self,

@@ -1,4 +1,4 @@
-//! Objects that are added to projects and taken out of them.
+//! Adds objects to an existing project and removes objects from it.
 
 use std::collections::BTreeSet;
 
@@ -15,15 +15,15 @@ use oms_proto::{
 use oms_types::ProjectId;
 
 use super::{
-    Projects,
-    create::{Selecting, capabilities, check_transforms},
+    ProjectApi,
+    create::{ResolvedSelection, capabilities, check_transforms},
     find, public,
 };
 
 /// Characters of a project's name.
 const NAME: usize = 128;
 
-impl Projects {
+impl ProjectApi {
     pub(super) async fn add_objects(&self, request: AddObjectsRequest) -> Result<Project, Failure> {
         let state = self.0.visible().await?;
         let record = find(&state, &request.project)?;
@@ -59,7 +59,7 @@ impl Projects {
                 ),
             ));
         }
-        let mut selection = Selecting::of(&spec, &source).await?.resolved.selected;
+        let mut selection = ResolvedSelection::of(&spec, &source).await?.resolved.selected;
         // A database as a whole stands for what the project does not move yet.
         let whole: BTreeSet<&str> = spec
             .databases

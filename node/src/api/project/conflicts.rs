@@ -1,4 +1,4 @@
-//! What was decided about rows that were changed at both ends.
+//! Lists the write conflicts of bidirectional replication and how each was resolved.
 
 use oms_core::{
     CONFLICTS, ChangeKind as Change, ComponentId, ComponentKind, Failure, Record, RowConflict as Decided,
@@ -9,7 +9,7 @@ use oms_proto::v1::{
 };
 use oms_types::ProjectId;
 
-use super::{Projects, find, public};
+use super::{ProjectApi, find, public};
 
 /// Conflicts of an answer, unless another number is asked for, and the most of one.
 const LISTED: u32 = 100;
@@ -18,7 +18,7 @@ const MOST_LISTED: u32 = 1_000;
 const READ: u32 = 16;
 const ANSWER_BYTES: usize = 2 << 20;
 
-impl Projects {
+impl ProjectApi {
     pub(super) async fn conflicts(&self, r: ListConflictsRequest) -> Result<ListConflictsResponse, Failure> {
         let state = self.0.visible().await?;
         let record = find(&state, &r.project)?;

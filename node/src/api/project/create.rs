@@ -1,4 +1,4 @@
-//! Validation and creation.
+//! Validates a spec and creates a project from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use oms_connector::DataSource;
 use oms_core::{Capabilities, CatalogObject, ComponentKind, Failure, LoopPrevention, TableName, codes};
 use oms_meta::{MetaCommand, MetaState, has_step, switched_over};
 use oms_plan::{
-    Resolved, ReverseStart, WantedReverse, add_message_section, check_against, check_ends,
+    ResolvedObjects, ReverseProjectRequest, ReverseStart, add_message_section, check_against, check_ends,
     check_expression_level, check_spec, databases, effective_spec, named_besides, published,
     published_to_rocketmq, resolve, reverse_record, table_name, transforms,
 };
@@ -16,23 +16,23 @@ use oms_proto::{
     meta::{CreateProject, ProjectRecord, SelectedObject},
     v1::{Project, ProjectSpec, StepKind, ValidateProjectResponse},
 };
-use oms_transform::Shape;
+use oms_transform::CompiledTransform;
 use oms_types::ProjectId;
 
-use super::{Projects, find};
+use super::{ProjectApi, find};
 use crate::{CONNECTORS, access::Principal};
 
 /// Where tables have so many rows on average, indexes are built after the rows.
 const LARGE_ROWS: u64 = 50_000;
 
-impl Projects {
+impl ProjectApi {
     pub(super) async fn validate(
         &self,
         spec: &ProjectSpec,
         offline: bool,
     ) -> Result<ValidateProjectResponse, Failure> {
         let state = self.0.visible().await?;
-        let Completed { spec, reverse } = self.completed(&state, spec.clone(), offline).await?;
+        let CompletedSpec { spec, reverse } = self.completed(&state, spec.clone(), offline).await?;
         let spec = &spec;
         check_spec(spec, &capabilities(&state, &spec.source))?;
         check_expression_level(&spec.databases, state.feature_level())?;
@@ -43,7 +43,7 @@ impl Projects {
                 ..Default::default()
             });
         }
-        let (selecting, mut spec) = (Selecting::of(spec, &source).await?, spec.clone());
+        let (selecting, mut spec) = (ResolvedSelection::of(spec, &source).await?, spec.clone());
         selecting.choose_index_step(&mut spec, state.feature_level());
         let (spec, selection) = (&spec, selecting.resolved.selected);
         check_transforms(spec, &source, &selection).await?;
@@ -74,7 +74,7 @@ impl Projects {
 
     pub(super) async fn create(&self, spec: ProjectSpec) -> Result<Project, Failure> {
         let state = self.0.visible().await?;
-        let Completed { mut spec, reverse } = self.completed(&state, spec, false).await?;
+        let CompletedSpec { mut spec, reverse } = self.completed(&state, spec, false).await?;
         check_spec(&spec, &capabilities(&state, &spec.source))?;
         check_expression_level(&spec.databases, state.feature_level())?;
         if state.project(&spec.name).is_some() {
@@ -84,7 +84,7 @@ impl Projects {
             ));
         }
         let (source, destination) = self.ends(&state, &spec)?;
-        let selecting = Selecting::of(&spec, &source).await?;
+        let selecting = ResolvedSelection::of(&spec, &source).await?;
         selecting.choose_index_step(&mut spec, state.feature_level());
         let selection = selecting.resolved.selected;
         check_transforms(&spec, &source, &selection).await?;
@@ -178,7 +178,7 @@ impl Projects {
         state: &MetaState,
         mut spec: ProjectSpec,
         offline: bool,
-    ) -> Result<Completed, Failure> {
+    ) -> Result<CompletedSpec, Failure> {
         if !spec.reverse_of.is_empty() {
             // What cannot be replicated back is said without asking a server.
             let mut reverse = self.reverse(state, spec.clone(), false)?;
@@ -195,14 +195,14 @@ impl Projects {
             }
             let spec = reverse.public.as_ref().and_then(|p| p.spec.clone());
             let spec = spec.unwrap_or_default();
-            return Ok(Completed {
+            return Ok(CompletedSpec {
                 spec,
                 reverse: Some(reverse),
             });
         }
         let destination = capabilities(state, &spec.destination);
         add_message_section(&mut spec, &destination);
-        Ok(Completed { spec, reverse: None })
+        Ok(CompletedSpec { spec, reverse: None })
     }
 
     /// The project that a spec with `reverse_of` asks for.
@@ -237,7 +237,7 @@ impl Projects {
             Some(switchover) => ReverseStart::after(switchover).map_err(|f| f.context("reverse_of"))?,
         };
         let random = uuid::Uuid::now_v7().simple().to_string();
-        let wanted = WantedReverse {
+        let wanted = ReverseProjectRequest {
             name: asked.name,
             labels: asked.labels,
             own: random.get(random.len() - OWN..).unwrap_or_default().to_owned(),
@@ -285,8 +285,8 @@ fn new_id() -> Result<ProjectId, Failure> {
 /// Characters of a reverse project's id that are its own.
 const OWN: usize = 7;
 
-/// A spec with everything that follows from what it names.
-pub(super) struct Completed {
+/// A spec with everything that its data sources or its forward project imply filled in.
+pub(super) struct CompletedSpec {
     pub(super) spec: ProjectSpec,
     /// Of a reverse project: its id, whose reverse project it is, and where it begins.
     pub(super) reverse: Option<ProjectRecord>,
@@ -297,7 +297,7 @@ pub(super) async fn check_transforms(
     spec: &ProjectSpec,
     source: &DataSource,
     selection: &[SelectedObject],
-) -> Result<BTreeMap<TableName, Shape>, Failure> {
+) -> Result<BTreeMap<TableName, CompiledTransform>, Failure> {
     let tables = selection.iter().filter(|o| !o.view);
     let tables = tables.filter_map(|o| {
         Some((
@@ -318,14 +318,14 @@ pub(super) async fn check_transforms(
     check_against(spec, selection, definitions)
 }
 
-/// What a spec selects among what the source has.
-pub(super) struct Selecting {
-    pub(super) resolved: Resolved,
+/// A spec's object selection, resolved against the source's catalog.
+pub(super) struct ResolvedSelection {
+    pub(super) resolved: ResolvedObjects,
     /// All objects of the databases that the spec names.
     pub(super) existing: BTreeMap<String, Vec<CatalogObject>>,
 }
 
-impl Selecting {
+impl ResolvedSelection {
     /// Asks the source what there is and resolves the selection.
     pub(super) async fn of(spec: &ProjectSpec, source: &DataSource) -> Result<Self, Failure> {
         let existing = source.as_source()?.catalog().objects(&databases(spec)).await?;

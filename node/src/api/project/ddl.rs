@@ -1,8 +1,8 @@
-//! DDL statements of the source, and decisions about them.
+//! Lists the source's DDL statements and records the user's decisions about them.
 
 use std::sync::Arc;
 
-use oms_actors::{DdlEntry, EntryState, History};
+use oms_actors::{DdlEntry, EntryState, SchemaHistoryReader};
 use oms_core::{ComponentId, ComponentKind, Failure, codes};
 use oms_meta::MetaCommand;
 use oms_proto::{
@@ -15,7 +15,7 @@ use oms_proto::{
 use oms_publish::NoteRecords;
 use oms_types::ProjectId;
 
-use super::{Projects, find, public};
+use super::{ProjectApi, find, public};
 
 /// Statements of an answer, unless another number is asked for.
 const LISTED: u32 = 100;
@@ -24,9 +24,9 @@ const MOST_LISTED: u32 = 1_000;
 /// Bytes of texts after which an answer ends.
 const ANSWER_BYTES: usize = 2 << 20;
 
-impl Projects {
+impl ProjectApi {
     /// The history of a project that follows statements; the destination keeps it, so any node can be asked.
-    async fn history(&self, name: &str) -> Result<(ProjectRecord, History), Failure> {
+    async fn history(&self, name: &str) -> Result<(ProjectRecord, SchemaHistoryReader), Failure> {
         let state = self.0.visible().await?;
         let record = find(&state, name)?;
         let project = public(record)?;
@@ -45,13 +45,13 @@ impl Projects {
         let component = ComponentId::new(id, ComponentKind::IncrSync);
         if let Some(spec) = project.spec.as_ref().filter(|spec| spec.publishes()) {
             let reader = Arc::new(NoteRecords::new(destination.as_queue()?.sink(spec), component));
-            return Ok((record.clone(), History::new(reader)));
+            return Ok((record.clone(), SchemaHistoryReader::new(reader)));
         }
         let reader = destination
             .sink()?
             .records(&component)
             .ok_or_else(|| Failure::new(codes::api::INTERNAL, "the destination keeps no records"))?;
-        Ok((record.clone(), History::new(reader)))
+        Ok((record.clone(), SchemaHistoryReader::new(reader)))
     }
 
     pub(super) async fn ddl_statements(&self, r: ListDdlRequest) -> Result<ListDdlResponse, Failure> {

@@ -1,12 +1,12 @@
-//! The change that stops a project.
+//! Returns the change that the destination rejected and that stopped a project.
 
 use oms_core::{ChangeKind, ComponentId, ComponentKind, Failure, codes};
 use oms_proto::v1::{FailedChange, ObjectName, ProjectState, RowChange};
 use oms_types::ProjectId;
 
-use super::{Projects, find, public};
+use super::{ProjectApi, find, public};
 
-impl Projects {
+impl ProjectApi {
     pub(super) async fn failed_change(&self, name: &str) -> Result<FailedChange, Failure> {
         let state = self.0.visible().await?;
         let record = find(&state, name)?;

@@ -1,4 +1,4 @@
-//! What a project would do, before there is one.
+//! Previews a spec without creating a project: the selected objects, their DDL and the objects left behind.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use oms_connector::DataSource;
 use oms_core::{CatalogObject, Failure, SqlDialect, TableName};
 use oms_plan::{check_spec, options::schema::restrict_to_level, summary, transforms};
 use oms_proto::v1::{ChosenRows, ObjectKind, PreviewItem, ProjectSpec, UnselectedObject};
-use oms_transform::{Shape, TableShape};
+use oms_transform::{CompiledTransform, TableTransform};
 
 use super::{
-    Projects, Streaming,
-    create::{Selecting, capabilities, check_transforms},
+    ProjectApi, Streaming,
+    create::{ResolvedSelection, capabilities, check_transforms},
 };
 
-impl Projects {
+impl ProjectApi {
     /// Plans a spec. Everything is known before the first item is sent, so that an error comes instead of items and
     /// not after them.
     pub(super) async fn preview(&self, spec: ProjectSpec) -> Result<Streaming<PreviewItem>, Failure> {
@@ -26,10 +26,10 @@ impl Projects {
             return Ok(stream::iter(items.into_iter().map(Ok)).boxed());
         }
         let (source, destination) = self.ends(&state, &spec)?;
-        let selecting = Selecting::of(&spec, &source).await?;
+        let selecting = ResolvedSelection::of(&spec, &source).await?;
         selecting.choose_index_step(&mut spec, state.feature_level());
         restrict_to_level(&mut spec, state.feature_level());
-        let Selecting { resolved, existing } = selecting;
+        let ResolvedSelection { resolved, existing } = selecting;
         let shapes = check_transforms(&spec, &source, &resolved.selected).await?;
         let listed = transforms(&spec, &resolved.selected);
         let steps = spec.steps.unwrap_or_default();
@@ -99,7 +99,11 @@ impl Projects {
 }
 
 /// What is chosen of a table, for people and for lists.
-pub(super) fn chosen(choice: &TableShape, shape: &Shape, dialect: &dyn SqlDialect) -> ChosenRows {
+pub(super) fn chosen(
+    choice: &TableTransform,
+    shape: &CompiledTransform,
+    dialect: &dyn SqlDialect,
+) -> ChosenRows {
     let mut notes = Vec::new();
     let (plain, seen) = (shape.plain(), shape.seen());
     let moves = |index: usize| {

@@ -1,10 +1,10 @@
-//! What a project to Kafka or RocketMQ would send, before there is one.
+//! Previews the topics and messages of a Kafka or RocketMQ spec without creating a project.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use oms_codec::Encoder;
 use oms_connector::DataSource;
-use oms_core::{Failure, Mapping, TableName, TableSchema};
+use oms_core::{Failure, TableName, TableNameMapping, TableSchema};
 use oms_meta::{MetaState, steps_of};
 use oms_plan::{creates_topics, message_options, publication, topic_plan, transforms};
 use oms_proto::v1::{
@@ -14,12 +14,12 @@ use oms_proto::v1::{
 use oms_publish::{Publication, PublishedTable, example};
 
 use super::{
-    Projects,
-    create::{Selecting, check_transforms},
+    ProjectApi,
+    create::{ResolvedSelection, check_transforms},
     preview::{chosen, programs, stays},
 };
 
-impl Projects {
+impl ProjectApi {
     /// The topics that such a project would write to, what a message of each table would look like, and what stays at the
     /// source. Reads both sides only; no row is read.
     pub(super) async fn preview_messages(
@@ -29,7 +29,7 @@ impl Projects {
     ) -> Result<Vec<PreviewItem>, Failure> {
         let options = message_options(spec).unwrap_or_default();
         let (source, destination) = self.ends(state, spec)?;
-        let Selecting { resolved, existing } = Selecting::of(spec, &source).await?;
+        let ResolvedSelection { resolved, existing } = ResolvedSelection::of(spec, &source).await?;
         let shapes = check_transforms(spec, &source, &resolved.selected).await?;
         let listed = transforms(spec, &resolved.selected);
         let mut unselected = resolved.unselected;
@@ -42,7 +42,7 @@ impl Projects {
                 let why = "a view has no rows of its own; the changes of its tables are sent";
                 unselected.push(stays("view", &from.database, &from.table, why));
             } else {
-                mappings.push(Mapping {
+                mappings.push(TableNameMapping {
                     source: TableName::new(&from.database, &from.table),
                     destination: TableName::new(&to.database, &to.table),
                 });

@@ -1,4 +1,4 @@
-//! Which tables a request to copy again, or to repair, stands for.
+//! Resolves a recopy or repair request to the set of tables that it affects.
 
 use std::collections::BTreeSet;
 
@@ -10,11 +10,11 @@ use oms_proto::{
     v1::{ObjectName, RecopyMode, RecopyTablesRequest, RecopyTablesResponse, StepKind},
 };
 
-use super::{Projects, find, public};
+use super::{ProjectApi, find, public};
 
 type Tables = BTreeSet<TableName>;
 
-impl Projects {
+impl ProjectApi {
     pub(super) async fn recopy(&self, request: RecopyTablesRequest) -> Result<RecopyTablesResponse, Failure> {
         let state = self.0.visible().await?;
         let record = find(&state, &request.project)?;

@@ -1,22 +1,22 @@
-//! What a verification found.
+//! Streams the row differences that a verification found, and their correction statements.
 
 use std::sync::Arc;
 
 use futures::StreamExt as _;
 use oms_actors::load_pairs_each;
-use oms_core::{ComponentId, ComponentKind, Failure, Mapping, TablePair, codes};
+use oms_core::{ComponentId, ComponentKind, Failure, TableNameMapping, TablePair, codes};
 use oms_plan::{mappings, server_charsets, transformed};
 use oms_proto::v1::{ColumnDifference, ColumnValue, Difference, DifferenceKind, ListDifferencesRequest};
 use oms_types::ProjectId;
 use oms_verify::{
-    Difference as Recorded, DifferenceKind as Kind, InspectedDifference, Inspector, KeyValue, Results,
-    RunResults, SourceAndSink,
+    Difference as Recorded, DifferenceKind as Kind, InspectedDifference, Inspector, KeyValue, RunResults,
+    SourceAndSink, VerifyResults,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::{Projects, Streaming, find, public};
+use super::{ProjectApi, Streaming, find, public};
 use crate::api::status;
 
 /// Differences that are read, inspected and sent together.
@@ -28,12 +28,12 @@ struct Listing {
     inspector: Inspector,
     /// Comes before the first correction statement.
     preamble: &'static str,
-    tables: Vec<(Mapping, Result<TablePair, Failure>)>,
+    tables: Vec<(TableNameMapping, Result<TablePair, Failure>)>,
     request: ListDifferencesRequest,
     out: mpsc::Sender<Result<Difference, Status>>,
 }
 
-impl Projects {
+impl ProjectApi {
     pub(super) async fn differences(
         &self,
         request: ListDifferencesRequest,
@@ -50,7 +50,7 @@ impl Projects {
             .parse()
             .map_err(|e| Failure::new(codes::api::INTERNAL, format!("{}: {e}", project.id)))?;
         // The destination keeps the results, so it does not matter which node is asked.
-        let results = Results::at(&*sink, &ComponentId::new(id, ComponentKind::FullVerification))?;
+        let results = VerifyResults::at(&*sink, &ComponentId::new(id, ComponentKind::FullVerification))?;
         let Some(number) = results.runs().await?.last().copied() else {
             return Err(Failure::new(
                 codes::api::NOT_FOUND,
@@ -67,7 +67,7 @@ impl Projects {
             return Err(Failure::new(codes::verify::EXPIRED, expiry.reason.clone()));
         }
         let run = results.run(number).await?;
-        let wanted: Vec<Mapping> = mappings(record)
+        let wanted: Vec<TableNameMapping> = mappings(record)
             .into_iter()
             .filter(|m| request.database.is_empty() || m.source.database == request.database)
             .filter(|m| request.table.is_empty() || m.source.table == request.table)
@@ -146,7 +146,7 @@ impl Listing {
 
     async fn show(
         &self,
-        mapping: &Mapping,
+        mapping: &TableNameMapping,
         pair: &TablePair,
         batch: &[Recorded],
     ) -> Result<Vec<Difference>, Failure> {

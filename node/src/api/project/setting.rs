@@ -1,4 +1,4 @@
-//! Options of projects that exist.
+//! Changes the options of an existing project.
 
 use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, SETTINGS, SettingEffect};
@@ -11,9 +11,9 @@ use oms_proto::{
 use oms_types::ComponentKind;
 use serde_json::{Map, Value};
 
-use super::{Projects, create::capabilities, find, public};
+use super::{ProjectApi, create::capabilities, find, public};
 
-impl Projects {
+impl ProjectApi {
     pub(super) async fn set(&self, request: SetProjectRequest) -> Result<SetProjectResponse, Failure> {
         let state = self.0.visible().await?;
         let project = public(find(&state, &request.project)?)?;

@@ -1,4 +1,4 @@
-//! Several projects at once, and what projects have in common: labels and templates.
+//! Batch operations on projects, project copies, labels and templates.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use oms_proto::{
     },
 };
 
-use super::{Projects, find, public};
+use super::{ProjectApi, find, public};
 
 /// Projects of a batch.
 const MOST: usize = 1_000;
@@ -67,7 +67,7 @@ fn unfit(project: &Project, operation: BatchOperation) -> Option<String> {
     }
 }
 
-impl Projects {
+impl ProjectApi {
     pub(super) async fn listed(&self, r: &ListProjectsRequest) -> Result<ListProjectsResponse, Failure> {
         let state = self.0.visible().await?;
         // Beside its project a reverse project is a part of it; after a switchover it is all that still moves.

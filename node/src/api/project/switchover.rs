@@ -1,6 +1,6 @@
-//! Switchovers.
+//! Plans and starts a switchover, and records the user's decisions about it.
 
-use oms_actors::{Ends, reverse_missing, sub_step, untracked_plan};
+use oms_actors::{SwitchoverDatabases, reverse_missing, sub_step, untracked_plan};
 use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, planned_switchover, switchover_missing};
 use oms_plan::{can_be_prepared, deferred, spec_of};
@@ -13,14 +13,14 @@ use oms_proto::{
     },
 };
 
-use super::{Projects, find, public};
+use super::{ProjectApi, find, public};
 
 /// What a restart of incremental synchronization takes.
 const RESTART_MS: u64 = 1_000;
 /// What it takes to verify the rows that changed last.
 const LAST_KEYS_MS: u64 = 200;
 
-impl Projects {
+impl ProjectApi {
     pub(super) async fn begin_switchover(
         &self,
         request: StartSwitchoverRequest,
@@ -63,7 +63,7 @@ impl Projects {
             let mut missing = switchover_missing(&state, record, &wanted);
             let can_begin = missing.is_empty();
             if can_begin {
-                let ends = Ends::of(&*self.0.wiring, &state, record)?;
+                let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
                 match ends.server_objects()?.hidden().await {
                     Ok(hidden) => missing.extend(hidden),
                     Err(failure) => missing.push(failure.text()),
@@ -76,7 +76,7 @@ impl Projects {
                     .push("it is set read-only, and stays so unless the switchover is cancelled".to_owned());
             }
             if can_begin && wanted.moves_programs {
-                let ends = Ends::of(&*self.0.wiring, &state, record)?;
+                let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
                 match ends.server_objects()?.preview(reverse).await {
                     Ok(preview) => {
                         source_changes.extend(preview.source_changes);
@@ -89,7 +89,7 @@ impl Projects {
                 }
             }
             if can_begin && reverse {
-                let ends = Ends::of(&*self.0.wiring, &state, record)?;
+                let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
                 let now_us = self.0.metadata.now_ms().saturating_mul(1_000);
                 let of_reverse = reverse_missing(&state, &ends, now_us).await;
                 missing.extend(
@@ -100,7 +100,7 @@ impl Projects {
             }
             let mut untracked = None;
             if can_begin && wanted.prepares {
-                let ends = Ends::of(&*self.0.wiring, &state, record)?;
+                let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
                 match untracked_plan(&ends, self.0.metadata.now_ms()).await {
                     Ok(known) => untracked = Some(known),
                     Err(failure) => missing.push(failure.text()),

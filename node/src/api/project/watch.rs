@@ -1,4 +1,4 @@
-//! Following a project.
+//! Streams project status and progress, and waits for a project to catch up.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use oms_proto::v1::{
 };
 use tonic::{Request, Status};
 
-use super::{Projects, Streaming, find, public};
-use crate::{access::Principal, api::status, trust::Opened};
+use super::{ProjectApi, Streaming, find, public};
+use crate::{access::Principal, api::status, trust::ConnectionOrigin};
 
 /// How often progress is shown.
 const EVERY: Duration = Duration::from_secs(1);
@@ -21,7 +21,7 @@ const IDENTIFY_EVERY: u64 = 5;
 /// How often a caller that waits to catch up is checked.
 const CHECK: Duration = Duration::from_millis(200);
 
-impl Projects {
+impl ProjectApi {
     pub(super) async fn watch(&self, name: &str) -> Result<Streaming<ProjectSnapshot>, Failure> {
         let id = self.get(name).await?.id;
         let projects = self.clone();
@@ -64,10 +64,10 @@ impl Projects {
         let call = (
             self.clone(),
             metadata.into_headers(),
-            extensions.get::<Opened>().copied(),
+            extensions.get::<ConnectionOrigin>().copied(),
             request,
         );
-        let next = |(call, mut caller, sent): ((Self, _, Option<Opened>, _), Principal, u64)| async move {
+        let next = |(call, mut caller, sent): ((Self, _, Option<ConnectionOrigin>, _), Principal, u64)| async move {
             let (projects, headers, opened, request) = &call;
             if sent > 0 {
                 tokio::time::sleep(EVERY).await;

@@ -1,4 +1,4 @@
-//! The actions, and those about projects, data sources and labels.
+//! Dispatches OMS API actions, and implements those for projects, data sources and labels.
 
 use oms_proto::v1::{
     BatchOperation, BatchProjectsRequest, Connection, CreateDataSourceRequest, CreateLabelRequest,
@@ -10,13 +10,17 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use super::{
-    api::Api,
+    api::LocalApiClient,
     components,
-    fields::{Fields, Reply, invalid},
+    fields::{ActionReply, RequestFields, invalid},
     results, spec, views,
 };
 
-pub(super) async fn act(api: &Api, action: &str, r: Fields<'_>) -> Result<Reply, Status> {
+pub(super) async fn act(
+    api: &LocalApiClient,
+    action: &str,
+    r: RequestFields<'_>,
+) -> Result<ActionReply, Status> {
     let id = || r.required("id");
     let named = || id().map(|project| ProjectRequest { project });
     let mut projects = api.projects();
@@ -95,7 +99,7 @@ fn nothing<T>(_: T) -> Value {
 }
 
 /// Resuming accepts the rows of a destination that is not empty, and nobody can be asked about that here.
-async fn resume(api: &Api, project: String) -> Result<Value, Status> {
+async fn resume(api: &LocalApiClient, project: String) -> Result<Value, Status> {
     let found = api.project(&project).await?;
     if let Some(error) = found
         .error
@@ -115,7 +119,7 @@ async fn resume(api: &Api, project: String) -> Result<Value, Status> {
         .map(nothing)
 }
 
-async fn data_sources(api: &Api) -> Result<Vec<DataSource>, Status> {
+async fn data_sources(api: &LocalApiClient) -> Result<Vec<DataSource>, Status> {
     Ok(api
         .data_sources()
         .list_data_sources(ListDataSourcesRequest::default())
@@ -124,7 +128,7 @@ async fn data_sources(api: &Api) -> Result<Vec<DataSource>, Status> {
         .data_sources)
 }
 
-async fn list_projects(api: &Api, r: Fields<'_>) -> Result<Reply, Status> {
+async fn list_projects(api: &LocalApiClient, r: RequestFields<'_>) -> Result<ActionReply, Status> {
     let request = ListProjectsRequest {
         with_sub_projects: r.flag("visibleSubProject")?,
         ..ListProjectsRequest::default()
@@ -150,11 +154,11 @@ async fn list_projects(api: &Api, r: Fields<'_>) -> Result<Reply, Status> {
             && has("sinkEndpointTypes", "sinkEndpointType")
     });
     r.sort(&mut all, |project| (project.created_at_ms, project.updated_at_ms));
-    Reply::page(r, &all, |project| views::project(project, &ends))
+    ActionReply::page(r, &all, |project| views::project(project, &ends))
 }
 
 async fn by_label(
-    api: &Api,
+    api: &LocalApiClient,
     label: &str,
     operation: BatchOperation,
     state: ProjectState,
@@ -177,7 +181,11 @@ async fn by_label(
 }
 
 /// OMS has one type for MySQL and MariaDB, so each of `kinds` is tried while the server is of another.
-async fn create_data_source(api: &Api, r: Fields<'_>, kinds: &[&str]) -> Result<Value, Status> {
+async fn create_data_source(
+    api: &LocalApiClient,
+    r: RequestFields<'_>,
+    kinds: &[&str],
+) -> Result<Value, Status> {
     let mut user = r.required("username")?;
     for (sign, part) in [('@', r.text("tenant")), ('#', r.text("cluster"))] {
         if !part.is_empty() && !user.contains(sign) {
@@ -218,11 +226,11 @@ async fn create_data_source(api: &Api, r: Fields<'_>, kinds: &[&str]) -> Result<
         .unwrap_or_else(|| invalid("no kind of data source fits")))
 }
 
-async fn list_data_sources(api: &Api, r: Fields<'_>) -> Result<Reply, Status> {
+async fn list_data_sources(api: &LocalApiClient, r: RequestFields<'_>) -> Result<ActionReply, Status> {
     let (mut all, key) = (data_sources(api).await?, r.text("searchKey"));
     all.retain(|source| {
         (source.name.contains(&key) || source.id == key) && r.allows("types", &views::endpoint_type(source))
     });
     r.sort(&mut all, |source| (source.created_at_ms, source.updated_at_ms));
-    Reply::page(r, &all, views::data_source)
+    ActionReply::page(r, &all, views::data_source)
 }

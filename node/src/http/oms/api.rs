@@ -1,4 +1,4 @@
-//! Clients of this node's services, within the process.
+//! In-process clients of this node's gRPC services.
 
 use std::convert::Infallible;
 
@@ -19,8 +19,8 @@ use crate::{access::Principal, api::MAX_MESSAGE};
 
 type Services = BoxCloneSyncService<Request<Body>, Response<axum::body::Body>, Infallible>;
 
-/// The public API as one caller has it.
-pub(super) struct Api(Services);
+/// An in-process client of the public API that acts as one caller.
+pub(super) struct LocalApiClient(Services);
 
 macro_rules! clients {
     ($($name:ident: $client:ident;)+) => {
@@ -30,7 +30,7 @@ macro_rules! clients {
     };
 }
 
-impl Api {
+impl LocalApiClient {
     pub(super) fn new(services: Router, caller: Principal, head: &Parts) -> Self {
         let trace = head.headers.get(TRACEPARENT).cloned();
         Self(BoxCloneSyncService::new(services.map_request(
@@ -88,7 +88,7 @@ impl Api {
     }
 
     /// A project with its progress, and the same of its reverse project.
-    pub(super) async fn snapshot(&self, project: &str) -> Result<Snapshot, Status> {
+    pub(super) async fn snapshot(&self, project: &str) -> Result<ProjectOverview, Status> {
         let ProjectSnapshot {
             project,
             progress,
@@ -109,7 +109,7 @@ impl Api {
             Some(reverse) => Some(self.first(&reverse.id).await?),
             None => None,
         };
-        Ok(Snapshot {
+        Ok(ProjectOverview {
             project,
             progress,
             at_ms,
@@ -118,7 +118,8 @@ impl Api {
     }
 }
 
-pub(super) struct Snapshot {
+/// A project with its progress, and the snapshot of its reverse project.
+pub(super) struct ProjectOverview {
     pub(super) project: Project,
     pub(super) progress: Vec<StepProgress>,
     pub(super) at_ms: i64,

@@ -1,4 +1,4 @@
-//! Components: what they do, their history and their options.
+//! OMS API actions for components: status, metrics history and options.
 
 use oms_proto::v1::{
     Component, ComponentState, GetComponentRequest, GetHistoryRequest, ListNodesRequest, ListTicketsRequest,
@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use super::{
-    api::Api,
-    fields::{Fields, invalid},
+    api::LocalApiClient,
+    fields::{RequestFields, invalid},
     views::{error_details, time},
 };
 
@@ -52,7 +52,7 @@ const OPTIONS: [(&str, &str, &str); 8] = [
     ),
 ];
 
-pub(super) async fn describe(api: &Api, project: &str) -> Result<Value, Status> {
+pub(super) async fn describe(api: &LocalApiClient, project: &str) -> Result<Value, Status> {
     let seen = api.snapshot(project).await?;
     let nodes = api
         .nodes()
@@ -113,7 +113,7 @@ pub(super) async fn describe(api: &Api, project: &str) -> Result<Value, Status> 
     }))
 }
 
-pub(super) async fn step_metric(api: &Api, r: Fields<'_>) -> Result<Value, Status> {
+pub(super) async fn step_metric(api: &LocalApiClient, r: RequestFields<'_>) -> Result<Value, Status> {
     let (mut project, step, metric) = (
         r.required("projectId")?,
         r.required("stepName")?,
@@ -189,7 +189,11 @@ pub(super) async fn step_metric(api: &Api, r: Fields<'_>) -> Result<Value, Statu
 }
 
 /// Sets the options of a component's project, and gives the ticket's id; null if nothing changes.
-pub(super) async fn update(api: &Api, action: &str, r: Fields<'_>) -> Result<Value, Status> {
+pub(super) async fn update(
+    api: &LocalApiClient,
+    action: &str,
+    r: RequestFields<'_>,
+) -> Result<Value, Status> {
     if !matches!(r.text("dimension").as_str(), "" | "NAME") || r.flag("allowDelete")? {
         return Err(invalid(
             "only the dimension NAME is supported, and without allowDelete",

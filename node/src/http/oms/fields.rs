@@ -1,4 +1,4 @@
-//! The fields of a request, as loosely typed as OMS's samples have them, and the data of an answer.
+//! Reads the fields of an OMS API request, as loosely typed as in OMS's samples, and builds the response data.
 
 use oms_core::codes;
 use oms_proto::status_of;
@@ -11,11 +11,11 @@ pub(super) fn invalid(words: impl Into<String>) -> Status {
     status_of(codes::api::INVALID_ARGUMENT, words)
 }
 
-/// A JSON value; null stands for one that is absent.
+/// A JSON value of a request; null stands for an absent value.
 #[derive(Clone, Copy)]
-pub(super) struct Fields<'v>(pub(super) &'v Value);
+pub(super) struct RequestFields<'v>(pub(super) &'v Value);
 
-impl<'v> Fields<'v> {
+impl<'v> RequestFields<'v> {
     /// Keys are found whatever their case, and with blanks around them.
     pub(super) fn get(self, key: &str) -> Self {
         let found = self
@@ -109,23 +109,23 @@ impl<'v> Fields<'v> {
     }
 }
 
-/// What an action answers.
-pub(super) struct Reply {
+/// The response data of an OMS API action.
+pub(super) struct ActionReply {
     pub(super) data: Value,
     /// Of a list: number and size of the page, and the items on all pages.
     pub(super) page: Option<(u64, u64, u64)>,
 }
 
-impl From<Value> for Reply {
+impl From<Value> for ActionReply {
     fn from(data: Value) -> Self {
         Self { data, page: None }
     }
 }
 
-impl Reply {
+impl ActionReply {
     /// The page of a list that a request asks for.
     pub(super) fn page<T>(
-        request: Fields<'_>,
+        request: RequestFields<'_>,
         items: &[T],
         view: impl FnMut(&T) -> Value,
     ) -> Result<Self, Status> {

@@ -1,4 +1,4 @@
-//! OMS's HTTP API, as calls of the gRPC services: they check the roles and keep the audit.
+//! The OMS-compatible HTTP API. Actions call the gRPC services, which check roles and write the audit log.
 
 mod actions;
 mod api;
@@ -24,13 +24,13 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use self::{
-    api::Api,
-    fields::{Fields, Reply},
+    api::LocalApiClient,
+    fields::{ActionReply, RequestFields},
 };
 use super::{browser::is_foreign, challenging};
 use crate::{
     api::{Backend, status},
-    trust::Opened,
+    trust::ConnectionOrigin,
 };
 
 const MAX_BODY: usize = 16 << 20;
@@ -61,7 +61,7 @@ async fn action(
         Box::pin(actions::act(
             &api,
             query.get("Action").map_or("", String::as_str),
-            Fields(&body),
+            RequestFields(&body),
         ))
         .await
     };
@@ -90,8 +90,8 @@ async fn progress(
 }
 
 /// Refuses who has no identity before a body is read, and the pages of a browser, which reach a node on the same machine.
-async fn admit(backend: &Backend, services: Router, head: &Parts) -> Result<Api, Status> {
-    let opened = head.extensions.get::<Opened>().copied();
+async fn admit(backend: &Backend, services: Router, head: &Parts) -> Result<LocalApiClient, Status> {
+    let opened = head.extensions.get::<ConnectionOrigin>().copied();
     let denied = |words: &str| Err(status_of(codes::api::PERMISSION_DENIED, words));
     if head.headers.contains_key(header::ORIGIN) {
         return denied("this API is for scripts, and refuses requests with the header Origin");
@@ -112,13 +112,13 @@ async fn admit(backend: &Backend, services: Router, head: &Parts) -> Result<Api,
     {
         return denied("while the cluster has no users, name the node by its IP address or as localhost");
     }
-    Ok(Api::new(services, caller, head))
+    Ok(LocalApiClient::new(services, caller, head))
 }
 
 /// As OMS does, it has the status 200 also where the action has failed.
-fn envelope(outcome: Result<Reply, Status>, begun: Instant) -> Response {
+fn envelope(outcome: Result<ActionReply, Status>, begun: Instant) -> Response {
     let (reply, failed) = outcome.map_or_else(
-        |status| (Reply::from(Value::Null), Some(status)),
+        |status| (ActionReply::from(Value::Null), Some(status)),
         |reply| (reply, None),
     );
     let error = failed.as_ref().map(error_of);

@@ -1,4 +1,4 @@
-//! The results of verification.
+//! OMS API actions for verification results.
 
 use oms_proto::v1::{
     Difference, DifferenceKind, ListDifferencesRequest, ProjectRequest, StepState, VerifiedTable,
@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use super::{
-    api::Api,
-    fields::{Fields, Reply},
+    api::LocalApiClient,
+    fields::{ActionReply, RequestFields},
     views::error_details,
 };
 
@@ -27,7 +27,7 @@ fn outcome(table: &VerifiedTable) -> (&'static str, &'static str) {
     }
 }
 
-async fn verified(api: &Api, r: Fields<'_>) -> Result<Vec<VerifiedTable>, Status> {
+async fn verified(api: &LocalApiClient, r: RequestFields<'_>) -> Result<Vec<VerifiedTable>, Status> {
     Ok(api
         .projects()
         .list_verified_tables(ProjectRequest {
@@ -38,7 +38,7 @@ async fn verified(api: &Api, r: Fields<'_>) -> Result<Vec<VerifiedTable>, Status
         .tables)
 }
 
-pub(super) async fn tables(api: &Api, r: Fields<'_>) -> Result<Reply, Status> {
+pub(super) async fn tables(api: &LocalApiClient, r: RequestFields<'_>) -> Result<ActionReply, Status> {
     let mut tables = verified(api, r).await?;
     // A table that could not be compared must not pass for equal.
     let different = tables
@@ -53,7 +53,7 @@ pub(super) async fn tables(api: &Api, r: Fields<'_>) -> Result<Reply, Status> {
             && r.allows("destSchemas", &t.destination_database)
             && r.allows("status", outcome(t).0)
     });
-    let mut reply = Reply::page(r, &tables, |t| {
+    let mut reply = ActionReply::page(r, &tables, |t| {
         let (status, result) = outcome(t);
         json!({
             "sourceTableName": t.table, "sourceSchemaName": t.database, "destSchemaName": t.destination_database,
@@ -67,7 +67,11 @@ pub(super) async fn tables(api: &Api, r: Fields<'_>) -> Result<Reply, Status> {
 }
 
 /// The rows of a table that differ, or the statements that correct them.
-pub(super) async fn differences(api: &Api, r: Fields<'_>, as_statements: bool) -> Result<Reply, Status> {
+pub(super) async fn differences(
+    api: &LocalApiClient,
+    r: RequestFields<'_>,
+    as_statements: bool,
+) -> Result<ActionReply, Status> {
     let (database, table, (number, size)) = (r.required("schema")?, r.required("table")?, r.page()?);
     let total = verified(api, r)
         .await?
@@ -94,7 +98,7 @@ pub(super) async fn differences(api: &Api, r: Fields<'_>, as_statements: bool) -
         }
         count += 1;
     }
-    Ok(Reply {
+    Ok(ActionReply {
         data: page.into(),
         page: Some((number, size, total.unwrap_or_default().max(count))),
     })

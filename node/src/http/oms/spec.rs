@@ -1,4 +1,5 @@
-//! From the request of CreateProject to a spec. What would change the data that moves is taken over or refused, never passed over.
+//! Converts an OMS CreateProject request to a spec. An option that affects the migrated data is either converted or
+//! rejected, never ignored.
 
 use oms_core::MessageSection;
 use oms_proto::v1::{DataSource, ProjectSpec};
@@ -6,7 +7,7 @@ use serde_json::{Map, Value, json};
 use tonic::Status;
 
 use super::{
-    fields::{Fields, invalid},
+    fields::{RequestFields, invalid},
     views::label_name,
 };
 use crate::CONNECTORS;
@@ -35,7 +36,7 @@ const PARTITIONS: [(&str, &str); 3] = [("ONE", "one"), ("HASH", "hash"), ("TABLE
 const HEARTBEAT: u32 = 10;
 
 /// Our name of a field's value; null if it is absent.
-fn choice(of: Fields<'_>, key: &str, names: &[(&str, &str)]) -> Result<Value, Status> {
+fn choice(of: RequestFields<'_>, key: &str, names: &[(&str, &str)]) -> Result<Value, Status> {
     let given = of.text(key);
     let found = names
         .iter()
@@ -75,7 +76,7 @@ fn without_nulls(value: Value) -> Value {
     }
 }
 
-pub(super) fn of(r: Fields<'_>, destination: &DataSource) -> Result<ProjectSpec, Status> {
+pub(super) fn of(r: RequestFields<'_>, destination: &DataSource) -> Result<ProjectSpec, Status> {
     let kind = destination
         .connection
         .as_ref()
@@ -158,7 +159,7 @@ pub(super) fn of(r: Fields<'_>, destination: &DataSource) -> Result<ProjectSpec,
     serde_json::from_value(without_nulls(spec)).map_err(|e| invalid(e.to_string()))
 }
 
-fn changes(config: Fields<'_>, to_queue: bool) -> Result<Value, Status> {
+fn changes(config: RequestFields<'_>, to_queue: bool) -> Result<Value, Status> {
     for key in ["throttleRps", "throttleIOPS"] {
         refuse_if(
             config.number(key)? > 0,
@@ -201,16 +202,16 @@ fn changes(config: Fields<'_>, to_queue: bool) -> Result<Value, Status> {
 }
 
 /// Its `mappedName`, unless that is its name.
-fn renamed(object: Fields<'_>) -> Option<String> {
+fn renamed(object: RequestFields<'_>) -> Option<String> {
     Some(object.text("mappedName")).filter(|to| !to.is_empty() && *to != object.text("name"))
 }
 
-fn objects(database: Fields<'_>) -> Vec<Fields<'_>> {
+fn objects(database: RequestFields<'_>) -> Vec<RequestFields<'_>> {
     [database.list("tables"), database.list("views")].concat()
 }
 
-fn database(database: Fields<'_>, to_queue: bool) -> Result<Value, Status> {
-    let table = |table: Fields<'_>| {
+fn database(database: RequestFields<'_>, to_queue: bool) -> Result<Value, Status> {
+    let table = |table: RequestFields<'_>| {
         let columns = table
             .list("columns")
             .into_iter()
@@ -238,7 +239,7 @@ fn literal(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }
 
-fn rules(mapping: Fields<'_>, to_queue: bool) -> Result<Value, Status> {
+fn rules(mapping: RequestFields<'_>, to_queue: bool) -> Result<Value, Status> {
     let of = |databases: &str, listed: &str| {
         let mut rules = mapping
             .list(listed)
@@ -249,7 +250,7 @@ fn rules(mapping: Fields<'_>, to_queue: bool) -> Result<Value, Status> {
         for database in mapping.list(databases) {
             let has_specific =
                 !(database.list("specificTables").is_empty() && database.list("specificViews").is_empty());
-            let shapes = |object: &Fields<'_>| {
+            let shapes = |object: &RequestFields<'_>| {
                 !object.text("whereClause").is_empty()
                     || !object.texts("filterColumns").is_empty()
                     || !to_queue && renamed(*object).is_some()
@@ -283,7 +284,7 @@ fn rules(mapping: Fields<'_>, to_queue: bool) -> Result<Value, Status> {
 }
 
 /// To a queue, a table's `mappedName` is its topic.
-fn messages(r: Fields<'_>, section: MessageSection) -> Result<Value, Status> {
+fn messages(r: RequestFields<'_>, section: MessageSection) -> Result<Value, Status> {
     let (common, changes, mapping) = (
         r.get("commonTransferConfig"),
         r.get("incrTransferConfig"),
@@ -349,7 +350,7 @@ mod tests {
             }),
             ..Default::default()
         };
-        let spec = of(Fields(&request), &destination).map_err(|status| status.message().to_owned())?;
+        let spec = of(RequestFields(&request), &destination).map_err(|status| status.message().to_owned())?;
         oms_plan::check_spec(
             &spec,
             &CONNECTORS.descriptor(DataSourceKind::Mysql).unwrap().capabilities,

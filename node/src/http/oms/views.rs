@@ -1,4 +1,4 @@
-//! Projects, steps and data sources under OMS's field names.
+//! Renders projects, steps and data sources as JSON with OMS's field names.
 
 use jiff::Timestamp;
 use oms_core::ErrorCode;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use super::{
-    api::Snapshot,
+    api::ProjectOverview,
     fields::invalid,
     spec::{FORMATS, SPEEDS},
 };
@@ -218,7 +218,7 @@ pub(super) fn project(project: &Project, ends: &[DataSource]) -> Value {
 }
 
 /// A project with its steps and its progress.
-pub(super) fn project_in_full(seen: &Snapshot, ends: &[DataSource]) -> Value {
+pub(super) fn project_in_full(seen: &ProjectOverview, ends: &[DataSource]) -> Value {
     let (mut view, running) = (project(&seen.project, ends), current(seen));
     view["steps"] = steps(seen);
     view["enableReverseIncrTransfer"] = seen.reverse.is_some().into();
@@ -246,14 +246,14 @@ fn checkpoint(progress: &[StepProgress], at_ms: i64) -> Option<i64> {
     Some(at_ms.saturating_sub_unsigned(of_step(progress, StepKind::IncrTransfer)?.lag_ms?) / 1_000)
 }
 
-fn reverse_checkpoint(seen: &Snapshot) -> Option<i64> {
+fn reverse_checkpoint(seen: &ProjectOverview) -> Option<i64> {
     seen.reverse
         .as_ref()
         .and_then(|reverse| checkpoint(&reverse.progress, reverse.at_ms))
 }
 
 /// The last step that is under way, else the last that has ended.
-fn current(seen: &Snapshot) -> Option<&Step> {
+fn current(seen: &ProjectOverview) -> Option<&Step> {
     let begun = || {
         seen.project
             .steps
@@ -267,7 +267,7 @@ fn current(seen: &Snapshot) -> Option<&Step> {
 }
 
 /// Only a step that is done has 100.
-fn percent(seen: &Snapshot, step: &Step) -> u64 {
+fn percent(seen: &ProjectOverview, step: &Step) -> u64 {
     match (step.state(), of_step(&seen.progress, step.kind())) {
         (StepState::Finished | StepState::Monitoring | StepState::Skipped, _) => 100,
         (_, Some(p)) => (p.rows.saturating_mul(100).checked_div(p.total_rows))
@@ -278,7 +278,7 @@ fn percent(seen: &Snapshot, step: &Step) -> u64 {
     }
 }
 
-pub(super) fn steps(seen: &Snapshot) -> Value {
+pub(super) fn steps(seen: &ProjectOverview) -> Value {
     let sampled = seen.at_ms / 1_000;
     let status = |project: &Project, step: &Step| match step.state() {
         StepState::Running | StepState::Monitoring if project.state() == ProjectState::Suspend => "SUSPEND",
@@ -315,7 +315,7 @@ pub(super) fn steps(seen: &Snapshot) -> Value {
     all.collect()
 }
 
-pub(super) fn progress(seen: &Snapshot) -> Value {
+pub(super) fn progress(seen: &ProjectOverview) -> Value {
     let mut view = with_names(seen, "Transfer");
     view["projectId"] = seen.project.id.as_str().into();
     view["alarmLevel"] = importance(&seen.project).into();
@@ -325,7 +325,7 @@ pub(super) fn progress(seen: &Snapshot) -> Value {
 }
 
 /// `word` is `Migration` or `Sync`.
-pub(super) fn legacy_progress(seen: &Snapshot, word: &str) -> Value {
+pub(super) fn legacy_progress(seen: &ProjectOverview, word: &str) -> Value {
     let mut view = with_names(seen, word);
     view["importance"] = importance(&seen.project).into();
     view["enableReverseIncrSync"] = seen.reverse.is_some().into();
@@ -334,7 +334,7 @@ pub(super) fn legacy_progress(seen: &Snapshot, word: &str) -> Value {
 }
 
 /// What all versions of the progress have, with this word in the names of steps.
-fn with_names(seen: &Snapshot, word: &str) -> Value {
+fn with_names(seen: &ProjectOverview, word: &str) -> Value {
     let mut view = json!({
         "status": seen.project.state().name(),
         "currentStep": current(seen).map(|step| step.kind().name()),

@@ -1,11 +1,11 @@
-//! One disk sync for many writers.
+//! Group commit: concurrent durable writers share one disk sync.
 
 use std::sync::{Condvar, Mutex, PoisonError};
 
 use crate::error::KvResult;
 
-/// Lets concurrent durable writers share a sync: one of those waiting runs it, for everybody whose
-/// batch was applied before it started.
+/// Lets concurrent durable writers share a sync: one waiting writer runs it on behalf of all whose batches were applied
+/// before it started.
 pub(super) struct GroupSync {
     progress: Mutex<Progress>,
     changed: Condvar,

@@ -1,4 +1,4 @@
-//! sled's files, and how they reach the disk.
+//! Syncs sled's files and directories to disk, and removes its unreadable snapshot files.
 
 use std::fs::{self, File};
 use std::io;
@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use crate::error::{KvError, KvResult};
 
-/// How files and directories are made durable. Production uses [`OsFileSync`]; a test puts its own in the
-/// same place to count, to fail, or to keep what a disk would hold after a power cut.
+/// Makes files and directories durable. Production uses [`OsFileSync`]; tests substitute an implementation that counts
+/// syncs, injects failures or records what a disk would hold after a power loss.
 pub trait FileSync: Send + Sync + 'static {
     /// Returns once the content, the size and everything needed to find them survive loss of power.
     fn sync_file(&self, file: &File, path: &Path) -> io::Result<()>;

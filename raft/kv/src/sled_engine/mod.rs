@@ -1,4 +1,4 @@
-//! The engine of a node's data directory.
+//! The sled-backed engine that stores a node's data directory.
 
 mod durable;
 mod files;
@@ -11,7 +11,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
 use crate::batch::WriteBatch;
-use crate::engine::{Durability, KvEngine, Order, Record, ScanLimit};
+use crate::engine::{Durability, KvEngine, Record, ScanLimit, ScanOrder};
 use crate::error::{KvError, KvResult};
 use crate::header::DataHeader;
 use crate::space::{KeyRange, SpaceId, prefixed};
@@ -19,7 +19,7 @@ use durable::GroupSync;
 use files::DataFiles;
 pub use files::{FileSync, OsFileSync};
 use record::{HEADER_KEY, STATE_KEY, StoredState};
-use witness::Witness;
+use witness::WitnessFile;
 
 /// How to open a [`SledEngine`].
 #[derive(Clone)]
@@ -57,7 +57,7 @@ pub struct SledEngine {
     state: RwLock<Shared>,
     group: GroupSync,
     files: DataFiles,
-    witness: Witness,
+    witness: WitnessFile,
     path: PathBuf,
 }
 
@@ -80,7 +80,7 @@ impl SledEngine {
         let path = path.as_ref().to_path_buf();
         files::create_folder(&path, options.sync.as_ref())?;
         // sled creates what is missing, so what must have been there is looked at first.
-        let witness = Witness::read(&path)?;
+        let witness = WitnessFile::read(&path)?;
         let db = open_sled(&path, options)?;
         match Self::start(&db, path, options, witness) {
             Ok((stored, files, witness, path)) => Ok(Self {
@@ -104,7 +104,7 @@ impl SledEngine {
         path: PathBuf,
         options: &SledOptions,
         acknowledged: Option<u64>,
-    ) -> KvResult<(StoredState, DataFiles, Witness, PathBuf)> {
+    ) -> KvResult<(StoredState, DataFiles, WitnessFile, PathBuf)> {
         let damaged = |detail: String| KvError::Damaged {
             path: path.clone(),
             detail,
@@ -152,7 +152,7 @@ impl SledEngine {
         let files = DataFiles::open(&path, Arc::clone(&options.sync))?;
         // Only after the header is durable may the witness exist: a witness without a header is damage.
         files.sync_changed()?;
-        let witness = Witness::create(&path, stored.sequence)?;
+        let witness = WitnessFile::create(&path, stored.sequence)?;
         files.sync_everything()?;
         Ok((stored, files, witness, path))
     }
@@ -240,7 +240,7 @@ impl KvEngine for SledEngine {
         &self,
         space: SpaceId,
         range: &KeyRange,
-        order: Order,
+        order: ScanOrder,
         limit: ScanLimit,
     ) -> KvResult<Vec<Record>> {
         if range.is_empty() {
@@ -253,8 +253,8 @@ impl KvEngine for SledEngine {
         while out.len() < limit.records && (bytes < limit.bytes || out.is_empty()) {
             let next = guarded(&self.path, "scan", || {
                 match order {
-                    Order::Ascending => found.next(),
-                    Order::Descending => found.next_back(),
+                    ScanOrder::Ascending => found.next(),
+                    ScanOrder::Descending => found.next_back(),
                 }
                 .transpose()
             })?;

@@ -11,14 +11,15 @@ const NAME: &str = "acknowledged";
 const MAGIC: &[u8; 8] = b"omsack\0\x01";
 const LENGTH: usize = 20;
 
-/// Written in place after each sync and not synced itself: it costs no disk wait, and a power cut can
-/// only leave it too low, which weakens the check of the next open and never makes it wrong.
-pub(super) struct Witness {
+/// The file that holds the highest batch number acknowledged as durable. It is overwritten in place after each sync and
+/// is not synced itself, so it costs no disk wait. A power loss can only leave the number too low, which weakens the
+/// check at the next open but never makes it wrong.
+pub(super) struct WitnessFile {
     file: File,
     path: PathBuf,
 }
 
-impl Witness {
+impl WitnessFile {
     /// The noted number; `None` when the directory has no witness yet.
     pub(super) fn read(folder: &Path) -> KvResult<Option<u64>> {
         let path = folder.join(NAME);

@@ -1,4 +1,4 @@
-//! How the objects of a sub-project join their project: hold, drain, join.
+//! Merges a sub-project's objects into its parent project in three phases: hold, drain, join.
 
 use oms_proto::{
     Feature,
@@ -11,7 +11,7 @@ use super::{end, is_under_way, public, restart_component, spec};
 use crate::{
     MetaCommand,
     project::{bump, release, running_state},
-    state::{MetaState, Outcome, refuse},
+    state::{CommandResult, MetaState, refuse},
     steps::is_passed,
 };
 
@@ -152,7 +152,7 @@ pub(super) fn take_in(record: &mut ProjectRecord, sub: &ProjectRecord, position:
 }
 
 impl MetaState {
-    pub(crate) fn join_objects(&mut self, now: i64, c: &JoinObjects) -> Outcome {
+    pub(crate) fn join_objects(&mut self, now: i64, c: &JoinObjects) -> CommandResult {
         let Some(parent) = self.projects.get(&c.project).cloned() else {
             return refuse(
                 codes::api::NOT_FOUND,

@@ -1,4 +1,4 @@
-//! Objects that are added to projects and removed from them. The argument is in `node/docs/design/changing-projects.md`.
+//! Commands that add objects to a project and remove them. The design is in `node/docs/design/changing-projects.md`.
 
 mod join;
 mod spec;
@@ -18,7 +18,7 @@ use oms_types::{ComponentKind, codes};
 use crate::{
     component::is_live,
     project::{bump, release, resume, running_state, suspend, touch},
-    state::{MetaState, Outcome, refuse},
+    state::{CommandResult, MetaState, refuse},
     steps_of,
     switchover::{forward_stopped, under_way},
 };
@@ -79,7 +79,12 @@ fn follows_ddl(project: &Project) -> bool {
 
 /// Refuses to change the objects of a project that has none of its own or, unless `also_by_rules`, does not select by name.
 /// `level`: that of the cluster.
-fn takes_changes(project: &Project, allowed: &[ProjectState], level: u32, also_by_rules: bool) -> Outcome {
+fn takes_changes(
+    project: &Project,
+    allowed: &[ProjectState],
+    level: u32,
+    also_by_rules: bool,
+) -> CommandResult {
     if !project.parent.is_empty() {
         return refuse(
             codes::api::WRONG_STATE,
@@ -178,7 +183,7 @@ fn end(change: &mut ObjectChange, state: ObjectChangeState, now: i64) {
 }
 
 impl MetaState {
-    pub(crate) fn add_objects(&mut self, now: i64, c: &AddObjects) -> Outcome {
+    pub(crate) fn add_objects(&mut self, now: i64, c: &AddObjects) -> CommandResult {
         let Some(parent) = self.projects.get(&c.project).cloned() else {
             return refuse(
                 codes::api::NOT_FOUND,
@@ -299,7 +304,7 @@ impl MetaState {
         self.touched(now, &c.project)
     }
 
-    pub(crate) fn remove_objects(&mut self, now: i64, c: &RemoveObjects) -> Outcome {
+    pub(crate) fn remove_objects(&mut self, now: i64, c: &RemoveObjects) -> CommandResult {
         let level = self.feature_level();
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(
@@ -409,7 +414,7 @@ impl MetaState {
         bump(record, now)
     }
 
-    pub(crate) fn decide_object_change(&mut self, now: i64, c: &DecideObjectChange) -> Outcome {
+    pub(crate) fn decide_object_change(&mut self, now: i64, c: &DecideObjectChange) -> CommandResult {
         let Some(project) = self.projects.get(&c.project).and_then(|r| r.public.as_ref()) else {
             return refuse(
                 codes::api::NOT_FOUND,
@@ -594,7 +599,7 @@ impl MetaState {
         let _ = touch(project, now);
     }
 
-    fn touched(&mut self, now: i64, id: &str) -> Outcome {
+    fn touched(&mut self, now: i64, id: &str) -> CommandResult {
         match self.project_mut(id) {
             Some(record) => bump(record, now),
             None => refuse(codes::api::INTERNAL, "the project is gone"),

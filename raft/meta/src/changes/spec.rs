@@ -1,4 +1,4 @@
-//! What a spec selects by name, with objects added to it and taken out of it.
+//! Updates a project spec's selection by name when objects are added or removed.
 
 use oms_proto::{
     meta::SelectedObject,

@@ -9,7 +9,7 @@ use oms_proto::{
 use oms_types::codes;
 
 use super::{Parameter, shortened};
-use crate::state::{MetaState, Outcome, refuse};
+use crate::state::{CommandResult, MetaState, refuse};
 
 /// Resolved alerts. Firing ones are bounded by projects and nodes.
 const MOST: usize = 2_000;
@@ -42,7 +42,7 @@ impl MetaState {
         self.operations.alert_channels.values()
     }
 
-    pub(super) fn put_alert_channel(&mut self, now: i64, record: &AlertChannelRecord) -> Outcome {
+    pub(super) fn put_alert_channel(&mut self, now: i64, record: &AlertChannelRecord) -> CommandResult {
         let channel = AlertChannel {
             created_at_ms: now,
             ..record.public.clone().unwrap_or_default()
@@ -67,7 +67,7 @@ impl MetaState {
         Ok(0)
     }
 
-    pub(super) fn delete_alert_channel(&mut self, name: &str) -> Outcome {
+    pub(super) fn delete_alert_channel(&mut self, name: &str) -> CommandResult {
         if Arc::make_mut(&mut self.operations.alert_channels)
             .remove(name)
             .is_none()
@@ -84,7 +84,7 @@ impl MetaState {
         Ok(0)
     }
 
-    pub(super) fn fire_alert(&mut self, now: i64, record: &AlertRecord) -> Outcome {
+    pub(super) fn fire_alert(&mut self, now: i64, record: &AlertRecord) -> CommandResult {
         if let Some((_, id)) = self.firing_alerts().find(|(key, _)| *key == record.key) {
             return Ok(id);
         }
@@ -120,7 +120,7 @@ impl MetaState {
         Ok(id)
     }
 
-    pub(super) fn resolve_alert(&mut self, now: i64, id: u64) -> Outcome {
+    pub(super) fn resolve_alert(&mut self, now: i64, id: u64) -> CommandResult {
         self.change_alerts(
             |alert| alert.id == id && alert.state() == AlertState::Firing,
             |alert| (alert.state, alert.resolved_at_ms) = (AlertState::Resolved as i32, now),
@@ -128,7 +128,7 @@ impl MetaState {
         Ok(id)
     }
 
-    pub(super) fn note_deliveries(&mut self, now: i64, c: &NoteDeliveries) -> Outcome {
+    pub(super) fn note_deliveries(&mut self, now: i64, c: &NoteDeliveries) -> CommandResult {
         if !self.operations.alert_channels.contains_key(&c.channel) {
             return refuse(
                 codes::api::NOT_FOUND,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use oms_proto::v1::AuditEntry;
 
 use super::{Parameter, shortened};
-use crate::state::{MetaState, Outcome};
+use crate::state::{CommandResult, MetaState};
 
 const MOST: usize = 10_000;
 /// The result of a call that has begun.
@@ -17,7 +17,7 @@ impl MetaState {
         self.operations.audit.iter().map(Arc::as_ref)
     }
 
-    pub(super) fn put_audit_entry(&mut self, now: i64, entry: &AuditEntry) -> Outcome {
+    pub(super) fn put_audit_entry(&mut self, now: i64, entry: &AuditEntry) -> CommandResult {
         let from = self.kept_from(now, Parameter::AuditDays);
         let entry = Arc::new(AuditEntry {
             request: shortened(&entry.request),

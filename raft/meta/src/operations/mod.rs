@@ -25,20 +25,21 @@ use oms_types::codes;
 pub use self::{
     audit::RESULT_UNKNOWN,
     parameters::{AlertThresholds, Parameter},
-    scope::Scope,
+    scope::VisibilityScope,
     users::DEFAULT_DEPARTMENT,
 };
 use crate::{
     MetaCommand,
-    state::{MetaState, Outcome, refuse},
+    state::{CommandResult, MetaState, refuse},
 };
 
 const DAY_MS: u64 = 86_400_000;
 const MOST_LABELS: usize = 1_000;
 
-/// Each part is shared between copies of the state until one changes it.
+/// The administrative part of the state: users, alerts, audit log, tickets, parameters, labels and OCP associations.
+/// Each part is shared between clones of the state until one of them changes it.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Operations {
+pub(crate) struct AdministrativeState {
     users: Arc<BTreeMap<String, UserRecord>>,
     departments: Arc<BTreeSet<String>>,
     api_keys: Arc<BTreeMap<String, ApiKeyRecord>>,
@@ -53,7 +54,7 @@ pub(crate) struct Operations {
     ocps: Arc<BTreeMap<String, OcpRecord>>,
 }
 
-impl Operations {
+impl AdministrativeState {
     /// `None` while it is empty, so that such a snapshot is that of an earlier level.
     pub(crate) fn snapshot(&self) -> Option<OperationsState> {
         let parameter = |(name, value): (&String, &u64)| ParameterValue {
@@ -126,7 +127,7 @@ pub fn operation(change: Change) -> MetaCommand {
 }
 
 impl MetaState {
-    pub(crate) fn change_operations(&mut self, now: i64, c: &ChangeOperations) -> Outcome {
+    pub(crate) fn change_operations(&mut self, now: i64, c: &ChangeOperations) -> CommandResult {
         match &c.change {
             None => refuse(codes::api::INTERNAL, "the change is empty or of an unknown kind"),
             Some(Change::CreateUser(record)) => self.create_user(now, record),
@@ -157,7 +158,7 @@ impl MetaState {
         self.operations.labels.iter()
     }
 
-    fn create_label(&mut self, name: &str) -> Outcome {
+    fn create_label(&mut self, name: &str) -> CommandResult {
         if !(1..=20).contains(&name.chars().count()) || name.contains(char::is_whitespace) {
             return refuse(
                 codes::api::INVALID_ARGUMENT,

@@ -8,7 +8,7 @@ use oms_proto::{
 };
 use oms_types::codes;
 
-use crate::state::{MetaState, Outcome, refuse};
+use crate::state::{CommandResult, MetaState, refuse};
 
 const MOST: usize = 32;
 
@@ -23,7 +23,7 @@ impl MetaState {
         self.operations.ocps.get(name)
     }
 
-    pub(super) fn put_ocp(&mut self, now: i64, c: &PutOcp) -> Outcome {
+    pub(super) fn put_ocp(&mut self, now: i64, c: &PutOcp) -> CommandResult {
         let record = c.record.clone().unwrap_or_default();
         let ocp = Ocp {
             associated_at_ms: now,
@@ -56,7 +56,7 @@ impl MetaState {
         Ok(0)
     }
 
-    pub(super) fn delete_ocp(&mut self, name: &str) -> Outcome {
+    pub(super) fn delete_ocp(&mut self, name: &str) -> CommandResult {
         match Arc::make_mut(&mut self.operations.ocps).remove(name) {
             Some(_) => Ok(0),
             None => refuse(codes::api::NOT_FOUND, format!("OCP {name:?} is not associated")),

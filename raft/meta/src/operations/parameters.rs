@@ -10,12 +10,12 @@ use oms_types::codes;
 
 use crate::{
     SchedulePolicy,
-    state::{MetaState, Outcome, refuse},
+    state::{CommandResult, MetaState, refuse},
 };
 
 macro_rules! parameters {
     ($($variant:ident = $name:literal, $default:literal, $least:literal..=$most:literal, $description:literal;)*) => {
-        /// A number that is the same on all nodes and may change at any time.
+        /// A numeric cluster-wide setting that may change at any time.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Parameter {
             $(#[doc = $description] $variant,)*
@@ -131,7 +131,7 @@ impl MetaState {
         }
     }
 
-    pub(super) fn set_parameters(&mut self, values: &[ParameterValue]) -> Outcome {
+    pub(super) fn set_parameters(&mut self, values: &[ParameterValue]) -> CommandResult {
         let (mut next, mut problems) = (self.clone(), Vec::new());
         let set = Arc::make_mut(&mut next.operations.parameters);
         for ParameterValue { name, value } in values {

@@ -1,13 +1,13 @@
-//! Which projects and data sources a caller sees.
+//! Restricts the projects and data sources visible to a caller, by department or owner.
 
 use oms_proto::v1::Project;
 
 use super::DEFAULT_DEPARTMENT;
 use crate::MetaState;
 
-/// Whose projects and data sources a caller sees.
+/// The set of projects and data sources visible to a caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum VisibilityScope {
     /// Everybody's.
     All,
     /// Those of this department.
@@ -16,7 +16,7 @@ pub enum Scope {
     Owner(String),
 }
 
-impl Scope {
+impl VisibilityScope {
     /// Whether it has what belongs to this user in this department; an empty one is the default department.
     pub fn covers(&self, owner: &str, department: &str) -> bool {
         match self {
@@ -36,7 +36,7 @@ impl Scope {
 impl MetaState {
     /// A copy for reading, without the projects and data sources outside a scope.
     #[must_use]
-    pub fn within(&self, scope: &Scope) -> Self {
+    pub fn within(&self, scope: &VisibilityScope) -> Self {
         let mut seen = self.clone();
         seen.data_sources.retain(|_, record| {
             record

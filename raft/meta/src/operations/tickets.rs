@@ -1,4 +1,5 @@
-//! Tickets: long actions with their steps. They follow the state and steer nothing, so none can hold up its action.
+//! Tickets: progress records of long-running actions and their steps. They only mirror the state and control nothing,
+//! so a ticket can never block its action.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use oms_types::codes;
 use super::{Parameter, shortened};
 use crate::{
     component::is_live,
-    state::{MetaState, Outcome, project_id, project_name, refuse},
+    state::{CommandResult, MetaState, project_id, project_name, refuse},
 };
 
 const MOST: usize = 1_000;
@@ -256,7 +257,7 @@ impl MetaState {
         }
     }
 
-    pub(super) fn skip_ticket(&mut self, now: i64, id: u64) -> Outcome {
+    pub(super) fn skip_ticket(&mut self, now: i64, id: u64) -> CommandResult {
         let Some(mut ticket) = self
             .tickets()
             .find(|ticket| ticket.id == id && ticket.state() == TicketState::Failed)

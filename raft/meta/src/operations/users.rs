@@ -1,4 +1,4 @@
-//! Users, their departments and their keys.
+//! Users, departments and API keys.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use oms_proto::{
 use oms_types::codes;
 
 use super::Parameter;
-use crate::state::{MetaState, Outcome, refuse};
+use crate::state::{CommandResult, MetaState, refuse};
 
 /// The department that always exists.
 pub const DEFAULT_DEPARTMENT: &str = "default";
@@ -19,7 +19,7 @@ const MOST: usize = 1_000;
 const MOST_KEYS: usize = 50;
 const MOST_CHARACTERS: usize = 256;
 
-fn unknown(name: &str) -> Outcome {
+fn unknown(name: &str) -> CommandResult {
     refuse(codes::api::NOT_FOUND, format!("user {name:?} does not exist"))
 }
 
@@ -49,7 +49,7 @@ impl MetaState {
         self.operations.api_keys.values()
     }
 
-    fn check_user(&self, user: &User) -> Outcome {
+    fn check_user(&self, user: &User) -> CommandResult {
         let invalid = |words: &str| refuse(codes::api::INVALID_ARGUMENT, words);
         let is_name = (1..=64).contains(&user.name.len())
             && user
@@ -86,7 +86,7 @@ impl MetaState {
     }
 
     /// Without users the cluster would be open again, and without a root nobody could administer it.
-    fn check_other_root(&self, name: &str) -> Outcome {
+    fn check_other_root(&self, name: &str) -> CommandResult {
         match self
             .users()
             .any(|user| user.name != name && user.role() == Role::Root)
@@ -99,7 +99,7 @@ impl MetaState {
         }
     }
 
-    pub(super) fn create_user(&mut self, now: i64, record: &UserRecord) -> Outcome {
+    pub(super) fn create_user(&mut self, now: i64, record: &UserRecord) -> CommandResult {
         let user = User {
             created_at_ms: now,
             locked_until_ms: 0,
@@ -128,7 +128,7 @@ impl MetaState {
         Arc::make_mut(&mut self.operations.users).get_mut(name)
     }
 
-    pub(super) fn update_user(&mut self, request: &UpdateUserRequest) -> Outcome {
+    pub(super) fn update_user(&mut self, request: &UpdateUserRequest) -> CommandResult {
         let Some(old) = self.user(&request.name).and_then(|record| record.public.clone()) else {
             return unknown(&request.name);
         };
@@ -150,7 +150,7 @@ impl MetaState {
         Ok(0)
     }
 
-    pub(super) fn set_password_hash(&mut self, c: &SetPasswordHash) -> Outcome {
+    pub(super) fn set_password_hash(&mut self, c: &SetPasswordHash) -> CommandResult {
         let Some(record) = self.user_mut(&c.user) else {
             return unknown(&c.user);
         };
@@ -161,7 +161,7 @@ impl MetaState {
         Ok(0)
     }
 
-    pub(super) fn delete_user(&mut self, name: &str) -> Outcome {
+    pub(super) fn delete_user(&mut self, name: &str) -> CommandResult {
         if self.user(name).is_none() {
             return unknown(name);
         }
@@ -186,7 +186,7 @@ impl MetaState {
         Ok(0)
     }
 
-    pub(super) fn note_login(&mut self, now: i64, c: &NoteLogin) -> Outcome {
+    pub(super) fn note_login(&mut self, now: i64, c: &NoteLogin) -> CommandResult {
         let (attempts, seconds) = (
             self.parameter(Parameter::LoginAttempts),
             self.parameter(Parameter::LockSeconds),
@@ -207,7 +207,7 @@ impl MetaState {
         Ok(0)
     }
 
-    pub(super) fn create_department(&mut self, name: &str) -> Outcome {
+    pub(super) fn create_department(&mut self, name: &str) -> CommandResult {
         if !(1..=40).contains(&name.chars().count()) || name.contains(char::is_control) {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
@@ -224,7 +224,7 @@ impl MetaState {
         Ok(0)
     }
 
-    pub(super) fn delete_department(&mut self, name: &str) -> Outcome {
+    pub(super) fn delete_department(&mut self, name: &str) -> CommandResult {
         if name == DEFAULT_DEPARTMENT {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
@@ -256,7 +256,7 @@ impl MetaState {
         Ok(0)
     }
 
-    pub(super) fn create_api_key(&mut self, now: i64, record: &ApiKeyRecord) -> Outcome {
+    pub(super) fn create_api_key(&mut self, now: i64, record: &ApiKeyRecord) -> CommandResult {
         let key = record.public.clone().unwrap_or_default();
         if self.user(&key.user).is_none() {
             return unknown(&key.user);
@@ -288,7 +288,7 @@ impl MetaState {
         Ok(0)
     }
 
-    pub(super) fn revoke_api_key(&mut self, id: &str) -> Outcome {
+    pub(super) fn revoke_api_key(&mut self, id: &str) -> CommandResult {
         if !self.operations.api_keys.contains_key(id) {
             return refuse(codes::api::NOT_FOUND, format!("API key {id:?} does not exist"));
         }

@@ -1,4 +1,4 @@
-//! Moves that cannot wait: away from nodes that are gone, drained or unable.
+//! Urgent moves: takes components off nodes that are lost, draining or unable to run them.
 
 use oms_proto::{
     meta::{AssignComponent, ComponentRecord, Desired, ProjectRecord, command::Body},
@@ -10,11 +10,11 @@ use crate::{
     MetaCommand,
     component::is_live,
     node::{is_removed, state_of},
-    schedule::placement::{Plan, Why},
+    schedule::placement::{PlacementReason, SchedulerPass},
     view::Liveness,
 };
 
-impl Plan<'_> {
+impl SchedulerPass<'_> {
     /// The commands that take a project's components from where they cannot stay.
     pub(super) fn forced(&mut self, record: &ProjectRecord) -> Vec<MetaCommand> {
         let Some(project) = record.public.as_ref() else {
@@ -42,9 +42,9 @@ impl Plan<'_> {
         c: &ComponentRecord,
     ) -> Option<MetaCommand> {
         let why = if let Some(gone) = self.gone(c.node) {
-            Why::Lost(format!("node {} {gone}", c.node))
+            PlacementReason::Lost(format!("node {} {gone}", c.node))
         } else if self.is_draining(c.node) {
-            Why::Drain(format!("node {} is drained", c.node))
+            PlacementReason::Drain(format!("node {} is drained", c.node))
         } else {
             let code = self.trouble(project, c)?;
             if !c.frozen_reason.is_empty() {
@@ -54,7 +54,7 @@ impl Plan<'_> {
                 true => "cannot keep the change log",
                 false => "cannot reach a database",
             };
-            let why = Why::CannotRun(format!("node {} {what} ({code})", c.node));
+            let why = PlacementReason::CannotRun(format!("node {} {what} ({code})", c.node));
             let moved = self.assign(record, project, kind, c.step(), Some(c), &why);
             // It is retried where it is: nothing waits.
             self.waiting
@@ -103,7 +103,7 @@ impl Plan<'_> {
         if !other_node_may_help || tried >= self.policy.crash_moves || !c.frozen_reason.is_empty() {
             return None;
         }
-        let why = Why::CannotRun(format!("it failed on node {} ({code})", c.node));
+        let why = PlacementReason::CannotRun(format!("it failed on node {} ({code})", c.node));
         let moved = self.assign(record, project, kind, c.step(), Some(c), &why);
         self.waiting
             .retain(|(p, k), _| moved.is_some() || *p != project.id || *k != c.kind);

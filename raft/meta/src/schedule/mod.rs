@@ -1,7 +1,7 @@
-//! Who does what.
+//! The scheduler: advances projects and assigns their components to nodes.
 //!
-//! The scheduler is a function of the replicated state, the leader's view and the time. It remembers nothing: what it
-//! must know about earlier moves stands in the components' records.
+//! It is a function of the replicated state, the leader's view and the time. It keeps no state of its own: what it
+//! needs to know about earlier moves is in the components' records.
 
 mod forced;
 mod placement;
@@ -18,7 +18,7 @@ use crate::{MetaCommand, MetaState, component::is_live, view::ClusterView};
 
 pub use policy::SchedulePolicy;
 
-use placement::Plan;
+use placement::SchedulerPass;
 
 /// The commands that are due now: [`SchedulePolicy::plan`] with the policy of the parameters.
 pub fn schedule(state: &MetaState, view: &ClusterView, now_ms: i64) -> Vec<MetaCommand> {
@@ -38,7 +38,7 @@ impl SchedulePolicy {
     /// version that it was computed from. To be run by the leader; call it again when the commands were carried out.
     /// `now_ms` is the leader's wall clock, which only moves that could wait depend on.
     pub fn plan(&self, state: &MetaState, view: &ClusterView, now_ms: i64) -> Vec<MetaCommand> {
-        let mut plan = Plan::new(state, view, self, now_ms);
+        let mut plan = SchedulerPass::new(state, view, self, now_ms);
         let mut commands = Vec::new();
         let mut busy = BTreeSet::new();
         for record in state.projects() {
@@ -64,7 +64,7 @@ impl SchedulePolicy {
     }
 }
 
-impl Plan<'_> {
+impl SchedulerPass<'_> {
     /// The commands that say why components wait, or that they do no more.
     fn waiting_changes(&self) -> Vec<MetaCommand> {
         let mut said: BTreeMap<(&str, &str), (&str, u64)> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Where a component should run.
+//! Selects the node on which a component runs.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +18,9 @@ use crate::{
 /// Nodes in a text.
 const LISTED: usize = 8;
 
-/// Why a component gets a node.
+/// The reason why a component is assigned to a node.
 #[derive(Clone, Debug)]
-pub(super) enum Why {
+pub(super) enum PlacementReason {
     /// It runs nowhere.
     Start,
     /// Its node is gone.
@@ -31,9 +31,9 @@ pub(super) enum Why {
     Drain(String),
 }
 
-/// What came of looking for a node.
+/// The result of selecting a node for a component.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Choice {
+pub(super) enum PlacementDecision {
     /// This one, for this reason.
     Node(u64, String),
     /// None, and why.
@@ -42,8 +42,8 @@ pub(super) enum Choice {
     Later,
 }
 
-/// One run of the scheduler: what it sees and what it has planned so far.
-pub(super) struct Plan<'a> {
+/// One pass of the scheduler: its inputs and the decisions made so far.
+pub(super) struct SchedulerPass<'a> {
     pub(super) state: &'a MetaState,
     pub(super) view: &'a ClusterView,
     pub(super) policy: &'a SchedulePolicy,
@@ -56,7 +56,7 @@ pub(super) struct Plan<'a> {
     pub(super) yielding: BTreeMap<(String, String), u64>,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> SchedulerPass<'a> {
     pub(super) fn new(
         state: &'a MetaState,
         view: &'a ClusterView,
@@ -189,12 +189,14 @@ impl<'a> Plan<'a> {
         record: &ProjectRecord,
         kind: ComponentKind,
         current: Option<&ComponentRecord>,
-        why: &Why,
-    ) -> Choice {
+        why: &PlacementReason,
+    ) -> PlacementDecision {
         if let Some(c) = current.filter(|c| !c.frozen_reason.is_empty() && c.epoch > 0) {
             return self.frozen(c, why);
         }
-        let leaves = current.filter(|_| !matches!(why, Why::Start)).map(|c| c.node);
+        let leaves = current
+            .filter(|_| !matches!(why, PlacementReason::Start))
+            .map(|c| c.node);
         let nodes = || {
             self.state
                 .nodes()
@@ -202,7 +204,7 @@ impl<'a> Plan<'a> {
         };
         let fit = || nodes().filter(|n| self.unfit(n).is_none());
         let avoided = self.avoided(current);
-        let strict = matches!(why, Why::CannotRun(_));
+        let strict = matches!(why, PlacementReason::CannotRun(_));
         let usable =
             |n: &NodeRecord| !(avoided.contains(&n.id) || strict && self.troubled(n.id, record, kind));
         let mut pool: Vec<&NodeRecord> = fit().filter(|n| usable(n)).collect();
@@ -212,12 +214,12 @@ impl<'a> Plan<'a> {
         let expected = |n: &NodeRecord| self.may_turn_out_fit(n) && usable(n);
         if pool.is_empty() {
             if nodes().any(expected) {
-                return Choice::Later;
+                return PlacementDecision::Later;
             }
             let reasons: Vec<String> = nodes()
                 .filter_map(|n| Some(format!("node {} {}", n.id, self.unfit(n)?)))
                 .collect();
-            return Choice::None(self.nowhere(why, &reasons));
+            return PlacementDecision::None(self.nowhere(why, &reasons));
         }
         let region = self.region(record, kind);
         let belongs = |n: &NodeRecord| region.is_none_or(|(r, _)| n.region == r);
@@ -228,7 +230,7 @@ impl<'a> Plan<'a> {
             because.extend(region.map(|(r, side)| format!("region {r} of the {side}")));
         } else {
             if nodes().any(|n| expected(n) && belongs(n)) {
-                return Choice::Later;
+                return PlacementDecision::Later;
             }
             because
                 .extend(region.map(|(r, side)| format!("no node of region {r} of the {side} can take it")));
@@ -237,7 +239,7 @@ impl<'a> Plan<'a> {
         let stays = current.filter(|c| leaves.is_none() && pool.iter().any(|n| n.id == c.node));
         if let Some(c) = stays {
             because.push("it was there before".to_owned());
-            return Choice::Node(c.node, because.join("; "));
+            return PlacementDecision::Node(c.node, because.join("; "));
         }
         match self.emptiest(pool.into_iter()) {
             Some(node) => {
@@ -246,27 +248,27 @@ impl<'a> Plan<'a> {
                     1 => "one other runs there".to_owned(),
                     n => format!("{n} others run there"),
                 });
-                Choice::Node(node.id, because.join("; "))
+                PlacementDecision::Node(node.id, because.join("; "))
             }
-            None => Choice::Later,
+            None => PlacementDecision::Later,
         }
     }
 
     /// A frozen component starts again where it is, or waits.
-    fn frozen(&self, c: &ComponentRecord, why: &Why) -> Choice {
+    fn frozen(&self, c: &ComponentRecord, why: &PlacementReason) -> PlacementDecision {
         let frozen = format!("frozen to node {}: {}", c.node, c.frozen_reason);
         match (why, self.gone(c.node), self.view.liveness(c.node)) {
-            (Why::Start, None, Liveness::Alive) => Choice::Node(c.node, frozen),
-            (Why::Start, None, _) => Choice::Later,
-            (_, Some(gone), _) => Choice::None(format!("node {} {gone}; {frozen}", c.node)),
-            _ => Choice::None(match prefix(why) {
+            (PlacementReason::Start, None, Liveness::Alive) => PlacementDecision::Node(c.node, frozen),
+            (PlacementReason::Start, None, _) => PlacementDecision::Later,
+            (_, Some(gone), _) => PlacementDecision::None(format!("node {} {gone}; {frozen}", c.node)),
+            _ => PlacementDecision::None(match prefix(why) {
                 Some(words) => format!("{words}; {frozen}"),
                 None => frozen,
             }),
         }
     }
 
-    fn nowhere(&self, why: &Why, reasons: &[String]) -> String {
+    fn nowhere(&self, why: &PlacementReason, reasons: &[String]) -> String {
         let mut text = prefix(why).map(|p| format!("{p}; ")).unwrap_or_default();
         text.push_str("no node can take it");
         if !reasons.is_empty() {
@@ -294,18 +296,18 @@ impl<'a> Plan<'a> {
         kind: ComponentKind,
         step: StepKind,
         current: Option<&ComponentRecord>,
-        why: &Why,
+        why: &PlacementReason,
     ) -> Option<MetaCommand> {
         let (node, because) = match self.choose(record, kind, current, why) {
-            Choice::Node(node, because) => (node, because),
-            Choice::None(text) => match self.make_room(record, kind, current, why) {
+            PlacementDecision::Node(node, because) => (node, because),
+            PlacementDecision::None(text) => match self.make_room(record, kind, current, why) {
                 Some(found) => found,
                 None => {
                     self.wait(project, kind, Some(text));
                     return None;
                 }
             },
-            Choice::Later => {
+            PlacementDecision::Later => {
                 self.wait(project, kind, None);
                 return None;
             }
@@ -323,7 +325,7 @@ impl<'a> Plan<'a> {
         current: Option<&ComponentRecord>,
         node: u64,
         because: String,
-        why: &Why,
+        why: &PlacementReason,
     ) -> MetaCommand {
         if let Some(c) = current.filter(|c| c.desired() == Desired::Run && is_live(c))
             && let Some(n) = self.load.get_mut(&c.node)
@@ -341,8 +343,8 @@ impl<'a> Plan<'a> {
             desired: Desired::Run as i32,
             step: step as i32,
             because,
-            failover: matches!(why, Why::Lost(_) | Why::CannotRun(_)),
-            avoid_former: matches!(why, Why::CannotRun(_)),
+            failover: matches!(why, PlacementReason::Lost(_) | PlacementReason::CannotRun(_)),
+            avoid_former: matches!(why, PlacementReason::CannotRun(_)),
             ..Default::default()
         })
     }
@@ -387,9 +389,11 @@ fn uses(record: &ProjectRecord, kind: ComponentKind) -> impl Iterator<Item = &st
     source.into_iter().chain(destination)
 }
 
-pub(super) fn prefix(why: &Why) -> Option<&str> {
+pub(super) fn prefix(why: &PlacementReason) -> Option<&str> {
     match why {
-        Why::Start => None,
-        Why::Lost(words) | Why::CannotRun(words) | Why::Drain(words) => Some(words),
+        PlacementReason::Start => None,
+        PlacementReason::Lost(words) | PlacementReason::CannotRun(words) | PlacementReason::Drain(words) => {
+            Some(words)
+        }
     }
 }

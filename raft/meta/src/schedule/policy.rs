@@ -1,4 +1,4 @@
-//! What the scheduler may be told.
+//! The scheduler's configurable limits and intervals.
 
 /// Limits and times of placement. All times are milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Moves that could wait: one at a time, and only if they gain something.
+//! Rebalancing: moves one component at a time, and only if that improves its region or the spread of load.
 
 use std::cmp::Reverse;
 
@@ -12,7 +12,7 @@ use crate::{
     MetaCommand,
     component::{elapsed, is_live},
     node::state_of,
-    schedule::placement::{Plan, Why},
+    schedule::placement::{PlacementReason, SchedulerPass},
     view::Liveness,
 };
 
@@ -38,7 +38,7 @@ struct Movable<'a> {
     owner: &'a NodeRecord,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> SchedulerPass<'a> {
     /// One move towards the right region, or else towards an even spread; none while anything else is under way.
     pub(super) fn rebalance(&mut self) -> Option<MetaCommand> {
         if !self.quiet() {
@@ -54,7 +54,7 @@ impl<'a> Plan<'a> {
             Some(component),
             node,
             because,
-            &Why::Start,
+            &PlacementReason::Start,
         ))
     }
 

@@ -1,4 +1,4 @@
-//! From what is to what should be.
+//! Reconciliation: computes the next command that brings a project closer to its desired state.
 
 use oms_proto::{
     Feature,
@@ -16,13 +16,13 @@ use crate::{
     component::is_live,
     component_of,
     expiry::is_reverification,
-    schedule::placement::{Plan, Why},
+    schedule::placement::{PlacementReason, SchedulerPass},
     steps::is_passed,
     switchover::{failed_component, forward_stopped, is_cancelling, next_switch, under_way},
     verification::verifies_failed,
 };
 
-impl Plan<'_> {
+impl SchedulerPass<'_> {
     /// The command that brings a project one move closer to what its user wants.
     ///
     /// At most one: the next call sees its effect. Proposing a command twice is harmless, because it names
@@ -88,7 +88,7 @@ impl Plan<'_> {
         if held {
             return None;
         }
-        self.assign(record, project, kind, step, current, &Why::Start)
+        self.assign(record, project, kind, step, current, &PlacementReason::Start)
     }
 
     fn failed(
@@ -112,7 +112,7 @@ impl Plan<'_> {
     }
 }
 
-fn running(plan: &mut Plan<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
+fn running(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
     if let Some(command) = long_running(plan, record, project, false) {
         return Some(command);
     }
@@ -182,7 +182,11 @@ fn running(plan: &mut Plan<'_>, record: &ProjectRecord, project: &Project) -> Op
 }
 
 /// The verification that was asked of a FAILED project. However it ends, the project keeps its state and its error.
-fn verifying_failed(plan: &mut Plan<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
+fn verifying_failed(
+    plan: &mut SchedulerPass<'_>,
+    record: &ProjectRecord,
+    project: &Project,
+) -> Option<MetaCommand> {
     let (step, kind) = (StepKind::FullVerifier, ComponentKind::FullVerification);
     let runs = |s: &oms_proto::v1::Step| s.kind() == step && s.state() == StepState::Running;
     if !verifies_failed(record) || !project.steps.iter().any(runs) {
@@ -237,7 +241,7 @@ fn verified_again(project: &Project, now_ms: i64) -> Option<MetaCommand> {
 }
 
 /// What a switchover wants next: its own moves, and the components that make them.
-fn switching(plan: &mut Plan<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
+fn switching(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
     let moved = failed_component(record).and_then(|c| plan.after_failure(record, project, c));
     if moved.is_some() {
         return moved;
@@ -270,7 +274,11 @@ fn switching(plan: &mut Plan<'_>, record: &ProjectRecord, project: &Project) -> 
 }
 
 /// Runs the component that restores the source for a paused or failed project, which keeps its state and its error.
-fn cancelling(plan: &mut Plan<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
+fn cancelling(
+    plan: &mut SchedulerPass<'_>,
+    record: &ProjectRecord,
+    project: &Project,
+) -> Option<MetaCommand> {
     if !is_cancelling(project) || !plan.state.supports(Feature::CancelInAnyState) {
         return None;
     }
@@ -294,7 +302,7 @@ fn cancelling(plan: &mut Plan<'_>, record: &ProjectRecord, project: &Project) ->
 }
 
 /// Incremental synchronization that ended for good on a node that is gone: nobody else says that it has stopped.
-fn nobody_stops(plan: &Plan<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
+fn nobody_stops(plan: &SchedulerPass<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
     let component = find(record, ComponentKind::IncrSync).filter(|_| forward_stopped(project))?;
     let stopped = is_live(component) && plan.state_of_component(component) == ComponentState::Stopped;
     stopped.then(|| {
@@ -310,7 +318,7 @@ fn nobody_stops(plan: &Plan<'_>, record: &ProjectRecord, project: &Project) -> O
 
 /// Store and incremental synchronization live on after their step was passed.
 fn long_running(
-    plan: &mut Plan<'_>,
+    plan: &mut SchedulerPass<'_>,
     record: &ProjectRecord,
     project: &Project,
     suspended: bool,

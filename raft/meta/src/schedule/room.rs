@@ -1,4 +1,4 @@
-//! Room for what must not wait, where quotas leave none.
+//! Preemption: stops verifications when node quotas leave no room for components that capture or apply changes.
 
 use oms_proto::{
     meta::{AssignComponent, ComponentRecord, Desired, NodeRecord, ProjectRecord, command::Body},
@@ -10,7 +10,7 @@ use crate::{
     MetaCommand,
     component::is_live,
     node::{is_removed, state_of},
-    schedule::placement::{Plan, Why, prefix},
+    schedule::placement::{PlacementReason, SchedulerPass, prefix},
     state::project_id,
 };
 
@@ -27,7 +27,7 @@ fn makes_room(c: &ComponentRecord) -> bool {
         && c.frozen_reason.is_empty()
 }
 
-impl Plan<'_> {
+impl SchedulerPass<'_> {
     /// A node that is full, and would take the component if verifications there stopped, which they are to do then; and
     /// why. A stopped verification goes on when there is room again.
     pub(super) fn make_room(
@@ -35,15 +35,17 @@ impl Plan<'_> {
         record: &ProjectRecord,
         kind: ComponentKind,
         current: Option<&ComponentRecord>,
-        why: &Why,
+        why: &PlacementReason,
     ) -> Option<(u64, String)> {
         let is_free = current.is_none_or(|c| c.frozen_reason.is_empty() || c.epoch == 0);
         if !has_precedence(kind) || !is_free {
             return None;
         }
-        let leaves = current.filter(|_| !matches!(why, Why::Start)).map(|c| c.node);
+        let leaves = current
+            .filter(|_| !matches!(why, PlacementReason::Start))
+            .map(|c| c.node);
         let avoided = self.avoided(current);
-        let strict = matches!(why, Why::CannotRun(_));
+        let strict = matches!(why, PlacementReason::CannotRun(_));
         let region = self.region(record, kind);
         let candidate = |n: &&NodeRecord| {
             Some(n.id) != leaves

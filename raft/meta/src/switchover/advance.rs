@@ -1,4 +1,4 @@
-//! The moves that a switchover makes by itself.
+//! The automatic state transitions of a switchover.
 
 use oms_proto::{
     meta::{AdvanceSwitchover, ComponentRecord, Desired, ProjectRecord, command::Body},
@@ -21,7 +21,7 @@ use crate::{
     component::is_live,
     expiry::end_reverification,
     project::bump,
-    state::{MetaState, Outcome, refuse},
+    state::{CommandResult, MetaState, refuse},
 };
 
 /// The next move.
@@ -348,7 +348,7 @@ pub(super) fn note_end(
 }
 
 impl MetaState {
-    pub(crate) fn advance_switchover(&mut self, now: i64, c: &AdvanceSwitchover) -> Outcome {
+    pub(crate) fn advance_switchover(&mut self, now: i64, c: &AdvanceSwitchover) -> CommandResult {
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(
                 codes::api::NOT_FOUND,

@@ -1,4 +1,4 @@
-//! Beginning a switchover, and what is missing for one.
+//! Checks the preconditions of a switchover and starts it.
 
 use oms_proto::{
     meta::{ProjectRecord, StartSwitchover},
@@ -14,7 +14,7 @@ use crate::{
     capabilities_of,
     expiry::{is_reverification, requeue},
     project::bump,
-    state::{MetaState, Outcome, project_name, refuse},
+    state::{CommandResult, MetaState, project_name, refuse},
     steps::is_passed,
 };
 
@@ -142,7 +142,7 @@ pub fn planned_switchover(wanted: &StartSwitchover) -> Switchover {
 }
 
 impl MetaState {
-    pub(crate) fn start_switchover(&mut self, now: i64, c: &StartSwitchover) -> Outcome {
+    pub(crate) fn start_switchover(&mut self, now: i64, c: &StartSwitchover) -> CommandResult {
         let Some(record) = self.projects.get(&c.project) else {
             return refuse(
                 codes::api::NOT_FOUND,

@@ -1,4 +1,4 @@
-//! What users decide about a switchover.
+//! User decisions on a switchover: complete items, confirm, retry, skip and cancel.
 
 use oms_proto::{
     Feature,
@@ -19,15 +19,15 @@ use crate::{
     changes::restart,
     expiry::requeue,
     project::bump,
-    state::{MetaState, Outcome, refuse},
+    state::{CommandResult, MetaState, refuse},
 };
 
-fn wrong(words: impl Into<String>) -> Outcome {
+fn wrong(words: impl Into<String>) -> CommandResult {
     refuse(codes::api::WRONG_STATE, words)
 }
 
 impl MetaState {
-    pub(crate) fn decide_switchover(&mut self, now: i64, c: &DecideSwitchover) -> Outcome {
+    pub(crate) fn decide_switchover(&mut self, now: i64, c: &DecideSwitchover) -> CommandResult {
         let Some(request) = &c.request else {
             return refuse(codes::api::INVALID_ARGUMENT, "the decision is missing");
         };
@@ -86,7 +86,7 @@ impl MetaState {
     }
 }
 
-fn complete(switchover: &mut Switchover, now: i64, name: &str) -> Outcome {
+fn complete(switchover: &mut Switchover, now: i64, name: &str) -> CommandResult {
     let Some(item) = switchover.items.iter_mut().find(|i| i.name == name) else {
         return refuse(
             codes::api::NOT_FOUND,
@@ -113,7 +113,7 @@ fn is_early(switchover: &Switchover, confirmed: SwitchStepKind) -> bool {
         )
 }
 
-fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> Outcome {
+fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> CommandResult {
     if kind != SwitchStepKind::WritesStopped {
         return refuse(codes::api::INVALID_ARGUMENT, "only writes-stopped is confirmed");
     }
@@ -152,7 +152,7 @@ fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> Outco
     Ok(0)
 }
 
-fn retry(record: &mut ProjectRecord, now: i64) -> Outcome {
+fn retry(record: &mut ProjectRecord, now: i64) -> CommandResult {
     let Some(switchover) = under_way_mut(record) else {
         return wrong("no switchover is under way");
     };
@@ -176,7 +176,7 @@ fn retry(record: &mut ProjectRecord, now: i64) -> Outcome {
     Ok(0)
 }
 
-fn skip(record: &mut ProjectRecord, now: i64, request: &DecideSwitchoverRequest) -> Outcome {
+fn skip(record: &mut ProjectRecord, now: i64, request: &DecideSwitchoverRequest) -> CommandResult {
     let (kind, reason) = (request.step(), request.reason.trim());
     if reason.is_empty() || reason.chars().count() > MAX_TEXT {
         return refuse(
@@ -262,7 +262,7 @@ fn skip(record: &mut ProjectRecord, now: i64, request: &DecideSwitchoverRequest)
     Ok(0)
 }
 
-fn cancel(record: &mut ProjectRecord, now: i64) -> Outcome {
+fn cancel(record: &mut ProjectRecord, now: i64) -> CommandResult {
     let settles = record.settle;
     let Some(switchover) = under_way_mut(record) else {
         return wrong("no switchover is under way");

@@ -1,4 +1,4 @@
-//! Takes a switchover back when its verification expires.
+//! Returns a switchover to an earlier sub-step when its verification expires.
 
 use oms_proto::{
     meta::ProjectRecord,

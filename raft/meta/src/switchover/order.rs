@@ -1,4 +1,4 @@
-//! What the switchover's component is to do.
+//! Derives the next task of the switchover component from the project's record.
 
 use oms_proto::{
     meta::ProjectRecord,
@@ -12,7 +12,7 @@ use oms_types::ComponentKind;
 use super::{is_quiet, present, under_way, worker};
 use crate::changes::settled;
 
-/// One piece of work at the databases.
+/// A task that the switchover component performs on the databases.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SwitchoverWork {
     /// Look whether the destination is close behind the source, and for what only the user can move.
@@ -42,7 +42,7 @@ pub enum SwitchoverWork {
     },
 }
 
-/// A piece of work and what a report about it must name.
+/// A switchover task, with the identifiers that its report must carry.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SwitchoverOrder {
     /// The switchover's number.

@@ -12,7 +12,7 @@ use crate::component::is_live;
 /// Attempts of the sub-step that are made without the user when a log cannot be read on.
 const OWN_ATTEMPTS: u32 = 3;
 
-/// What the verification of a prepared switchover is to do.
+/// The task of a prepared switchover's verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VerificationWork {
     /// Verify all rows under load, and the changed ones meanwhile.
@@ -23,7 +23,7 @@ pub enum VerificationWork {
     Conclude,
 }
 
-/// That work, and what a report about it must name.
+/// A verification task of a prepared switchover, with the identifiers that its report must carry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerificationOrder {
     /// The switchover's number.

@@ -1,4 +1,4 @@
-//! What the switchover's component reports.
+//! Applies the switchover component's reports to the state.
 
 use oms_proto::{
     meta::{ProjectRecord, ReportSwitchover, report_switchover::Outcome as Said},
@@ -17,7 +17,7 @@ use super::{
 use crate::{
     changes::restart,
     project::bump,
-    state::{MetaState, Outcome, refuse},
+    state::{CommandResult, MetaState, refuse},
 };
 
 /// Items that a report may add.
@@ -26,7 +26,7 @@ const MAX_ITEMS: usize = 1_000;
 pub const MAX_PROGRAM_ITEMS: usize = 5_000;
 
 impl MetaState {
-    pub(crate) fn report_switchover(&mut self, now: i64, c: &ReportSwitchover) -> Outcome {
+    pub(crate) fn report_switchover(&mut self, now: i64, c: &ReportSwitchover) -> CommandResult {
         let reporter = match c.outcome {
             Some(Said::ChangeVerification(_) | Said::Prepared(_)) => ComponentKind::FullVerification,
             _ => ComponentKind::Switchover,

@@ -1,15 +1,15 @@
 //! Canal's own flat messages.
 
 use crate::{
-    Change, CodecError, TablePlan, Written,
-    format::{Done, Images, Input, as_ms},
+    Change, CodecError, EncodeOutcome, TablePlan,
+    format::{EnvelopeInput, EnvelopeResult, RowImages, as_ms},
     json, number,
     table_plan::ColumnPlan,
     value::{canal as write, canal_type},
 };
 
 /// Members are in the order of their names, as Canal's serializer has it.
-pub(crate) fn canal(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
+pub(crate) fn canal(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
     let (moment, change) = (input.moment, input.change);
     let ends = |ddl: bool, out: &mut Vec<u8>| {
         json::raw(",\"es\":", out);
@@ -38,14 +38,14 @@ pub(crate) fn canal(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
         json::raw(",\"type\":", out);
         json::string(ddl.kind.event_name(), out);
         out.push(b'}');
-        return Ok(Written::Message);
+        return Ok(EncodeOutcome::Message);
     }
-    let Some(images) = Images::of(change) else {
-        return Ok(Written::Nothing);
+    let Some(images) = RowImages::of(change) else {
+        return Ok(EncodeOutcome::Nothing);
     };
     let table = images.table;
     let Some(latest) = images.latest() else {
-        return Ok(Written::Nothing);
+        return Ok(EncodeOutcome::Nothing);
     };
     json::raw("{\"data\":[", out);
     columns(
@@ -102,7 +102,7 @@ pub(crate) fn canal(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
         out,
     );
     json::raw("\"}", out);
-    Ok(Written::Message)
+    Ok(EncodeOutcome::Message)
 }
 
 /// Whether a column is known to have changed.

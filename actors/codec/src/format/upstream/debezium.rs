@@ -3,9 +3,9 @@
 use oms_core::Row;
 
 use crate::{
-    Change, CodecError, Encoding, TablePlan, Written,
+    Change, CodecError, EncodeOutcome, Encoding, TablePlan,
     connect::ValueWriter,
-    format::{Done, Images, Input},
+    format::{EnvelopeInput, EnvelopeResult, RowImages},
     json,
     value::connect,
 };
@@ -13,12 +13,12 @@ use crate::{
 /// The release whose messages these are, which they name.
 const VERSION: &str = "3.5.0.Final";
 
-pub(crate) fn debezium(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
-    let Some(images) = Images::of(input.change) else {
-        return Ok(Written::Nothing);
+pub(crate) fn debezium(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
+    let Some(images) = RowImages::of(input.change) else {
+        return Ok(EncodeOutcome::Nothing);
     };
     let table = images.table;
-    let wrapped = head(table, Part::Value, out);
+    let wrapped = head(table, MessagePart::Value, out);
     let mut value_writer = ValueWriter::new(out, table.encoding);
     value_writer.open();
     for (label, row) in [
@@ -49,10 +49,10 @@ pub(crate) fn debezium(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
     if wrapped {
         out.push(b'}');
     }
-    Ok(Written::Message)
+    Ok(EncodeOutcome::Message)
 }
 
-fn source(input: &Input<'_>, images: &Images<'_>, value_writer: &mut ValueWriter<'_>) {
+fn source(input: &EnvelopeInput<'_>, images: &RowImages<'_>, value_writer: &mut ValueWriter<'_>) {
     let (settings, moment) = (input.settings, input.moment);
     let name = images.table.name();
     let transaction = moment.transaction.filter(|_| !images.full);
@@ -127,9 +127,9 @@ fn server_id(transaction: &str) -> Option<i64> {
     }
 }
 
-/// Keys, or contents.
+/// The part of a message to write: its key or its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum MessagePart {
     /// The whole key as a message has it.
     Key,
     /// The key without what may change while its values do not: its schema, or the schema's number.
@@ -139,14 +139,14 @@ pub(crate) enum Part {
 }
 
 /// What stands in front of a payload. Whether a brace must follow it.
-fn head(table: &TablePlan, part: Part, out: &mut Vec<u8>) -> bool {
+fn head(table: &TablePlan, part: MessagePart, out: &mut Vec<u8>) -> bool {
     let Some(schemas) = &table.schemas else {
         return false;
     };
     let (schema, number) = match part {
-        Part::Key => (&schemas.key, table.registered.0),
-        Part::Value => (&schemas.value, table.registered.1),
-        Part::KeyValues(_) => return false,
+        MessagePart::Key => (&schemas.key, table.registered.0),
+        MessagePart::Value => (&schemas.value, table.registered.1),
+        MessagePart::KeyValues(_) => return false,
     };
     if table.encoding == Encoding::Avro {
         out.push(0);
@@ -163,7 +163,7 @@ fn head(table: &TablePlan, part: Part, out: &mut Vec<u8>) -> bool {
 pub(crate) fn debezium_key(
     table: &TablePlan,
     row: &Row,
-    part: Part,
+    part: MessagePart,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
     if table.sharding.is_empty() {
@@ -175,7 +175,7 @@ pub(crate) fn debezium_key(
     }
     let wrapped = head(table, part, out);
     let encoding = match part {
-        Part::KeyValues(encoding) => encoding,
+        MessagePart::KeyValues(encoding) => encoding,
         _ => table.encoding,
     };
     struct_of(table, columns, row, &mut ValueWriter::new(out, encoding))?;

@@ -4,20 +4,20 @@ use oms_core::Row;
 
 use super::canal::{columns, images_differ};
 use crate::{
-    Change, CodecError, TablePlan, Written,
-    format::{Done, Images, Input},
+    Change, CodecError, EncodeOutcome, TablePlan,
+    format::{EnvelopeInput, EnvelopeResult, RowImages},
     json, number,
     value::maxwell as write,
 };
 
-pub(crate) fn maxwell(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
+pub(crate) fn maxwell(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
     let (moment, change) = (input.moment, input.change);
     // Maxwell tells statements only if asked to, with definitions in a form of its own.
-    let Some(images) = Images::of(change) else {
-        return Ok(Written::Nothing);
+    let Some(images) = RowImages::of(change) else {
+        return Ok(EncodeOutcome::Nothing);
     };
     let Some(latest) = images.latest() else {
-        return Ok(Written::Nothing);
+        return Ok(EncodeOutcome::Nothing);
     };
     let table = images.table;
     json::raw("{\"database\":", out);
@@ -61,7 +61,7 @@ pub(crate) fn maxwell(input: &Input<'_>, out: &mut Vec<u8>) -> Done {
         })?;
     }
     out.push(b'}');
-    Ok(Written::Message)
+    Ok(EncodeOutcome::Message)
 }
 
 /// Appends the key of a row: the names of its table, and the columns of its key.

@@ -1,9 +1,9 @@
-//! Messages as the tools of the formats' names write them themselves.
+//! The upstream dialect: messages as Debezium, Canal and Maxwell themselves write them.
 
 mod canal;
 mod debezium;
 mod maxwell;
 
 pub(crate) use canal::canal;
-pub(crate) use debezium::{Part, debezium, debezium_key};
+pub(crate) use debezium::{MessagePart, debezium, debezium_key};
 pub(crate) use maxwell::{maxwell, maxwell_key};

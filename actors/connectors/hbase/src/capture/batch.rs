@@ -1,4 +1,4 @@
-//! From a batch of edits to the rows and columns that they touch.
+//! Reduces a batch of WAL edits to the rows and columns that they touch.
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
@@ -15,9 +15,9 @@ use tokio::{
     sync::{Semaphore, mpsc, oneshot},
 };
 
-use super::{ended, read_back::Work};
+use super::{ended, read_back::ReadBackRequest};
 use crate::{
-    cluster::{Cluster, Touched},
+    cluster::{Cluster, RowSelection},
     family::Family,
     wire::{
         Cell, FrameReader, malformed,
@@ -49,13 +49,13 @@ impl From<Failure> for BatchError {
     }
 }
 
-/// Takes the batches of all connections.
-pub(super) struct Batches {
+/// Handles the edit batches of all connections.
+pub(super) struct BatchHandler {
     cluster: Arc<Cluster>,
     /// By table.
     families: HashMap<String, Vec<Arc<Family>>>,
     drops_tags: bool,
-    work: mpsc::Sender<Work>,
+    work: mpsc::Sender<ReadBackRequest>,
     reading: Semaphore,
     /// Digests of batches with their last records. A region server that waits for an answer sends its batch again, and a large
     /// one would never be answered in time if it were read back each time.
@@ -65,18 +65,18 @@ pub(super) struct Batches {
 /// What the edits since the last group touch.
 #[derive(Default)]
 struct Group {
-    touched: BTreeMap<(String, Bytes), (Arc<Family>, Touched)>,
+    touched: BTreeMap<(String, Bytes), (Arc<Family>, RowSelection)>,
     cells: usize,
     bytes: usize,
     time_ms: u64,
 }
 
-impl Batches {
+impl BatchHandler {
     pub(super) fn new(
         cluster: Arc<Cluster>,
         all: Vec<Family>,
         drops_tags: bool,
-        work: mpsc::Sender<Work>,
+        work: mpsc::Sender<ReadBackRequest>,
     ) -> Self {
         let mut families: HashMap<String, Vec<Arc<Family>>> = HashMap::new();
         for family in all {
@@ -145,7 +145,10 @@ impl Batches {
         }
         self.send(group).await?;
         let (tell, told) = oneshot::channel();
-        self.work.send(Work::TellRecord(tell)).await.map_err(ended)?;
+        self.work
+            .send(ReadBackRequest::TellRecord(tell))
+            .await
+            .map_err(ended)?;
         let record = told.await.map_err(ended)?;
         let mut known = self.known.lock();
         known.push_front((identity, record));
@@ -188,7 +191,7 @@ impl Batches {
         group.bytes += cell.size();
         group.time_ms = entry.key.write_time_ms;
         let place = group.touched.entry((table.clone(), family.family.clone()));
-        let (_, touched) = place.or_insert_with(|| (family.clone(), Touched::default()));
+        let (_, touched) = place.or_insert_with(|| (family.clone(), RowSelection::default()));
         match cell.kind {
             kind if OF_COLUMN.contains(&kind) => touched.add_column(cell.key.row, cell.key.qualifier),
             kind if OF_ROW.contains(&kind) => touched.add_row(cell.key.row),
@@ -206,7 +209,7 @@ impl Batches {
         let time_ms = i64::try_from(group.time_ms).unwrap_or_default();
         for (family, touched) in group.touched.into_values() {
             self.work
-                .send(Work::Read {
+                .send(ReadBackRequest::Read {
                     family,
                     touched,
                     time_ms,
@@ -253,7 +256,7 @@ mod tests {
             parent: String::new(),
             user: String::new(),
         };
-        let batches = Batches::new(
+        let batches = BatchHandler::new(
             Cluster::new(&endpoint),
             Family::all_of(&schema),
             false,

@@ -1,8 +1,8 @@
-//! Receiving edits as a replication peer.
+//! Captures changes by receiving WAL edits as a replication peer.
 //!
-//! An edit only tells which row or column to read again; what HBase shows there is captured. So HBase itself decides what delete
-//! markers, versions and the TTL hide, and edits may come twice or in any order. A batch is answered when the destination has
-//! what was read for it.
+//! An edit only identifies a row or column to read again; the cells that HBase then returns are captured. So HBase
+//! itself decides what delete markers, versions and the TTL hide, and edits may arrive twice or in any order. A batch
+//! is acknowledged once the destination has the cells that were read for it.
 
 mod batch;
 mod read_back;
@@ -17,7 +17,9 @@ use oms_proto::v1::HbaseOptions;
 use tokio::sync::{mpsc, watch::Sender, watch::channel};
 use tokio_util::task::AbortOnDropHandle;
 
-use self::{batch::Batches, read_back::ReadBack, receiver::Receiver, watch::Reached};
+use self::{
+    batch::BatchHandler, read_back::ReadBackWorker, receiver::EditReceiver, watch::ReplicationProgress,
+};
 use crate::{family::Family, peer::Peer, source::max_versions};
 
 /// Records, and groups of touched cells, that may wait for their reader.
@@ -41,10 +43,10 @@ impl PeerCapture {
         let cluster = peer.cluster.clone();
         let generation = peer.take_over().await?;
         let number = generation.number;
-        let receiver = Receiver::announce(&peer, options.receiver_port, number).await?;
+        let receiver = EditReceiver::announce(&peer, options.receiver_port, number).await?;
         // Nothing later is known to have come, until HBase tells its lag.
         let time_ms = watch::sent_until(&peer).await?.unwrap_or(generation.added_at_ms);
-        let (reached, reached_so_far) = channel(Reached {
+        let (reached, reached_so_far) = channel(ReplicationProgress {
             barrier: generation.barrier,
             time_ms,
         });
@@ -52,13 +54,13 @@ impl PeerCapture {
         let (touched, to_read) = mpsc::channel(WAITING);
         let (read, records) = mpsc::channel(WAITING);
         let names: Vec<_> = families.iter().map(|family| family.name.clone()).collect();
-        let batches = Arc::new(Batches::new(
+        let batches = Arc::new(BatchHandler::new(
             cluster.clone(),
             families,
             options.drop_cell_tags,
             touched,
         ));
-        let read_back = ReadBack {
+        let read_back = ReadBackWorker {
             position: PeerPosition {
                 cluster: cluster.id().await?,
                 barrier: generation.barrier,

@@ -1,4 +1,4 @@
-//! From touched rows and columns to records with their present cells.
+//! Reads the current cells of touched rows and columns, and emits them as change-log records.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -7,49 +7,56 @@ use oms_core::{CapturedRecord, Failure, PeerPosition, RecordFlags};
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::{ended, watch::Reached};
+use super::{ended, watch::ReplicationProgress};
 use crate::{
-    cluster::{Cluster, Gets, Touched},
+    cluster::{Cluster, MultiGetReader, RowSelection},
     family::Family,
-    record::{Range, Record, Version},
+    record::{CellVersion, DeleteRange, Record},
 };
 
 const HEARTBEAT: Duration = Duration::from_millis(250);
 /// Bytes of cells from which a transaction goes on in another record.
 const RECORD_BYTES: usize = 1 << 20;
 
-pub(super) enum Work {
+/// A request to the read-back worker.
+pub(super) enum ReadBackRequest {
     /// Makes a transaction that replaces these ranges.
     Read {
         family: Arc<Family>,
-        touched: Touched,
+        touched: RowSelection,
         time_ms: i64,
     },
     /// Tells the number of the last transaction.
     TellRecord(oneshot::Sender<u64>),
 }
 
-/// There is one: what was read later must lie later in the log.
-pub(super) struct ReadBack {
+/// Reads touched cells and emits their records. There is only one worker, because a later read must come later in the
+/// log.
+pub(super) struct ReadBackWorker {
     pub(super) cluster: Arc<Cluster>,
     pub(super) max_versions: u32,
     /// Behind the last record.
     pub(super) position: PeerPosition,
-    pub(super) reached: watch::Receiver<Reached>,
+    pub(super) reached: watch::Receiver<ReplicationProgress>,
     pub(super) records: mpsc::Sender<CapturedRecord>,
 }
 
-impl ReadBack {
-    pub(super) async fn run(mut self, mut work: mpsc::Receiver<Work>) -> Result<Infallible, Failure> {
+impl ReadBackWorker {
+    pub(super) async fn run(
+        mut self,
+        mut work: mpsc::Receiver<ReadBackRequest>,
+    ) -> Result<Infallible, Failure> {
         loop {
             match tokio::time::timeout(HEARTBEAT, work.recv()).await {
-                Ok(Some(Work::Read {
+                Ok(Some(ReadBackRequest::Read {
                     family,
                     touched,
                     time_ms,
                 })) => self.replace(&family, touched, time_ms).await?,
                 // Its connection may be gone.
-                Ok(Some(Work::TellRecord(tell))) => tell.send(self.position.record).unwrap_or_default(),
+                Ok(Some(ReadBackRequest::TellRecord(tell))) => {
+                    tell.send(self.position.record).unwrap_or_default()
+                }
                 Ok(None) => return Err(ended(())),
                 Err(_) => {
                     let time_ms = self.reached.borrow().time_ms;
@@ -59,7 +66,12 @@ impl ReadBack {
         }
     }
 
-    async fn replace(&mut self, family: &Family, mut touched: Touched, time_ms: i64) -> Result<(), Failure> {
+    async fn replace(
+        &mut self,
+        family: &Family,
+        mut touched: RowSelection,
+        time_ms: i64,
+    ) -> Result<(), Failure> {
         let mut flags = RecordFlags::TXN_FIRST;
         loop {
             let (mut record, mut bytes) = (deleting(family, &touched), 0);
@@ -68,15 +80,15 @@ impl ReadBack {
             for qualifiers in touched.0.values_mut().flatten() {
                 qualifiers.insert(Bytes::new());
             }
-            let mut again = Touched::default();
-            let mut gets = Gets::new(self.cluster.clone(), family, self.max_versions, &touched);
+            let mut again = RowSelection::default();
+            let mut gets = MultiGetReader::new(self.cluster.clone(), family, self.max_versions, &touched);
             while let Some(cell) = gets.next().await? {
                 bytes += cell.size();
                 let (key, value) = (cell.key, cell.value);
                 if key.qualifier.is_empty() && matches!(touched.0.get(&key.row), Some(Some(_))) {
                     again.add_row(Bytes::copy_from_slice(&key.row));
                 }
-                record.cells.push(Version {
+                record.cells.push(CellVersion {
                     row: key.row,
                     qualifier: key.qualifier,
                     version: key.version,
@@ -84,7 +96,8 @@ impl ReadBack {
                 });
                 if bytes >= RECORD_BYTES {
                     self.send(flags, time_ms, record.encode_to_vec().into()).await?;
-                    (record, flags, bytes) = (deleting(family, &Touched::default()), RecordFlags::NONE, 0);
+                    (record, flags, bytes) =
+                        (deleting(family, &RowSelection::default()), RecordFlags::NONE, 0);
                 }
             }
             if again.0.is_empty() {
@@ -117,10 +130,10 @@ impl ReadBack {
 }
 
 /// A record that deletes what was touched.
-fn deleting(family: &Family, touched: &Touched) -> Record {
+fn deleting(family: &Family, touched: &RowSelection) -> Record {
     let mut ranges = Vec::new();
     for (row, qualifiers) in &touched.0 {
-        let range = |qualifier| Range {
+        let range = |qualifier| DeleteRange {
             row: row.clone(),
             qualifier,
         };

@@ -1,4 +1,4 @@
-//! The server that region servers call.
+//! The RPC server to which region servers send their WAL edits.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use tokio::{
 use zookeeper_client::CreateMode;
 
 use super::{
-    batch::{BatchError, Batches},
+    batch::{BatchError, BatchHandler},
     ended,
 };
 use crate::{
@@ -33,7 +33,8 @@ const CALLS: usize = 1_024;
 /// After a connection could not be accepted, as for want of file descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
 
-pub(super) struct Receiver {
+/// Accepts replication calls from region servers.
+pub(super) struct EditReceiver {
     listener: TcpListener,
     /// Tells region servers of it, as long as the ZooKeeper session lasts.
     pub(super) znode: String,
@@ -42,7 +43,7 @@ pub(super) struct Receiver {
 /// A call, and the record that must be applied before it is answered.
 type Call = (u32, u64);
 
-impl Receiver {
+impl EditReceiver {
     /// Listens at the address from which this machine reaches HBase, in place of all earlier receivers.
     pub(super) async fn announce(peer: &Peer, port: u32, generation: u64) -> Result<Self, Failure> {
         let ip = peer.cluster.local_ip().await?;
@@ -67,7 +68,7 @@ impl Receiver {
 
     pub(super) async fn serve(
         self,
-        batches: Arc<Batches>,
+        batches: Arc<BatchHandler>,
         applied: watch::Receiver<u64>,
     ) -> Result<Infallible, Failure> {
         let mut connections = JoinSet::new();
@@ -94,7 +95,7 @@ impl Receiver {
 
 async fn connection(
     stream: TcpStream,
-    batches: Arc<Batches>,
+    batches: Arc<BatchHandler>,
     applied: watch::Receiver<u64>,
 ) -> Result<(), BatchError> {
     let (reader, writer) = stream.into_split();
@@ -109,7 +110,7 @@ async fn connection(
 
 async fn read_calls(
     mut reader: FrameReader<OwnedReadHalf>,
-    batches: &Batches,
+    batches: &BatchHandler,
     calls: mpsc::Sender<Call>,
 ) -> Result<(), BatchError> {
     if !reader.has_preamble().await? {

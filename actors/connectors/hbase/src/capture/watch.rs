@@ -1,4 +1,4 @@
-//! How far HBase has sent its edits, and whether it still sends all of them.
+//! Tracks replication progress (barriers and lag), and checks that HBase still replicates every captured family.
 
 use std::{
     convert::Infallible,
@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::{
     family::Family,
-    peer::{Generation, Peer},
+    peer::{Peer, ReceiverGeneration},
 };
 
 /// Between two looks for a requested barrier.
@@ -18,8 +18,9 @@ const BARRIERS: Duration = Duration::from_millis(200);
 /// Between two looks at the settings and the lag. Region servers report every 3 s.
 const SETTINGS: Duration = Duration::from_secs(2);
 
+/// The last passed barrier, and the approximate time up to which edits have arrived.
 #[derive(Clone, Copy)]
-pub(super) struct Reached {
+pub(super) struct ReplicationProgress {
     /// The last barrier that has passed.
     pub(super) barrier: u64,
     /// Up to about when edits have come, in milliseconds since 1970.
@@ -30,8 +31,8 @@ pub(super) struct Reached {
 pub(super) async fn barriers(
     peer: &Peer,
     families: &[TableName],
-    mut generation: Generation,
-    reached: &watch::Sender<Reached>,
+    mut generation: ReceiverGeneration,
+    reached: &watch::Sender<ReplicationProgress>,
 ) -> Result<Infallible, Failure> {
     loop {
         tokio::time::sleep(BARRIERS).await;
@@ -61,7 +62,7 @@ pub(super) async fn settings(
     peer: &Peer,
     families: &[TableName],
     znode: &str,
-    reached: &watch::Sender<Reached>,
+    reached: &watch::Sender<ReplicationProgress>,
 ) -> Result<Infallible, Failure> {
     loop {
         tokio::time::sleep(SETTINGS).await;

@@ -1,4 +1,4 @@
-//! The present cells of some rows and columns.
+//! Reads the current cells of given rows and columns with batched Gets.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,9 +19,9 @@ use crate::{
 
 /// Rows of a family, each with some of its qualifiers, or with `None` for all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Touched(pub(crate) BTreeMap<Bytes, Option<BTreeSet<Bytes>>>);
+pub(crate) struct RowSelection(pub(crate) BTreeMap<Bytes, Option<BTreeSet<Bytes>>>);
 
-impl Touched {
+impl RowSelection {
     pub(crate) fn add_row(&mut self, row: Bytes) {
         self.0.insert(row, None);
     }
@@ -33,8 +33,8 @@ impl Touched {
     }
 }
 
-/// Gives each cell once: rows in any order, the cells of a row in theirs.
-pub(crate) struct Gets {
+/// Yields each selected cell once. Rows come in any order; the cells of a row come in cell order.
+pub(crate) struct MultiGetReader {
     cluster: Arc<Cluster>,
     table: String,
     /// Those without an answer, by row.
@@ -46,8 +46,13 @@ pub(crate) struct Gets {
     retries: Retries,
 }
 
-impl Gets {
-    pub(crate) fn new(cluster: Arc<Cluster>, family: &Family, max_versions: u32, touched: &Touched) -> Self {
+impl MultiGetReader {
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        family: &Family,
+        max_versions: u32,
+        touched: &RowSelection,
+    ) -> Self {
         let get = |(row, qualifiers): (&Bytes, &Option<BTreeSet<Bytes>>)| Get {
             row: row.clone(),
             columns: vec![Column {

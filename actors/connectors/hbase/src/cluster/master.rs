@@ -1,4 +1,4 @@
-//! What the master knows.
+//! Queries the HBase master for cluster status, namespaces and column families.
 
 use std::{collections::BTreeMap, net::IpAddr};
 

@@ -20,7 +20,7 @@ use prost::Message;
 
 use self::regions::Region;
 pub(crate) use self::{
-    gets::{Gets, Touched},
+    gets::{MultiGetReader, RowSelection},
     range_scan::RangeScan,
     zookeeper::{ZooKeeper, with_magic},
 };
@@ -32,7 +32,7 @@ const IDLE: (usize, Duration) = (16, Duration::from_secs(20));
 const PATIENCE: Duration = Duration::from_secs(30);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
-/// Where a cluster is.
+/// The ZooKeeper address of a cluster, and the user to connect as.
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
     /// `host:port` of each ZooKeeper server.
@@ -42,7 +42,7 @@ pub(crate) struct Endpoint {
     pub(crate) user: String,
 }
 
-/// Connects when it is asked something, and keeps its ZooKeeper session, idle connections and the places of regions.
+/// A cluster client. Connects on demand, and caches its ZooKeeper session, idle connections and region locations.
 pub(crate) struct Cluster {
     pub(crate) endpoint: Endpoint,
     session: tokio::sync::Mutex<Option<ZooKeeper>>,

@@ -1,4 +1,4 @@
-//! The cells of a range of keys, region by region, through splits and moves.
+//! Scans a key range region by region, and continues across region splits and moves.
 
 use std::sync::Arc;
 

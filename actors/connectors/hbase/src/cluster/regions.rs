@@ -1,4 +1,4 @@
-//! Which region has a row, and where it is.
+//! Locates the region and the region server of a row.
 
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ use crate::wire::{
     messages::{Column, RegionInfo, RegionSpecifier, Scan},
 };
 
-/// The rows from `start` to before `end`; an empty bound is open. A name never stands for other bounds.
+/// The rows from `start` up to but excluding `end`; an empty bound is open. A region name always denotes the same
+/// bounds.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Region {
     pub(super) name: Bytes,

@@ -11,7 +11,7 @@ use crate::wire::{
 /// About the most bytes and rows of one answer. A wider row comes in parts.
 const ANSWER: (u64, u32) = (1 << 20, 10_000);
 
-/// After an error it must be dropped; the server forgets it within a minute.
+/// A scanner of one region. It must be dropped after an error; the server expires it within a minute.
 pub(super) struct Scanner {
     connection: Connection,
     request: ScanRequest,

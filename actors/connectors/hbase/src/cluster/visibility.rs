@@ -1,4 +1,5 @@
-//! Waiting until reads see an edit: a region server logs it, and so may replicate it, before it shows it.
+//! Waits until an edit is visible to reads. A region server logs an edit, and so may replicate it, before it becomes
+//! visible.
 
 use bytes::Bytes;
 use oms_core::{Failure, codes};

@@ -1,4 +1,4 @@
-//! ZooKeeper, and the form of HBase's values in it.
+//! The ZooKeeper client, and the encoding of HBase's znode values.
 
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use oms_core::{Failure, ProjectId};
 
-pub(crate) use self::state::Generation;
+pub(crate) use self::state::ReceiverGeneration;
 use crate::cluster::Cluster;
 
 #[derive(Clone)]

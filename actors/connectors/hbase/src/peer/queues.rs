@@ -1,4 +1,4 @@
-//! The logs that region servers still have to send to the peer.
+//! The peer's replication queues: the WALs that region servers have yet to send.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,9 +15,9 @@ const LOOK: Duration = Duration::from_millis(200);
 /// After this time a server without a new log is asked again: it drops a request that comes during a roll.
 const ROLL: Duration = Duration::from_secs(3);
 
-/// The queues of a peer at one moment.
+/// A snapshot of a peer's replication queues.
 #[derive(Default)]
-pub(crate) struct Queues {
+pub(crate) struct ReplicationQueues {
     /// The names of their logs. A log stays until all its edits were answered, and keeps its name when it is handed on.
     logs: BTreeSet<String>,
     /// By server: the queue of its own logs.
@@ -27,7 +27,7 @@ pub(crate) struct Queues {
 }
 
 impl Peer {
-    pub(crate) async fn queues(&self) -> Result<Queues, Failure> {
+    pub(crate) async fn queues(&self) -> Result<ReplicationQueues, Failure> {
         let (zookeeper, root) = (
             self.cluster.zookeeper().await?,
             self.cluster.znode("replication/rs"),
@@ -37,7 +37,7 @@ impl Peer {
             Ok(zookeeper.get(&root).await?.map(|(_, stat)| stat.cversion))
         };
         loop {
-            let (before, mut queues) = (version().await?, Queues::default());
+            let (before, mut queues) = (version().await?, ReplicationQueues::default());
             for server in zookeeper.children(&root).await? {
                 for queue in zookeeper.children(&format!("{root}/{server}")).await? {
                     if queue.split('-').next() != Some(&self.id) {

@@ -1,4 +1,4 @@
-//! What the receivers of a peer hand on to each other.
+//! The peer's state in ZooKeeper, which passes from one receiver to the next.
 
 use oms_core::{Failure, PeerPosition, codes};
 use zookeeper_client::Stat;
@@ -6,8 +6,8 @@ use zookeeper_client::Stat;
 use super::Peer;
 use crate::wire::messages::PeerState;
 
-/// The right to receive, until the next receiver takes it.
-pub(crate) struct Generation {
+/// A receiver's exclusive right to receive edits, valid until the next receiver takes over.
+pub(crate) struct ReceiverGeneration {
     /// Greater than that of every receiver before.
     pub(crate) number: u64,
     /// The last barrier that has passed. No earlier receiver can pass another.
@@ -94,9 +94,9 @@ impl Peer {
     }
 
     /// Fences all earlier receivers.
-    pub(crate) async fn take_over(&self) -> Result<Generation, Failure> {
+    pub(crate) async fn take_over(&self) -> Result<ReceiverGeneration, Failure> {
         let (barrier, stat) = self.state().await?;
-        let mut generation = Generation {
+        let mut generation = ReceiverGeneration {
             number: 0,
             barrier,
             added_at_ms: stat.ctime,
@@ -107,7 +107,11 @@ impl Peer {
     }
 
     /// Notes that a barrier has passed, and gives the number of that write.
-    pub(crate) async fn pass(&self, generation: &mut Generation, barrier: u64) -> Result<u64, Failure> {
+    pub(crate) async fn pass(
+        &self,
+        generation: &mut ReceiverGeneration,
+        barrier: u64,
+    ) -> Result<u64, Failure> {
         let (zookeeper, value) = (self.cluster.zookeeper().await?, barrier.to_string());
         let written = zookeeper
             .set(&self.state_znode(), value.as_bytes(), Some(generation.version))

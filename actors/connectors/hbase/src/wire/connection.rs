@@ -25,7 +25,7 @@ const CODEC: &str = "org.apache.hadoop.hbase.codec.KeyValueCodec";
 /// Servers bound the size of an answer only for clients of this version or later.
 const CLIENT_VERSION: &str = "1.2.0";
 
-/// What a connection is for.
+/// The RPC service that a connection calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Service {
     Master,
@@ -33,7 +33,7 @@ pub(crate) enum Service {
     Admin,
 }
 
-/// After an error or a dropped call it must be dropped.
+/// An RPC connection. It must be dropped after an error or a cancelled call.
 pub(crate) struct Connection {
     /// `host:port`.
     pub(crate) address: String,

@@ -1,4 +1,4 @@
-//! From HBase's exceptions to failures. Stack traces may hold row keys, so only the class is told.
+//! Maps HBase exceptions to failures. Stack traces may contain row keys, so only the exception class is reported.
 
 use oms_core::{Failure, codes};
 

@@ -1,4 +1,4 @@
-//! A destination that promises nothing, for measurements.
+//! A sink without delivery guarantees, as a baseline for benchmarks.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -16,13 +16,13 @@ use super::{
     failure::failure,
     handover::hand_over,
     native::settle,
-    producer::{CALL_BOUND, Lane},
+    producer::{CALL_BOUND, RdkafkaProducer},
     sink::blocking,
 };
 use crate::KafkaSettings;
 
-/// Sends messages as [`KafkaSink`] does, but without transactions: nothing is fenced, no position is kept, and notes are
-/// forgotten. What is left is the work that nobody can do without.
+/// Sends messages as [`KafkaSink`] does, but without transactions: nothing is fenced, no position is stored, and
+/// notes are discarded. It measures the unavoidable cost of producing.
 #[derive(Clone, Debug)]
 pub struct BareSink {
     settings: KafkaSettings,
@@ -106,7 +106,7 @@ impl MessageClaim for BareClaim {
     }
 }
 
-struct BareProducer(Arc<Lane>);
+struct BareProducer(Arc<RdkafkaProducer>);
 
 impl BareProducer {
     async fn settled(&self) -> Result<(), Failure> {

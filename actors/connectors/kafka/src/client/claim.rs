@@ -1,4 +1,4 @@
-//! Claims.
+//! Claims a component and fences the transactional producers of earlier claims.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,13 +15,13 @@ use super::{
     handover::send,
     native::settle,
     positions::{self, CLAIM_KEY, ClaimRecord},
-    producer::{CALL_BOUND, Lane, LaneProducer, initialize},
+    producer::{CALL_BOUND, LaneProducer, RdkafkaProducer, initialize},
     sink::KafkaSink,
 };
 
-/// What a claim's producers share.
+/// The state that a claim's producers share.
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(crate) struct ClaimContext {
     clients: Clients,
     /// The topic of positions.
     pub(crate) topic: String,
@@ -31,7 +31,7 @@ pub(crate) struct Shared {
     mine: ClaimRecord,
 }
 
-impl Shared {
+impl ClaimContext {
     /// Why a producer was fenced. Blocks.
     pub(crate) fn why_fenced(&self) -> Failure {
         match positions::read(&self.clients, &self.topic) {
@@ -50,10 +50,10 @@ impl Shared {
 
 /// A claim on a component.
 pub(crate) struct KafkaClaim {
-    shared: Arc<Shared>,
+    shared: Arc<ClaimContext>,
     checkpoint: Option<ApplyCheckpoint>,
     notes: BTreeMap<String, Bytes>,
-    lanes: Vec<Arc<Lane>>,
+    lanes: Vec<Arc<RdkafkaProducer>>,
 }
 
 impl std::fmt::Debug for KafkaClaim {
@@ -72,7 +72,7 @@ impl KafkaClaim {
         wanted: u32,
     ) -> Result<Self, Failure> {
         let topic = positions::topic_of(&token.component);
-        let mut lanes: Vec<Lane> = Vec::new();
+        let mut lanes: Vec<RdkafkaProducer> = Vec::new();
         let mut needed = wanted.max(1);
         // Every lane that any claim has had is fenced before the positions are read for good: what an earlier owner
         // has under way is then ended, and nothing of it can be committed behind what is read.
@@ -106,7 +106,7 @@ impl KafkaClaim {
             number: ClaimNumber(number),
             lanes: needed,
         };
-        let shared = Shared {
+        let shared = ClaimContext {
             clients,
             topic,
             sink,

@@ -1,4 +1,4 @@
-//! Clients of one cluster.
+//! Creates the producers and consumers of one cluster.
 
 use std::{error::Error, sync::Arc};
 
@@ -16,11 +16,11 @@ use super::{
     failure::failure,
     native::set_token,
     oauth::Tokens,
-    producer::{Deliveries, Lane},
+    producer::{DeliveryTracker, RdkafkaProducer},
 };
 use crate::KafkaSettings;
 
-/// Makes the clients of one cluster, which share its tokens. Cheap to share. All calls block.
+/// Creates the clients of one cluster, which share its OAuth tokens. Cheap to share. All calls block.
 #[derive(Clone, Debug)]
 pub(crate) struct Clients {
     pub(crate) settings: Arc<KafkaSettings>,
@@ -55,28 +55,29 @@ impl Clients {
     }
 
     /// A producer. Nothing is fenced yet.
-    pub(crate) fn producer(&self, config: &ClientConfig) -> Result<Lane, Failure> {
-        let lane: Lane = config
-            .create_with_context(Deliveries::new(self.clone()))
+    pub(crate) fn producer(&self, config: &ClientConfig) -> Result<RdkafkaProducer, Failure> {
+        let lane: RdkafkaProducer = config
+            .create_with_context(DeliveryTracker::new(self.clone()))
             .map_err(|e| failure("opening a producer", e))?;
         self.authorize(lane.client())?;
         Ok(lane)
     }
 
     /// A reader of committed messages.
-    pub(crate) fn reader(&self) -> Result<BaseConsumer<Quiet>, Failure> {
-        let reader: BaseConsumer<Quiet> = connect::reader(&self.settings)
-            .create_with_context(Quiet(self.clone()))
+    pub(crate) fn reader(&self) -> Result<BaseConsumer<QuietConsumerContext>, Failure> {
+        let reader: BaseConsumer<QuietConsumerContext> = connect::reader(&self.settings)
+            .create_with_context(QuietConsumerContext(self.clone()))
             .map_err(|e| failure("opening a reader", e))?;
         self.authorize(reader.client())?;
         Ok(reader)
     }
 }
 
-/// What a reader is told beside its messages it is told again instead of one: the end of a partition, which is no error, among them.
-pub(crate) struct Quiet(pub(super) Clients);
+/// A consumer context that ignores the error callback, because polling returns the same events. One of them is the
+/// end of a partition, which is not an error.
+pub(crate) struct QuietConsumerContext(pub(super) Clients);
 
-impl ClientContext for Quiet {
+impl ClientContext for QuietConsumerContext {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
     fn error(&self, _: KafkaError, _: &str) {}
@@ -86,4 +87,4 @@ impl ClientContext for Quiet {
     }
 }
 
-impl ConsumerContext for Quiet {}
+impl ConsumerContext for QuietConsumerContext {}

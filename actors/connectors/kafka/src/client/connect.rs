@@ -1,4 +1,4 @@
-//! Settings of librdkafka.
+//! Builds librdkafka configurations for producers and consumers.
 
 use oms_proto::v1::MessageCompression;
 use rdkafka::ClientConfig;

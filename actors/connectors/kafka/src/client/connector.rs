@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_connector::{Connector, Credentials, Database, Descriptor, Queue, server_list};
+use oms_connector::{Connector, ConnectorDescriptor, Credentials, Database, Queue, server_list};
 use oms_core::{
-    Capabilities, Failure, Mapping, MessageSection, MessageSink, PrecheckItem, SchemaRegistry, codes,
+    Capabilities, Failure, MessageSection, MessageSink, PrecheckItem, SchemaRegistry, TableNameMapping, codes,
 };
 use oms_plan::creates_topics;
 use oms_proto::{
@@ -16,7 +16,7 @@ use oms_proto::{
 use super::{AtLeastOnceSink, KafkaSink, oauth, precheck, registry::registry_address};
 use crate::{ClientCertificate, KafkaSettings, Mechanism, OAuth, OldBrokers, RegistryLogin, Sasl, Tls};
 
-const DESCRIPTOR: Descriptor = Descriptor {
+const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Kafka,
     feature_level: Feature::Kafka.level(),
     capabilities: Capabilities {
@@ -31,7 +31,7 @@ const DESCRIPTOR: Descriptor = Descriptor {
 pub struct KafkaConnector;
 
 impl Connector for KafkaConnector {
-    fn descriptor(&self) -> &Descriptor {
+    fn descriptor(&self) -> &ConnectorDescriptor {
         &DESCRIPTOR
     }
 
@@ -100,7 +100,7 @@ impl Queue for Cluster {
         }
     }
 
-    async fn precheck(&self, spec: &ProjectSpec, tables: Vec<Mapping>) -> Vec<PrecheckItem> {
+    async fn precheck(&self, spec: &ProjectSpec, tables: Vec<TableNameMapping>) -> Vec<PrecheckItem> {
         let options = spec.kafka.clone().unwrap_or_default();
         precheck::items(&self.client(), &options, tables, creates_topics(spec, &options)).await
     }

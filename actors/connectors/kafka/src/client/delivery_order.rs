@@ -1,4 +1,4 @@
-//! Whether messages were stored in the order in which they were handed over.
+//! Checks that brokers stored messages in the order in which they were enqueued.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Kafka's errors in public terms.
+//! Maps Kafka errors to public error codes.
 
 use oms_core::{ErrorCode, Failure, codes};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};

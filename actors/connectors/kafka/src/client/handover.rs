@@ -1,4 +1,4 @@
-//! Messages into librdkafka's queue.
+//! Enqueues messages in librdkafka's producer queue.
 
 use std::{
     collections::HashMap,
@@ -16,7 +16,7 @@ use rdkafka::{
 
 use super::{
     native::enqueue,
-    producer::{CALL_BOUND, Lane},
+    producer::{CALL_BOUND, RdkafkaProducer},
 };
 
 /// Between two looks at a queue that is full.
@@ -27,7 +27,7 @@ const FULL: KafkaError = KafkaError::MessageProduction(RDKafkaErrorCode::QueueFu
 /// dropped call any of them may have been taken.
 ///
 /// It runs where the messages were made: another thread would have to be woken, and to fetch them from this one's cache.
-pub(crate) async fn hand_over(lane: &Lane, messages: &[Message]) -> Result<(), KafkaError> {
+pub(crate) async fn hand_over(lane: &RdkafkaProducer, messages: &[Message]) -> Result<(), KafkaError> {
     for partition in by_partition(messages) {
         // Only a message that is handed over alone can have headers.
         for mut rest in partition.chunk_by(|a, b| a.headers.is_empty() && b.headers.is_empty()) {
@@ -75,7 +75,7 @@ fn by_partition(messages: &[Message]) -> Vec<Vec<&Message>> {
 
 /// Hands a message over; waits while the queue is full. Blocks.
 pub(crate) fn send(
-    lane: &Lane,
+    lane: &RdkafkaProducer,
     topic: &str,
     partition: u32,
     key: &[u8],
@@ -94,7 +94,7 @@ pub(crate) fn send(
 
 /// Hands a message over if the queue has room for it.
 fn offer(
-    lane: &Lane,
+    lane: &RdkafkaProducer,
     topic: &str,
     partition: u32,
     key: &[u8],

@@ -1,4 +1,4 @@
-//! What brokers can do by themselves, for measurements.
+//! Plain Kafka reads and writes, for baseline benchmarks and audits.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use crate::KafkaSettings;
 /// How long reading or writing may stand still.
 const BOUND: Duration = Duration::from_secs(60);
 
-/// A message without an owner: what was read, and can be written again.
+/// An owned copy of a consumed message, which can be produced again.
 #[derive(Clone, Debug)]
 pub struct ReadyMessage {
     /// The topic.
@@ -132,7 +132,7 @@ impl BareKafka {
     }
 }
 
-/// Where partitions end. It stays connected, so that a look costs the brokers little.
+/// Fetches the watermarks of partitions. It stays connected, so that a query costs the brokers little.
 pub struct Watermarks {
     reader: BaseConsumer,
     partitions: Vec<(String, i32)>,

@@ -1,4 +1,4 @@
-//! What talks to librdkafka.
+//! The modules that depend on librdkafka.
 
 mod at_least_once;
 #[cfg(feature = "measure")]

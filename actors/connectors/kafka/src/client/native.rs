@@ -1,4 +1,5 @@
-//! The calls of librdkafka that rdkafka does not offer. What they gain is in `node/docs/design/kafka-delivery.md`.
+//! Bindings to the librdkafka calls that the rdkafka crate does not expose. `node/docs/design/kafka-delivery.md`
+//! describes their benefit.
 #![expect(
     unsafe_code,
     reason = "every message, transaction and token goes through them"
@@ -19,14 +20,14 @@ use rdkafka::{
     producer::Producer,
 };
 
-use super::producer::Lane;
+use super::producer::RdkafkaProducer;
 
 /// Has everything sent at once, waits until brokers have answered for it or the time is over, and gives what is left of the
 /// time. What is answered for was told to the lane's context: librdkafka counts a message until then. Blocks.
 ///
 /// To be called before each call that would `flush`. While rdkafka's own waits, librdkafka goes on waiting for more messages, as
 /// long as `linger.ms` says. So a transaction of ten messages would take 29 ms, and takes 7 or 8.
-pub(crate) fn settle(lane: &Lane, bound: Duration) -> Duration {
+pub(crate) fn settle(lane: &RdkafkaProducer, bound: Duration) -> Duration {
     let end = Instant::now() + bound;
     let bound = i32::try_from(bound.as_millis()).unwrap_or(i32::MAX);
     // SAFETY: any thread may call it with the handle of a producer, and `lane` keeps the handle for the whole call. It calls
@@ -40,7 +41,7 @@ pub(crate) fn settle(lane: &Lane, bound: Duration) -> Duration {
 ///
 /// # Errors
 /// One is refused. Others may have been taken, also behind it: the transaction must not be committed.
-pub(crate) fn enqueue(lane: &Lane, messages: &[&Message]) -> Result<usize, KafkaError> {
+pub(crate) fn enqueue(lane: &RdkafkaProducer, messages: &[&Message]) -> Result<usize, KafkaError> {
     let Some(first) = messages.first() else {
         return Ok(0);
     };

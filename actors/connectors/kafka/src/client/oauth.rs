@@ -24,7 +24,7 @@ pub(super) fn endpoint(text: &str) -> Result<Url, Failure> {
     http::address(text, "https://login.example.com/oauth2/token")
 }
 
-/// The tokens of all clients of a cluster.
+/// The OAuth token cache that all clients of a cluster share.
 pub(crate) struct Tokens {
     oauth: OAuth,
     authorities: Option<String>,

@@ -1,4 +1,4 @@
-//! The topic that holds a component's claim and its lanes' states.
+//! The positions topic, which stores a component's claim, its apply workers' states and its notes.
 
 use std::{
     collections::BTreeMap,
@@ -39,7 +39,7 @@ pub(crate) fn transactional_id(component: &ComponentId, lane: u32) -> String {
     format!("omsnode.{component}.{lane}")
 }
 
-/// Who may write.
+/// The stored claim, which identifies the current writer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClaimRecord {
     pub(crate) epoch: Epoch,
@@ -48,15 +48,15 @@ pub(crate) struct ClaimRecord {
     pub(crate) lanes: u32,
 }
 
-/// What the topic says.
+/// The contents of the positions topic.
 #[derive(Debug, Default)]
-pub(crate) struct Positions {
+pub(crate) struct StoredPositions {
     pub(crate) claim: ClaimRecord,
     lanes: BTreeMap<String, LaneState>,
     pub(crate) notes: BTreeMap<String, Bytes>,
 }
 
-impl Positions {
+impl StoredPositions {
     pub(crate) fn checkpoint(&self) -> Option<ApplyCheckpoint> {
         ApplyCheckpoint::from_lanes(self.lanes.values().cloned())
     }
@@ -113,8 +113,8 @@ pub(crate) fn scan(
 }
 
 /// Reads the topic to where it ends now, as far as transactions are decided. Blocks.
-pub(crate) fn read(clients: &Clients, topic: &str) -> Result<Positions, Failure> {
-    let mut positions = Positions::default();
+pub(crate) fn read(clients: &Clients, topic: &str) -> Result<StoredPositions, Failure> {
+    let mut positions = StoredPositions::default();
     scan(clients, topic, None, |message| {
         let broken = |what: &str| {
             Failure::new(

@@ -1,13 +1,13 @@
-//! What the precheck finds at a Kafka cluster.
+//! Prechecks of a Kafka destination.
 
 use std::collections::BTreeSet;
 
 use oms_core::{
-    Failure, Mapping, MessageSink as _, PrecheckItem, PrecheckSide, PrecheckStatus, codes, listed,
+    Failure, MessageSink as _, PrecheckItem, PrecheckSide, PrecheckStatus, TableNameMapping, codes, listed,
 };
 use oms_plan::{oversized, published_tables, topics};
 use oms_proto::v1::{KafkaOptions, MessageCompression, MessageDialect, MessageFormat};
-use oms_publish::{Oversized, PublishedTable};
+use oms_publish::{OversizePolicy, PublishedTable};
 
 use super::{KafkaFacts, KafkaSink};
 use crate::OldBrokers;
@@ -19,7 +19,7 @@ const PART_EXTRA: u64 = 1_000;
 pub(super) async fn items(
     kafka: &KafkaSink,
     options: &KafkaOptions,
-    mappings: Vec<Mapping>,
+    mappings: Vec<TableNameMapping>,
     creates: bool,
 ) -> Vec<PrecheckItem> {
     let side = PrecheckSide::Destination;
@@ -80,7 +80,7 @@ fn delivery(old: Option<OldBrokers>, facts: KafkaFacts, options: &KafkaOptions) 
             }
         };
     };
-    if oversized(options) != Oversized::Whole {
+    if oversized(options) != OversizePolicy::Whole {
         let what = "brokers before 0.11 drop headers, without which parts of messages cannot be put together";
         let failure = Failure::new(codes::message::BROKER_REFUSED, what);
         return PrecheckItem::failed(
@@ -251,11 +251,11 @@ async fn message_size(kafka: &KafkaSink, options: &KafkaOptions, tables: &[Publi
     let words = match least {
         None => "no topic tells how large its messages may be".to_owned(),
         Some((bytes, topic)) => match oversized(options) {
-            Oversized::Whole => {
+            OversizePolicy::Whole => {
                 format!("messages may have {bytes} bytes (topic `{topic}`); a larger one stops the project")
             }
             // Key, headers and what a batch adds to a part.
-            Oversized::Split(part) | Oversized::PutAside { most: part, .. }
+            OversizePolicy::Split(part) | OversizePolicy::PutAside { most: part, .. }
                 if part.get() as u64 + PART_EXTRA > bytes =>
             {
                 let what = format!(
@@ -265,7 +265,7 @@ async fn message_size(kafka: &KafkaSink, options: &KafkaOptions, tables: &[Publi
                 let action = "Make `kafka.split_bytes` smaller, or let the topic take more.";
                 return PrecheckItem::failed(key, PrecheckSide::Destination, &failure, action).skippable();
             }
-            Oversized::Split(part) | Oversized::PutAside { most: part, .. } => {
+            OversizePolicy::Split(part) | OversizePolicy::PutAside { most: part, .. } => {
                 format!(
                     "messages may have {bytes} bytes (topic `{topic}`); contents above {part} come in parts"
                 )

@@ -1,4 +1,5 @@
-//! A look at a cluster, with the reasons that librdkafka tells only beside its answers.
+//! Probes a cluster's connectivity and features. Collects the failure reasons that librdkafka reports only through
+//! its log and error callbacks.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Far more events than a look causes.
 const MOST_EVENTS: usize = 100_000;
 
-/// What a cluster says about itself.
+/// The broker count and features that a probe found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KafkaFacts {
     /// Its brokers that are up.

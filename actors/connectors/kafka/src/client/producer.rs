@@ -1,4 +1,4 @@
-//! The transactions of one lane.
+//! The transactional producer of one apply worker.
 
 use std::{
     error::Error,
@@ -22,7 +22,7 @@ use rdkafka::{
 };
 
 use super::{
-    claim::Shared,
+    claim::ClaimContext,
     clients::Clients,
     delivery_order::DeliveryOrder,
     failure::{failure, is_fence, refused},
@@ -36,9 +36,10 @@ pub(crate) const CALL_BOUND: Duration = Duration::from_secs(30);
 /// How long the messages of a transaction that is given up may take to arrive.
 const HEARD_WITHIN: Duration = Duration::from_secs(5);
 
-/// Keeps the first error of a message, which says more than the transaction's.
+/// The producer context that receives delivery reports. Keeps the first message error, which is more specific than
+/// the transaction's error.
 #[derive(Debug)]
-pub(crate) struct Deliveries {
+pub(crate) struct DeliveryTracker {
     clients: Clients,
     /// The number of the next message that is handed over.
     next: AtomicUsize,
@@ -58,7 +59,7 @@ struct Placing {
     first: Option<i64>,
 }
 
-impl Deliveries {
+impl DeliveryTracker {
     pub(crate) fn new(clients: Clients) -> Self {
         Self {
             order: clients.settings.old_brokers.map(|_| Mutex::default()),
@@ -88,7 +89,7 @@ impl Deliveries {
     }
 }
 
-impl ClientContext for Deliveries {
+impl ClientContext for DeliveryTracker {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
     fn generate_oauth_token(&self, _: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
@@ -96,7 +97,7 @@ impl ClientContext for Deliveries {
     }
 }
 
-impl ProducerContext<NoCustomPartitioner> for Deliveries {
+impl ProducerContext<NoCustomPartitioner> for DeliveryTracker {
     type DeliveryOpaque = usize;
 
     fn delivery(&self, result: &DeliveryResult<'_>, number: usize) {
@@ -132,7 +133,7 @@ impl ProducerContext<NoCustomPartitioner> for Deliveries {
 
 /// Why a message is not taken. A transaction that has failed takes none and does not say why, but says it when it is to be committed, which
 /// cannot be done any more.
-fn reason(lane: &Lane, error: KafkaError) -> KafkaError {
+fn reason(lane: &RdkafkaProducer, error: KafkaError) -> KafkaError {
     match &error {
         KafkaError::MessageProduction(RDKafkaErrorCode::State) => {
             lane.commit_transaction(CALL_BOUND).err().unwrap_or(error)
@@ -141,12 +142,12 @@ fn reason(lane: &Lane, error: KafkaError) -> KafkaError {
     }
 }
 
-/// A producer of one transactional id.
-pub(crate) type Lane = ThreadedProducer<Deliveries>;
+/// A librdkafka producer. With transactions, there is one per transactional id.
+pub(crate) type RdkafkaProducer = ThreadedProducer<DeliveryTracker>;
 
 /// Sends messages to one partition, to which nothing else is under way, and waits until they are there. Answers with the offset
 /// of the first. Blocks.
-pub(crate) fn place(lane: &Lane, messages: &[Message]) -> Result<u64, KafkaError> {
+pub(crate) fn place(lane: &RdkafkaProducer, messages: &[Message]) -> Result<u64, KafkaError> {
     let Some(first) = messages.first() else {
         return Ok(0);
     };
@@ -167,7 +168,7 @@ pub(crate) fn place(lane: &Lane, messages: &[Message]) -> Result<u64, KafkaError
 }
 
 /// Ends what earlier producers of the id have under way and fences them. `topic` is one that they write to. Blocks.
-pub(crate) fn initialize(lane: &Lane, topic: &str) -> Result<(), Failure> {
+pub(crate) fn initialize(lane: &RdkafkaProducer, topic: &str) -> Result<(), Failure> {
     // Without a connection librdkafka looks for the coordinator again only after half a second. The first question connects, and
     // its answer replaces that connection by those to the brokers it names; the second one waits for one of them.
     let ask = || lane.client().fetch_metadata(Some(topic), CALL_BOUND);
@@ -177,15 +178,15 @@ pub(crate) fn initialize(lane: &Lane, topic: &str) -> Result<(), Failure> {
         .map_err(|e| failure("beginning to write transactions", e))
 }
 
-/// The writer of a lane, until its claim is no longer the latest.
+/// The producer of one apply worker. It can write until a later claim fences it.
 pub(crate) struct LaneProducer {
-    shared: Arc<Shared>,
-    lane: Option<Arc<Lane>>,
+    shared: Arc<ClaimContext>,
+    lane: Option<Arc<RdkafkaProducer>>,
     id: LaneId,
 }
 
 impl LaneProducer {
-    pub(crate) fn new(shared: Arc<Shared>, lane: Arc<Lane>, id: LaneId) -> Self {
+    pub(crate) fn new(shared: Arc<ClaimContext>, lane: Arc<RdkafkaProducer>, id: LaneId) -> Self {
         Self {
             shared,
             lane: Some(lane),
@@ -193,7 +194,7 @@ impl LaneProducer {
         }
     }
 
-    fn lane(&self) -> Result<Arc<Lane>, Failure> {
+    fn lane(&self) -> Result<Arc<RdkafkaProducer>, Failure> {
         self.lane.clone().ok_or_else(|| {
             Failure::new(
                 codes::apply::INTERNAL,
@@ -206,7 +207,7 @@ impl LaneProducer {
     async fn call<T: Send + 'static>(
         &mut self,
         doing: &'static str,
-        work: impl FnOnce(&Lane, &Shared) -> Result<T, KafkaError> + Send + 'static,
+        work: impl FnOnce(&RdkafkaProducer, &ClaimContext) -> Result<T, KafkaError> + Send + 'static,
     ) -> Result<T, Failure> {
         let lane = self.lane()?;
         let (shared, deliveries) = (self.shared.clone(), Arc::clone(lane.context()));
@@ -231,7 +232,7 @@ impl LaneProducer {
         let first = deliveries.first.lock().take();
         Err(match first {
             Some((_, topic)) if failure.code() == codes::message::TOO_LARGE => {
-                let Shared {
+                let ClaimContext {
                     sink, batch_bytes, ..
                 } = &*self.shared;
                 sink.shrink_batches(&topic, *batch_bytes, failure).await

@@ -1,4 +1,4 @@
-//! A schema registry that is asked as Confluent's is.
+//! A client for schema registries with Confluent's REST API.
 
 use async_trait::async_trait;
 use oms_core::{Failure, SchemaRegistry, codes};
@@ -13,7 +13,7 @@ const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// Bytes of a refusal that are told.
 const MOST_WORDS: usize = 600;
 
-/// A schema registry that is asked as Confluent's is.
+/// A client for a schema registry with Confluent's REST API.
 #[derive(Clone, Debug)]
 pub struct HttpRegistry {
     client: Client,

@@ -52,7 +52,7 @@ pub(super) const COPIES: [Option<u32>; 3] = [Some(3), Some(2), None];
 /// The setting without which a positions topic loses its records by age.
 const POLICY: (&str, &str) = ("cleanup.policy", "compact");
 
-/// Asks brokers about topics and has them changed.
+/// The admin client, which describes and changes topics.
 pub(super) type Admin = AdminClient<DefaultClientContext>;
 
 /// A Kafka cluster.

@@ -1,8 +1,8 @@
-//! Reading a topic that somebody else writes.
+//! Consumes a topic that another system writes.
 
 use std::time::Duration;
 
-use oms_connector::Login;
+use oms_connector::DataSourceLogin;
 use oms_core::{ErrorCode, Failure, codes};
 use oms_proto::v1::DataSourceKind;
 use rdkafka::{
@@ -13,7 +13,7 @@ use rdkafka::{
 
 use super::{
     KafkaSink,
-    clients::{Clients, Quiet},
+    clients::{Clients, QuietConsumerContext},
     connect, connector,
     failure::failure,
 };
@@ -33,7 +33,7 @@ impl Topic {
     ///
     /// # Errors
     /// `OMS-API-0001` for a data source of another kind, and for a name that no topic can have.
-    pub fn new(login: &Login, name: &str) -> Result<Self, Failure> {
+    pub fn new(login: &DataSourceLogin, name: &str) -> Result<Self, Failure> {
         let invalid = |words: String| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
         if login.connection.kind() != DataSourceKind::Kafka {
             let kind = login.connection.kind().name();
@@ -82,8 +82,8 @@ impl Topic {
         config.set("fetch.wait.max.ms", "100");
         config.set("queued.max.messages.kbytes", "16384");
         config.set("fetch.queue.backoff.ms", "10");
-        let consumer: BaseConsumer<Quiet> = config
-            .create_with_context(Quiet(self.clients.clone()))
+        let consumer: BaseConsumer<QuietConsumerContext> = config
+            .create_with_context(QuietConsumerContext(self.clients.clone()))
             .map_err(|e| self.failed(e))?;
         self.clients.authorize(consumer.client()).map_err(of_source)?;
         Ok(TopicReader {
@@ -138,7 +138,7 @@ pub struct TopicMessage<'m> {
 /// Reads all partitions of a topic, each in order, without a consumer group. All calls block, and so does dropping it.
 pub struct TopicReader {
     topic: Topic,
-    consumer: BaseConsumer<Quiet>,
+    consumer: BaseConsumer<QuietConsumerContext>,
 }
 
 impl TopicReader {

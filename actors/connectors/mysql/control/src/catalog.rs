@@ -1,4 +1,4 @@
-//! What a server holds, for selection and preview.
+//! Lists a server's databases and objects for selection and preview.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,18 @@ use oms_core::{CatalogObject, Failure, TableName, TableSchema};
 use oms_mysql::connection::{Side, connect, failure};
 use oms_sql::quote_identifier;
 
-use crate::{database::FamilyDatabase, server::Server};
+use crate::{database::MysqlFamilyDatabase, server::ServerSession};
 
 #[async_trait]
-impl Catalog for FamilyDatabase {
+impl Catalog for MysqlFamilyDatabase {
     async fn databases(&self) -> Result<Vec<String>, Failure> {
-        let mut server = Server::open(&self.endpoint, Side::Source).await?;
+        let mut server = ServerSession::open(&self.endpoint, Side::Source).await?;
         let databases = server.catalog().databases().await?;
         Ok(databases.into_iter().map(|database| database.name).collect())
     }
 
     async fn objects(&self, databases: &[String]) -> Result<BTreeMap<String, Vec<CatalogObject>>, Failure> {
-        let mut server = Server::open(&self.endpoint, Side::Source).await?;
+        let mut server = ServerSession::open(&self.endpoint, Side::Source).await?;
         let mut catalog = server.catalog();
         let mut found = BTreeMap::new();
         for database in catalog.databases().await? {
@@ -33,7 +33,7 @@ impl Catalog for FamilyDatabase {
     }
 
     async fn routines(&self, databases: &[String]) -> Result<Vec<Routine>, Failure> {
-        let mut server = Server::open(&self.endpoint, Side::Source).await?;
+        let mut server = ServerSession::open(&self.endpoint, Side::Source).await?;
         let mut found = Vec::new();
         for database in databases {
             let listed = server.catalog().programs(database).await?;
@@ -47,7 +47,7 @@ impl Catalog for FamilyDatabase {
     }
 
     async fn folds_names(&self) -> Result<bool, Failure> {
-        let server = Server::open(&self.endpoint, Side::Source).await?;
+        let server = ServerSession::open(&self.endpoint, Side::Source).await?;
         Ok(server.info.lower_case_table_names == 1)
     }
 

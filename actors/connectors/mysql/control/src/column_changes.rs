@@ -1,4 +1,4 @@
-//! The statements that add and drop columns as a source of another family has.
+//! Plans the DDL that replicates columns added to or dropped from a source outside the MySQL family.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use mysql_async::prelude::Queryable as _;
 use oms_connector::{ColumnChange, ColumnPlan};
 use oms_core::{Failure, ObjectKind, TableName, codes};
 use oms_mysql::{
-    catalog::{Outline, outline},
+    catalog::{TableOutline, outline},
     connection::{Side, failure},
 };
 use oms_plan::options::schema::convert_options;
@@ -14,9 +14,9 @@ use oms_proto::{meta::SelectedObject, v1::ProjectSpec};
 use oms_schema::{DefaultValue, DestinationTraits, PlannedObject, UNFINISHED_COLUMN, add_column};
 use oms_sql::quote_identifier;
 
-use crate::{FamilyDestination, ForeignSource, server::Server, traits::destination_traits};
+use crate::{ForeignSource, MysqlFamilyDestination, server::ServerSession, traits::destination_traits};
 
-/// What has become of the columns of a source table since the project began.
+/// The columns added to and dropped from a source table since the project began.
 #[derive(Clone, Debug, Default)]
 pub struct ColumnHistory {
     /// The added columns, each with what the rows got that were there; `None`: no literal of MySQL says it.
@@ -25,7 +25,7 @@ pub struct ColumnHistory {
     pub dropped: Vec<(String, u64)>,
 }
 
-impl FamilyDestination {
+impl MysqlFamilyDestination {
     /// What [`oms_connector::ColumnChanges::plan`] gives for these tables.
     ///
     /// # Errors
@@ -37,7 +37,7 @@ impl FamilyDestination {
         tables: &BTreeMap<TableName, ColumnHistory>,
     ) -> Result<ColumnPlan, Failure> {
         let (plan, _) = self.plan(source, spec, selection).await?;
-        let mut server = Server::open(&self.0, Side::Destination).await?;
+        let mut server = ServerSession::open(&self.0, Side::Destination).await?;
         let traits = destination_traits(&mut server.conn, &server.info).await?;
         let options = convert_options(spec, selection);
         let mut changes = Vec::new();
@@ -105,7 +105,7 @@ fn contains(columns: &[String], name: &str) -> bool {
 }
 
 async fn names(
-    server: &mut Server,
+    server: &mut ServerSession,
     query: &str,
     table: &TableName,
     value: &str,
@@ -159,9 +159,9 @@ fn adding(
 
 /// Drops its keys and constraints with it: MySQL would keep a unique key over the other columns, which then refuses rows.
 async fn dropping(
-    server: &mut Server,
+    server: &mut ServerSession,
     change: &ColumnChange,
-    present: &Outline,
+    present: &TableOutline,
 ) -> Result<Vec<String>, Failure> {
     let ColumnChange { table, column, .. } = change;
     if !contains(&present.columns, column) {

@@ -1,4 +1,4 @@
-//! One server of the family, in its roles.
+//! Implements the source and destination roles for a server of the MySQL family.
 
 use std::sync::Arc;
 
@@ -23,20 +23,23 @@ use oms_plan::MessageOrigin;
 use oms_proto::v1::{self, CaptureMethod, Connection, ServerFacts};
 use oms_schema::ConvertOptions;
 
-use crate::{FamilyMember, ddl::Definitions, loop_test, route::FamilyRoute, schema, server::Server};
+use crate::{
+    MysqlFamilyMember, ddl::DdlSchemaReader, loop_test, route::MysqlFamilyRoute, schema,
+    server::ServerSession,
+};
 
-/// A server of the family.
+/// A server of the MySQL family, as a source or a destination.
 #[derive(Clone)]
-pub(crate) struct FamilyDatabase {
+pub(crate) struct MysqlFamilyDatabase {
     pub(crate) endpoint: Endpoint,
     failover_hosts: Vec<Endpoint>,
     standby: Option<Endpoint>,
-    member: Arc<dyn FamilyMember>,
+    member: Arc<dyn MysqlFamilyMember>,
 }
 
 /// As [`oms_connector::Connector::open`], for a member of the family.
 pub fn open(
-    member: Arc<dyn FamilyMember>,
+    member: Arc<dyn MysqlFamilyMember>,
     connection: &Connection,
     password: &Secret,
 ) -> Result<Arc<dyn Database>, Failure> {
@@ -64,7 +67,7 @@ pub fn open(
         port,
         ..endpoint.clone()
     };
-    Ok(Arc::new(FamilyDatabase {
+    Ok(Arc::new(MysqlFamilyDatabase {
         failover_hosts: Address::failover_hosts(connection)?.into_iter().map(at).collect(),
         standby: Address::standby(connection)?.map(at),
         endpoint,
@@ -72,7 +75,7 @@ pub fn open(
     }))
 }
 
-impl FamilyDatabase {
+impl MysqlFamilyDatabase {
     pub(crate) fn capabilities(&self) -> &Capabilities {
         &self.member.descriptor().capabilities
     }
@@ -87,9 +90,10 @@ impl FamilyDatabase {
 }
 
 #[async_trait]
-impl Database for FamilyDatabase {
+impl Database for MysqlFamilyDatabase {
     async fn probe(&self) -> Result<ServerFacts, Failure> {
-        let Server { mut conn, info, side } = Server::open(&self.endpoint, Side::Source).await?;
+        let ServerSession { mut conn, info, side } =
+            ServerSession::open(&self.endpoint, Side::Source).await?;
         if info.flavor != self.member.flavor() {
             let Endpoint { host, port, .. } = &self.endpoint;
             let (is, kind) = (info.flavor.name(), self.member.descriptor().kind.name());
@@ -125,7 +129,9 @@ impl Database for FamilyDatabase {
     }
 
     async fn link_probe(&self) -> Result<Option<Box<dyn LinkProbe>>, Failure> {
-        Ok(Some(Box::new(Server::open(&self.endpoint, Side::Source).await?)))
+        Ok(Some(Box::new(
+            ServerSession::open(&self.endpoint, Side::Source).await?,
+        )))
     }
 
     fn as_source(&self) -> Option<&dyn SourceDatabase> {
@@ -141,7 +147,7 @@ impl Database for FamilyDatabase {
     }
 
     fn route(&self, source: &DataSource, destination: &DataSource) -> Option<Arc<dyn Route>> {
-        Some(Arc::new(FamilyRoute {
+        Some(Arc::new(MysqlFamilyRoute {
             source: source.downcast::<Self>()?.clone(),
             destination: destination.downcast::<Self>()?.clone(),
         }))
@@ -149,7 +155,7 @@ impl Database for FamilyDatabase {
 }
 
 #[async_trait]
-impl SourceDatabase for FamilyDatabase {
+impl SourceDatabase for MysqlFamilyDatabase {
     fn source(&self, options: SourceOptions) -> Result<Arc<dyn Source>, Failure> {
         let standby = self.standby.clone().filter(|_| options.standby);
         self.member.source(self.endpoint.clone(), standby, options)
@@ -205,7 +211,7 @@ impl SourceDatabase for FamilyDatabase {
         if self.member.flavor() == Flavor::OceanBase {
             return Ok(PreparedTransactions::None);
         }
-        let mut server = Server::open(&self.endpoint, Side::Source).await?;
+        let mut server = ServerSession::open(&self.endpoint, Side::Source).await?;
         Ok(match server.rows("XA RECOVER").await? {
             Ok(prepared) if prepared.is_empty() => PreparedTransactions::None,
             Ok(prepared) => PreparedTransactions::Some(format!("XA RECOVER lists {}", prepared.len())),
@@ -233,7 +239,7 @@ impl SourceDatabase for FamilyDatabase {
             Some(_) => None,
             None => Some(destination.downcast::<Self>()?.endpoint.clone()),
         };
-        Some(Arc::new(Definitions {
+        Some(Arc::new(DdlSchemaReader {
             source: self.endpoint.clone(),
             destination,
             log,
@@ -244,7 +250,7 @@ impl SourceDatabase for FamilyDatabase {
 }
 
 #[async_trait]
-impl DestinationDatabase for FamilyDatabase {
+impl DestinationDatabase for MysqlFamilyDatabase {
     fn sink(&self, settings: SinkSettings) -> Arc<dyn Sink> {
         self.member.sink(self.endpoint.clone(), settings)
     }
@@ -254,7 +260,7 @@ impl DestinationDatabase for FamilyDatabase {
     }
 
     async fn schema_session(&self) -> Result<Box<dyn SchemaSession>, Failure> {
-        Ok(Box::new(schema::Session::open(&self.endpoint).await?))
+        Ok(Box::new(schema::MysqlSchemaSession::open(&self.endpoint).await?))
     }
 
     async fn wait_for_ddl(

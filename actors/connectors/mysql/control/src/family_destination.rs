@@ -1,4 +1,4 @@
-//! A server of the family as the destination of a source of another family.
+//! A MySQL-family server as the destination of a source outside that family.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,19 +23,19 @@ use oms_schema::{
 };
 
 use crate::{
-    database::FamilyDatabase,
+    database::MysqlFamilyDatabase,
     schema,
     schema_check::{CheckedSource, ProjectSchemaCheck},
-    server::Server,
+    server::ServerSession,
     switchover::counters,
     traits::destination_traits,
 };
 
-/// A source of another family, which says its definitions in MySQL's SQL.
+/// A source outside the MySQL family that translates its schema to MySQL DDL.
 #[async_trait]
 pub trait ForeignSource: Send + Sync {
-    /// The selected objects and their databases as `SHOW CREATE` of MySQL would print them, each with what the translation has
-    /// changed. Names are the source's.
+    /// Returns the selected objects and their databases as MySQL's `SHOW CREATE` would print them, each with notes on
+    /// what the translation changed. Names are the source's.
     async fn definitions(
         &self,
         selection: &[SelectedObject],
@@ -43,23 +43,25 @@ pub trait ForeignSource: Send + Sync {
         options: &ConvertOptions,
     ) -> Result<Vec<(SourceObject, Vec<ConversionNote>)>, Failure>;
 
-    /// The kinds of generated columns whose values its changes carry.
-    fn logged_generated(&self) -> Vec<oms_core::Generated> {
+    /// Returns the kinds of generated columns whose values the source's changes carry.
+    fn logged_generated(&self) -> Vec<oms_core::GeneratedKind> {
         Vec::new()
     }
 
-    /// The tables that a database has now.
+    /// Returns the current tables of a database.
     async fn tables(&self, database: &str) -> Result<BTreeSet<TableName>, Failure>;
 }
 
-/// The half of a route that concerns a destination of the family. Changes nothing there.
+/// The destination half of a route to a MySQL-family server. Changes nothing there.
 #[derive(Clone)]
-pub struct FamilyDestination(pub(crate) Endpoint);
+pub struct MysqlFamilyDestination(pub(crate) Endpoint);
 
-impl FamilyDestination {
+impl MysqlFamilyDestination {
     /// `None`: the data source is of another family.
     pub fn of(data_source: &DataSource) -> Option<Self> {
-        Some(Self(data_source.downcast::<FamilyDatabase>()?.endpoint.clone()))
+        Some(Self(
+            data_source.downcast::<MysqlFamilyDatabase>()?.endpoint.clone(),
+        ))
     }
 
     /// Where it is.
@@ -108,7 +110,7 @@ impl FamilyDestination {
         spec: &ProjectSpec,
         selection: &[SelectedObject],
     ) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
-        let mut server = Server::open(&self.0, Side::Destination).await?;
+        let mut server = ServerSession::open(&self.0, Side::Destination).await?;
         let destination = destination_traits(&mut server.conn, &server.info).await?;
         let mut options = convert_options(spec, selection);
         options.renames.lower_case = destination.lower_case_names;

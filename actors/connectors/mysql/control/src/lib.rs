@@ -1,8 +1,8 @@
 //! The connectors of MySQL and MariaDB, and all that servers of their family need besides moving rows: catalogue, prechecks,
 //! schema migration, DDL replication and switchover. `oms-mysql` moves the rows.
 //!
-//! Another server that speaks their protocol and SQL implements [`FamilyMember`] and calls [`open`]; it then has routes to and
-//! from all others.
+//! Another server that speaks their protocol and SQL implements [`MysqlFamilyMember`] and calls [`open`]; it then has
+//! routes to and from all others.
 
 mod catalog;
 mod column_changes;
@@ -26,8 +26,8 @@ mod write_freeze;
 pub use column_changes::ColumnHistory;
 pub use database::open;
 pub use ddl::schema_reader;
-pub use family_destination::{FamilyDestination, ForeignSource};
+pub use family_destination::{ForeignSource, MysqlFamilyDestination};
 pub use grants::grants;
-pub use member::{FamilyMember, is_system_database};
+pub use member::{MysqlFamilyMember, is_system_database};
 pub use mysql::{MARIADB, MYSQL, MysqlConnector};
 pub use schema::api_object;

@@ -1,5 +1,5 @@
-//! The loop test: a marker of a project's family is written and must be seen again in the log.
-//! The argument is in `node/docs/design/reverse-and-loops.md`.
+//! The loop-prevention precheck: writes a marker of the project's replication topology and expects to read it back from
+//! the log. The design is in `node/docs/design/reverse-and-loops.md`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,7 +11,7 @@ use oms_core::{
 use oms_plan::server_id;
 use tokio::time::timeout;
 
-use crate::database::FamilyDatabase;
+use crate::database::MysqlFamilyDatabase;
 
 const KEY: &str = "LOOP_TEST";
 /// How long a marker may take to come out of the log.
@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// `tables` are those of this end. Idempotent: a later run under the same or a higher epoch begins again.
 pub(crate) async fn item(
     writer: ClaimToken,
-    end: &FamilyDatabase,
+    end: &MysqlFamilyDatabase,
     side: PrecheckSide,
     tables: &[TableName],
 ) -> PrecheckItem {
@@ -77,7 +77,7 @@ pub(crate) async fn item(
 
 /// The part of the test that writes nothing, so that a switchover can ask for it while the applications still write.
 pub(crate) async fn engines(
-    end: &FamilyDatabase,
+    end: &MysqlFamilyDatabase,
     side: PrecheckSide,
     tables: &[TableName],
 ) -> Option<PrecheckItem> {
@@ -113,13 +113,13 @@ enum Seen {
 }
 
 /// The tables that are not InnoDB.
-async fn plain_tables(end: &FamilyDatabase, tables: &[TableName]) -> Result<Vec<String>, Failure> {
+async fn plain_tables(end: &MysqlFamilyDatabase, tables: &[TableName]) -> Result<Vec<String>, Failure> {
     let loaded = end.source(SourceOptions::default())?.load_tables(tables).await?;
     let plain = loaded.iter().filter(|t| !t.engine.eq_ignore_ascii_case("InnoDB"));
     Ok(plain.map(|t| format!("{} ({})", t.name, t.engine)).collect())
 }
 
-async fn comes_back(writer: ClaimToken, end: &FamilyDatabase, number: u32) -> Result<Seen, Failure> {
+async fn comes_back(writer: ClaimToken, end: &MysqlFamilyDatabase, number: u32) -> Result<Seen, Failure> {
     let component = writer.component.clone();
     let filter = LoopFilter::of(component.project());
     let source = end.source(SourceOptions {

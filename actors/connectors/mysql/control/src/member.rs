@@ -1,9 +1,9 @@
-//! What differs between the servers of the family.
+//! The trait for behaviour that differs between servers of the MySQL family.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_connector::{Descriptor, SinkSettings, SourceOptions};
+use oms_connector::{ConnectorDescriptor, SinkSettings, SourceOptions};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, Sink, Source};
 use oms_mysql::{
     catalog::Database,
@@ -12,13 +12,13 @@ use oms_mysql::{
 use oms_plan::MessageOrigin;
 use oms_proto::v1::CaptureMethod;
 
-/// A kind of server that speaks MySQL's protocol and SQL.
+/// A database product that speaks MySQL's protocol and SQL.
 #[async_trait]
-pub trait FamilyMember: Send + Sync {
-    /// What is known of the data source.
-    fn descriptor(&self) -> &Descriptor;
+pub trait MysqlFamilyMember: Send + Sync {
+    /// Returns the descriptor of this kind of data source.
+    fn descriptor(&self) -> &ConnectorDescriptor;
 
-    /// What such a server calls itself.
+    /// Returns the flavor that such a server reports.
     fn flavor(&self) -> Flavor;
 
     /// As [`oms_connector::Database::best_capture`].
@@ -26,12 +26,13 @@ pub trait FamilyMember: Send + Sync {
         Ok(CaptureMethod::Unspecified)
     }
 
-    /// The prechecks of incremental synchronization, of a source without a binary log of its own. Changes nothing.
+    /// Runs the incremental synchronization prechecks for a source without a binary log of its own. Changes nothing.
     async fn precheck_capture(&self, _endpoint: &Endpoint, _plan: &PrecheckPlan) -> Vec<PrecheckItem> {
         Vec::new()
     }
 
-    /// As [`oms_connector::SourceDatabase::source`]. There is a `standby` only if the kind may name one and it is to be read.
+    /// As [`oms_connector::SourceDatabase::source`]. `standby` is set only if this kind of data source may name one and
+    /// it is to be read.
     fn source(
         &self,
         endpoint: Endpoint,
@@ -42,7 +43,7 @@ pub trait FamilyMember: Send + Sync {
     /// As [`oms_connector::DestinationDatabase::sink`].
     fn sink(&self, endpoint: Endpoint, settings: SinkSettings) -> Arc<dyn Sink>;
 
-    /// How messages name this server.
+    /// Returns the origin by which messages identify this server.
     fn message_origin(&self, endpoint: &Endpoint) -> MessageOrigin;
 }
 

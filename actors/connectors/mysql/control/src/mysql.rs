@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oms_connector::{
-    Connector, Credentials, Database, Descriptor, GrantRequest, SinkSettings, SourceOptions,
+    Connector, ConnectorDescriptor, Credentials, Database, GrantRequest, SinkSettings, SourceOptions,
 };
 use oms_core::{Capabilities, Failure, LoopPrevention, Sink, Source};
 use oms_mysql::{
@@ -18,7 +18,7 @@ use oms_proto::{
     v1::{Connection, DataSourceKind},
 };
 
-use crate::{FamilyMember, grants, is_system_database, open};
+use crate::{MysqlFamilyMember, grants, is_system_database, open};
 
 /// The connector of MySQL.
 pub const MYSQL: MysqlConnector = MysqlConnector::new(DataSourceKind::Mysql, Flavor::Mysql, "MySQL");
@@ -29,13 +29,13 @@ pub const MARIADB: MysqlConnector = MysqlConnector::new(DataSourceKind::Mariadb,
 /// The connector of a server with a binary log.
 #[derive(Clone, Copy, Debug)]
 pub struct MysqlConnector {
-    descriptor: Descriptor,
+    descriptor: ConnectorDescriptor,
     flavor: Flavor,
 }
 
 impl MysqlConnector {
     const fn new(kind: DataSourceKind, flavor: Flavor, product: &'static str) -> Self {
-        let descriptor = Descriptor {
+        let descriptor = ConnectorDescriptor {
             kind,
             feature_level: Feature::Base.level(),
             capabilities: Capabilities {
@@ -55,7 +55,7 @@ impl MysqlConnector {
 }
 
 impl Connector for MysqlConnector {
-    fn descriptor(&self) -> &Descriptor {
+    fn descriptor(&self) -> &ConnectorDescriptor {
         &self.descriptor
     }
 
@@ -68,8 +68,8 @@ impl Connector for MysqlConnector {
     }
 }
 
-impl FamilyMember for MysqlConnector {
-    fn descriptor(&self) -> &Descriptor {
+impl MysqlFamilyMember for MysqlConnector {
+    fn descriptor(&self) -> &ConnectorDescriptor {
         &self.descriptor
     }
 

@@ -1,4 +1,4 @@
-//! The route between two servers of the family.
+//! The route between two MySQL-family servers.
 
 use std::sync::Arc;
 
@@ -12,21 +12,21 @@ use oms_proto::{
 };
 
 use crate::{
-    database::FamilyDatabase,
+    database::MysqlFamilyDatabase,
     precheck,
     schema::{self, SchemaPlanning},
     schema_check::{CheckedSource, ProjectSchemaCheck},
-    switchover::Ends,
+    switchover::SwitchoverServers,
 };
 
-/// Definitions go from one to the other as `SHOW CREATE` prints them, converted only where they must be.
-pub(crate) struct FamilyRoute {
-    pub(crate) source: FamilyDatabase,
-    pub(crate) destination: FamilyDatabase,
+/// A route within the MySQL family. DDL is copied as `SHOW CREATE` prints it, converted only where necessary.
+pub(crate) struct MysqlFamilyRoute {
+    pub(crate) source: MysqlFamilyDatabase,
+    pub(crate) destination: MysqlFamilyDatabase,
 }
 
 #[async_trait]
-impl Route for FamilyRoute {
+impl Route for MysqlFamilyRoute {
     async fn precheck(&self, plan: &PrecheckPlan, reverse: bool) -> Vec<PrecheckItem> {
         precheck::items(&self.source, &self.destination, plan, reverse).await
     }
@@ -62,7 +62,7 @@ impl Route for FamilyRoute {
     }
 
     fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects> {
-        Box::new(Ends {
+        Box::new(SwitchoverServers {
             source: self.source.endpoint.clone(),
             destination: self.destination.endpoint.clone(),
             scope,

@@ -1,4 +1,4 @@
-//! A connection to a server, for statements that it may refuse.
+//! A server connection that tells permanently refused statements from transient failures.
 
 use async_trait::async_trait;
 use mysql_async::{Conn, Error, Row, Value, prelude::Queryable as _};
@@ -9,35 +9,35 @@ use oms_mysql::{
     connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure},
 };
 
-use crate::routines::Rendered;
+use crate::routines::RenderedRoutine;
 
 /// `ER_OPTION_PREVENTS_STATEMENT`: it passes where a primary changes, and does not where a switchover has set `read_only`.
 const READ_ONLY: u16 = 1290;
 
-/// A server's answer that trying again does not change.
+/// A server error that a retry does not change.
 #[derive(Clone, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct StatementRefusal {
     pub(crate) code: u16,
     pub(crate) message: String,
 }
 
-impl std::fmt::Display for Refusal {
+impl std::fmt::Display for StatementRefusal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "error {}: {}", self.code, self.message)
     }
 }
 
-/// What a server has answered. Around it, a [`Failure`] is a lost connection or something else that may pass.
-pub(crate) type Answer<T> = Result<Result<T, Refusal>, Failure>;
+/// The result of a statement. The outer [`Failure`] is a lost connection or another error that may be transient.
+pub(crate) type StatementResult<T> = Result<Result<T, StatementRefusal>, Failure>;
 
-/// A session at a server.
-pub(crate) struct Server {
+/// A connection to a source or destination server.
+pub(crate) struct ServerSession {
     pub(crate) conn: Conn,
     pub(crate) info: ServerInfo,
     pub(crate) side: Side,
 }
 
-impl Server {
+impl ServerSession {
     pub(crate) async fn open(endpoint: &Endpoint, side: Side) -> Result<Self, Failure> {
         let mut conn = Box::pin(connect(endpoint, side)).await?;
         let info = ServerInfo::probe(&mut conn, side).await?;
@@ -61,7 +61,7 @@ impl Server {
     }
 
     /// The rows of a statement, with NULL as an empty text.
-    pub(crate) async fn rows(&mut self, statement: &str) -> Answer<Vec<Vec<String>>> {
+    pub(crate) async fn rows(&mut self, statement: &str) -> StatementResult<Vec<Vec<String>>> {
         let text = |value: Option<&Value>| match value {
             Some(Value::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
             _ => String::new(),
@@ -70,7 +70,7 @@ impl Server {
         match self.conn.query::<Row, _>(statement).await {
             Ok(rows) => Ok(Ok(rows.iter().map(texts).collect())),
             Err(Error::Server(e)) => {
-                let refusal = Refusal {
+                let refusal = StatementRefusal {
                     code: e.code,
                     message: e.message.clone(),
                 };
@@ -85,7 +85,7 @@ impl Server {
     }
 
     /// One column of the first row; empty where there is none.
-    pub(crate) async fn value(&mut self, statement: &str, column: usize) -> Answer<String> {
+    pub(crate) async fn value(&mut self, statement: &str, column: usize) -> StatementResult<String> {
         let first = |rows: Vec<Vec<String>>| rows.into_iter().next()?.into_iter().nth(column);
         Ok(self
             .rows(statement)
@@ -93,12 +93,12 @@ impl Server {
             .map(|rows| first(rows).unwrap_or_default()))
     }
 
-    pub(crate) async fn execute(&mut self, statement: &str) -> Answer<()> {
+    pub(crate) async fn execute(&mut self, statement: &str) -> StatementResult<()> {
         Ok(self.rows(statement).await?.map(drop))
     }
 
     /// Executes statements up to the first that is refused.
-    pub(crate) async fn execute_all(&mut self, statements: &[String]) -> Answer<()> {
+    pub(crate) async fn execute_all(&mut self, statements: &[String]) -> StatementResult<()> {
         for statement in statements {
             if let Err(refusal) = self.execute(statement).await? {
                 return Ok(Err(refusal));
@@ -108,7 +108,11 @@ impl Server {
     }
 
     /// Creates a routine, which changes the session: with this definer if the account may name it. Whether it has that definer.
-    pub(crate) async fn create(&mut self, program: &Rendered, definer: Option<&str>) -> Answer<bool> {
+    pub(crate) async fn create(
+        &mut self,
+        program: &RenderedRoutine,
+        definer: Option<&str>,
+    ) -> StatementResult<bool> {
         if let Err(refusal) = self.execute_all(&program.session).await? {
             return Ok(Err(refusal));
         }
@@ -119,7 +123,7 @@ impl Server {
     }
 
     /// The accounts as (user, host).
-    pub(crate) async fn accounts(&mut self) -> Answer<Vec<(String, String)>> {
+    pub(crate) async fn accounts(&mut self) -> StatementResult<Vec<(String, String)>> {
         let pair = |row: Vec<String>| {
             let mut row = row.into_iter();
             (row.next().unwrap_or_default(), row.next().unwrap_or_default())
@@ -132,7 +136,7 @@ impl Server {
 }
 
 #[async_trait]
-impl LinkProbe for Server {
+impl LinkProbe for ServerSession {
     async fn exchange(&mut self, up: usize, down: usize) -> Result<(), Failure> {
         let query = format!(
             "SELECT LENGTH('{}') AS a, REPEAT('x', {down}) AS b",

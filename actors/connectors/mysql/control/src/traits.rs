@@ -1,4 +1,4 @@
-//! What both servers can do, asked of them.
+//! Queries the source and destination servers for the features and collations that they support.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,8 +28,8 @@ pub(crate) async fn source_traits(conn: &mut Conn, info: &ServerInfo) -> Result<
     })
 }
 
-fn logged_generated(info: &ServerInfo) -> Vec<oms_core::Generated> {
-    use oms_core::Generated::{Stored, Virtual};
+fn logged_generated(info: &ServerInfo) -> Vec<oms_core::GeneratedKind> {
+    use oms_core::GeneratedKind::{Stored, Virtual};
     match info.flavor {
         // MariaDB 11.8 leaves them out of updates; 10.11 does not.
         Flavor::MariaDb if !info.version.starts_with("10.") => Vec::new(),

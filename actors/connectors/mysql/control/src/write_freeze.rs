@@ -1,4 +1,4 @@
-//! Whether a server takes writes, and how that is changed.
+//! Checks, freezes and unfreezes writes on a server.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use oms_core::{Failure, codes};
 use oms_mysql::connection::{Side, connect, failure};
 use oms_proto::v1::SourceWrites;
 
-use crate::database::FamilyDatabase;
+use crate::database::MysqlFamilyDatabase;
 
 /// How long a setting may wait for transactions and locks of others.
 const WAIT: Duration = Duration::from_secs(30);
@@ -21,7 +21,7 @@ const UNKNOWN_VARIABLE: u16 = 1193;
 const SYNTAX_ERROR: u16 = 1064;
 
 #[async_trait]
-impl WriteFreeze for FamilyDatabase {
+impl WriteFreeze for MysqlFamilyDatabase {
     async fn current(&self) -> Result<SourceWrites, Failure> {
         read(&mut connect(&self.endpoint, Side::Source).await?).await
     }

@@ -1,4 +1,4 @@
-//! Which tables a text of SQL writes and reads, and which routines it calls. Pure.
+//! Extracts from SQL text the tables that it writes and reads and the routines that it calls. Pure.
 
 use std::collections::BTreeSet;
 
@@ -12,9 +12,9 @@ use super::{
 
 /// Kinds of row changes, which decide what triggers fire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Changes(u8);
+pub(crate) struct ChangeKinds(u8);
 
-impl Changes {
+impl ChangeKinds {
     const INSERT: Self = Self(1);
     const UPDATE: Self = Self(2);
     const DELETE: Self = Self(4);
@@ -38,26 +38,27 @@ impl Changes {
 
 /// A table or view that is written.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Write {
+pub(crate) struct TableWrite {
     pub(crate) table: TableName,
-    pub(crate) changes: Changes,
+    pub(crate) changes: ChangeKinds,
 }
 
 /// A call of what may be a stored routine.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Call {
+pub(crate) struct RoutineCall {
     pub(crate) name: TableName,
     pub(crate) procedure: bool,
     /// It cannot be a built-in or loadable function.
     pub(crate) is_stored: bool,
 }
 
-/// What a statement, or the body of a trigger, view or routine, names. In doubt it holds too much.
+/// The tables and routines that a statement, or the body of a trigger, view or routine, refers to. When in doubt it
+/// lists too many.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Access {
-    pub(crate) writes: BTreeSet<Write>,
+pub(crate) struct ObjectAccess {
+    pub(crate) writes: BTreeSet<TableWrite>,
     pub(crate) reads: BTreeSet<TableName>,
-    pub(crate) calls: BTreeSet<Call>,
+    pub(crate) calls: BTreeSet<RoutineCall>,
     /// False: it may write tables that are not listed.
     pub(crate) understood: bool,
 }
@@ -105,9 +106,9 @@ const MODIFIERS: [&str; 7] = [
     "TABLE",
 ];
 
-impl Access {
+impl ObjectAccess {
     /// Whether statements that begin with this word, in upper case, change no definitions and at most the rows that
-    /// [`Access::of_statement`] tells. MariaDB's ANALYZE runs the statement that follows it.
+    /// [`ObjectAccess::of_statement`] tells. MariaDB's ANALYZE runs the statement that follows it.
     pub(crate) fn is_verb(word: &str) -> bool {
         [
             "INSERT", "REPLACE", "UPDATE", "DELETE", "LOAD", "WITH", "SELECT", "DO", "CALL", "TABLE",
@@ -175,8 +176,8 @@ impl Access {
             };
             if token.is_any(&["INSERT", "REPLACE"]) && !is_called && !follows(&["OR"]) {
                 let changes = match token.is("INSERT") {
-                    true => Changes(Changes::INSERT.0 | Changes::named(statement()).0),
-                    false => Changes::ALL,
+                    true => ChangeKinds(ChangeKinds::INSERT.0 | ChangeKinds::named(statement()).0),
+                    false => ChangeKinds::ALL,
                 };
                 name_end = tokens.len() - access.write_first(database, rest, changes).len();
             } else if token.is("LOAD") && rest.first().is_some_and(|t| t.is_any(&["DATA", "XML"])) {
@@ -184,7 +185,7 @@ impl Access {
                     .iter()
                     .position(|t| t.is("INTO"))
                     .and_then(|at| rest.get(at..));
-                let after = access.write_first(database, into.unwrap_or_default(), Changes::ALL);
+                let after = access.write_first(database, into.unwrap_or_default(), ChangeKinds::ALL);
                 name_end = tokens.len() - after.len();
             } else if token.is("UPDATE") && !follows(&["FOR", "KEY", "ON"]) {
                 access.update(database, statement());
@@ -214,7 +215,7 @@ impl Access {
     fn call(&mut self, name: TableName, procedure: bool, is_stored: bool) {
         // Without a default database only built-in functions can be called by their name alone.
         if !name.database.is_empty() {
-            self.calls.insert(Call {
+            self.calls.insert(RoutineCall {
                 name,
                 procedure,
                 is_stored,
@@ -223,12 +224,12 @@ impl Access {
     }
 
     /// Notes the table at the front as written, and gives what follows it.
-    fn write_first<'t>(&mut self, database: &str, tokens: &'t [Token], changes: Changes) -> &'t [Token] {
+    fn write_first<'t>(&mut self, database: &str, tokens: &'t [Token], changes: ChangeKinds) -> &'t [Token] {
         let Some((table, after)) = qualified(after_any(tokens, &MODIFIERS), database) else {
             self.understood = false;
             return tokens;
         };
-        self.writes.insert(Write { table, changes });
+        self.writes.insert(TableWrite { table, changes });
         after
     }
 
@@ -247,7 +248,7 @@ impl Access {
             });
             rest = after_comma(assignment);
         }
-        self.write_among(listed, &targets, changes_of(tokens, Changes::UPDATE));
+        self.write_among(listed, &targets, changes_of(tokens, ChangeKinds::UPDATE));
     }
 
     /// `FROM t`, `a, b FROM tables` or `FROM a, b USING tables`.
@@ -262,7 +263,7 @@ impl Access {
         let end = tokens
             .iter()
             .position(|t| t.is(separator) || t.is_any(&CLAUSES) || t.is_any(&JOINS));
-        let changes = changes_of(tokens, Changes::DELETE);
+        let changes = changes_of(tokens, ChangeKinds::DELETE);
         match end.map(|end| tokens.split_at(end)) {
             Some((named, [word, rest @ ..])) if word.is(separator) => {
                 let targets: Vec<_> = (named.split(|t| *t == Token::Symbol(',')))
@@ -275,7 +276,7 @@ impl Access {
     }
 
     /// Notes the tables with these names or aliases as written; all of them unless each target is found.
-    fn write_among(&mut self, listed: Vec<Listed<'_>>, targets: &[Option<&str>], changes: Changes) {
+    fn write_among(&mut self, listed: Vec<Listed<'_>>, targets: &[Option<&str>], changes: ChangeKinds) {
         let is = |(name, alias): &Listed<'_>, target: &Option<&str>| {
             target.is_some_and(|target| target.to_lowercase() == alias.unwrap_or(&name.table).to_lowercase())
         };
@@ -283,7 +284,7 @@ impl Access {
         self.understood &= !listed.is_empty();
         for table in listed {
             if all || targets.iter().any(|target| is(&table, target)) {
-                self.writes.insert(Write {
+                self.writes.insert(TableWrite {
                     table: table.0,
                     changes,
                 });
@@ -295,9 +296,9 @@ impl Access {
 }
 
 /// MariaDB's FOR PORTION OF also inserts.
-fn changes_of(statement: &[Token], usual: Changes) -> Changes {
+fn changes_of(statement: &[Token], usual: ChangeKinds) -> ChangeKinds {
     match statement.iter().any(|t| t.is("PORTION")) {
-        true => Changes::ALL,
+        true => ChangeKinds::ALL,
         false => usual,
     }
 }
@@ -393,8 +394,8 @@ pub(crate) fn emptied_at_start(tokens: &[Token]) -> Option<TableName> {
 mod tests {
     use super::{super::tokens::tokenize, *};
 
-    fn access(statement: &str) -> Option<Access> {
-        Access::of_statement("d", &tokenize(statement, 0).unwrap())
+    fn access(statement: &str) -> Option<ObjectAccess> {
+        ObjectAccess::of_statement("d", &tokenize(statement, 0).unwrap())
     }
 
     fn names<'n>(names: impl Iterator<Item = &'n TableName>) -> String {
@@ -478,13 +479,13 @@ mod tests {
     #[test]
     fn bodies_hold_several_statements() {
         let body = "BEGIN IF NEW.update THEN UPDATE t SET a = 1; ELSE CALL o.p(1); END IF; INSERT INTO x VALUES (1); END";
-        let found = Access::of_body("d", &tokenize(body, 0).unwrap());
+        let found = ObjectAccess::of_body("d", &tokenize(body, 0).unwrap());
         let changes: Vec<_> = found
             .writes
             .iter()
             .map(|w| (w.table.table.as_str(), w.changes))
             .collect();
-        assert_eq!(changes, [("t", Changes::UPDATE), ("x", Changes::INSERT)]);
+        assert_eq!(changes, [("t", ChangeKinds::UPDATE), ("x", ChangeKinds::INSERT)]);
         assert!(found.calls.iter().map(|c| c.procedure).eq([true]));
     }
 }

@@ -1,4 +1,4 @@
-//! Words in front of a parenthesis that are no call of a stored function.
+//! Keywords and built-in function names: words before a parenthesis that do not call a stored function.
 
 /// Keywords, types and the usual functions that every server of the family has built in. A word that is missing here is
 /// looked up at the source.

@@ -1,12 +1,12 @@
-//! Following a server's binary log.
+//! Captures a server's binary log as a stream of records.
 
 use async_trait::async_trait;
 use futures::{StreamExt as _, stream::BoxStream};
 use oms_core::{Capture, CapturedRecord, Failure, Position, RecordFlags, codes};
 
 use super::{
-    dump::CaptureOptions, event_header::EventHeader, event_kind, inspector::Inspector, log_stream::LogStream,
-    transactions::Transactions,
+    dump::CaptureOptions, event_header::EventHeader, event_kind, inspector::StatementInspector,
+    log_stream::LogStream, transactions::CommittedStream,
 };
 use crate::connection::Endpoint;
 
@@ -48,8 +48,8 @@ impl BinlogCapture {
         from: &Position,
     ) -> Result<Self, Failure> {
         let stages = Box::new(Stages {
-            transactions: Transactions::new(LogStream::open(endpoint, options, from).await?),
-            inspector: Inspector::default(),
+            transactions: CommittedStream::new(LogStream::open(endpoint, options, from).await?),
+            inspector: StatementInspector::default(),
             statement: None,
         });
         let records = futures::stream::try_unfold(stages, |mut stages| async move {
@@ -63,8 +63,8 @@ impl BinlogCapture {
 }
 
 struct Stages {
-    transactions: Transactions,
-    inspector: Inspector,
+    transactions: CommittedStream,
+    inspector: StatementInspector,
     /// The statement whose effects were given last.
     statement: Option<CapturedRecord>,
 }
@@ -76,7 +76,7 @@ impl Stages {
         }
         let mut record = self.transactions.next().await?;
         let kind = record.payload.get(4).copied().unwrap_or_default();
-        if event_kind::role(kind) != event_kind::Role::Statement {
+        if event_kind::role(kind) != event_kind::EventRole::Statement {
             return Ok(record);
         }
         let log = self.transactions.log();

@@ -1,4 +1,4 @@
-//! The CRC32 behind an event.
+//! Verifies the CRC32 checksum at the end of an event.
 
 use bytes::Bytes;
 

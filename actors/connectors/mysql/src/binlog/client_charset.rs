@@ -1,7 +1,7 @@
-//! From a statement in the client's character set to UTF-8 that means the same.
+//! Converts a logged statement from the client's character set to UTF-8 without changing its meaning.
 
 use oms_charset::Decoder;
-use oms_sql::Escapes;
+use oms_sql::EscapeMode;
 
 use super::{query_event::SessionState, tokens::dialect};
 
@@ -203,7 +203,7 @@ impl<'a> Transcoder<'a> {
 
     /// Reads what follows an opening quote.
     fn quoted(&mut self, quote: u8) {
-        let escapes = dialect(self.sql_mode).escapes_in(char::from(quote)) != Escapes::None;
+        let escapes = dialect(self.sql_mode).escapes_in(char::from(quote)) != EscapeMode::None;
         let (start, was_exact) = (self.out.len(), self.exact);
         let mut value = Vec::new();
         self.out.push(char::from(quote));
@@ -271,7 +271,7 @@ impl<'a> Transcoder<'a> {
 
     fn literal(&self, text: &str) -> String {
         let text = text.replace('\'', "''");
-        match dialect(self.sql_mode).escapes_in('\'') != Escapes::None {
+        match dialect(self.sql_mode).escapes_in('\'') != EscapeMode::None {
             true => format!("'{}'", text.replace('\\', "\\\\")),
             false => format!("'{text}'"),
         }

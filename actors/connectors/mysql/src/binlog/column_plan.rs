@@ -1,5 +1,4 @@
-//! How a column's bytes in row events are to be read: its definition checked against its storage
-//! type.
+//! Chooses how to decode a column in row events, by checking its definition against its storage type.
 
 use oms_core::{Column, ColumnType};
 
@@ -8,7 +7,7 @@ use super::{
     table_map::{StorageType, storage},
 };
 
-/// How to read a value of a column.
+/// The decoding method for a column's values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ColumnPlan {
     Signed {

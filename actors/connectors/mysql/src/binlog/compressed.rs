@@ -2,14 +2,14 @@
 
 use flate2::{Decompress, FlushDecompress, Status};
 
-use super::{bytes_reader::Reader, error::EventError};
+use super::{bytes_reader::BytesReader, error::EventError};
 
 /// Inflates what the server deflated: a byte with the algorithm (high half, 8 = zlib) and the
 /// number of bytes of the length (low 3 bits), the length (big endian), a zlib stream.
 ///
 /// A length above `limit` is refused; memory is taken as it is filled, not as it is announced.
 pub(crate) fn inflate(bytes: &[u8], limit: usize) -> Result<Vec<u8>, EventError> {
-    let mut r = Reader::new(bytes);
+    let mut r = BytesReader::new(bytes);
     let head = r.u8()?;
     if head & 0xf8 != 0x80 {
         return Err(EventError::unknown(format!("compression algorithm {head:#04x}")));

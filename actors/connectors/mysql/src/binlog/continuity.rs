@@ -1,5 +1,5 @@
-//! Checks that a server's binary log is still the one that a position was read from. GTIDs and offsets cannot tell: a server that
-//! was restored or reset gives them out again.
+//! Checks that a server's binary log is still the one that a position was read from. GTIDs and offsets cannot show
+//! this, because a server that was restored or reset reuses them.
 
 use std::{
     collections::VecDeque,
@@ -9,16 +9,16 @@ use std::{
 
 use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::{
-    BinlogPosition, BinlogProof, CapturedRecord, Failure, GtidState, MariaDbGtidPosition, MysqlGtidSet,
-    Position, Proof, RecordFlags, codes,
+    BinlogPosition, BinlogProof, CapturedRecord, ContinuityProof, Failure, GtidState, MariaDbGtidPosition,
+    MysqlGtidSet, Position, RecordFlags, codes,
 };
 
 use super::{
-    CaptureOptions, Dump, DumpPacket, LogFollower, event_kind,
+    BinlogDump, CaptureOptions, DumpPacket, LogFollower, event_kind,
     log_stream::FIRST_EVENT,
     login,
     place::{files, files_text, parse, variable},
-    sampler::Sampler,
+    sampler::TransactionSampler,
 };
 use crate::connection::{Endpoint, Flavor, ServerInfo, Side, failure};
 
@@ -113,7 +113,7 @@ pub async fn check_proof(endpoint: &Endpoint, flavor: Flavor, at: &BinlogPositio
         return Err(diverged(at, "that file was created again"));
     }
     let Some(last) = last else { return Ok(()) };
-    let mut sampler = Sampler::new(last.file, last.offset);
+    let mut sampler = TransactionSampler::new(last.file, last.offset);
     while sampler.sample.events < last.events {
         let record = probe.next().await?.ok_or_else(differs)?;
         if probe.follower.place().file != at.file {
@@ -138,14 +138,14 @@ pub(crate) async fn with_proof(
         && at.proof.is_none()
     {
         let mut probe = Box::pin(Probe::open(endpoint, flavor, at, FIRST_EVENT)).await?;
-        std::sync::Arc::make_mut(at).proof = Proof(probe.file_proof().await?);
+        std::sync::Arc::make_mut(at).proof = ContinuityProof(probe.file_proof().await?);
     }
     Ok(position)
 }
 
 /// A short dump from an offset at which no event may begin any more.
 struct Probe {
-    dump: Dump,
+    dump: BinlogDump,
     follower: LogFollower,
     ready: VecDeque<CapturedRecord>,
 }
@@ -160,7 +160,7 @@ impl Probe {
         let from = BinlogPosition {
             offset,
             gtid: GtidState::None,
-            proof: Proof::default(),
+            proof: ContinuityProof::default(),
             ..at.clone()
         };
         let options = CaptureOptions {
@@ -170,7 +170,7 @@ impl Probe {
             ..CaptureOptions::default()
         };
         Ok(Box::new(Self {
-            dump: Dump::start(endpoint, flavor, &options, &from).await?,
+            dump: BinlogDump::start(endpoint, flavor, &options, &from).await?,
             follower: LogFollower::new(from),
             ready: VecDeque::new(),
         }))
@@ -194,7 +194,7 @@ impl Probe {
                 Some(DumpPacket::Event(event))
                     if event
                         .get(4)
-                        .is_some_and(|kind| event_kind::role(*kind) == event_kind::Role::Heartbeat) =>
+                        .is_some_and(|kind| event_kind::role(*kind) == event_kind::EventRole::Heartbeat) =>
                 {
                     if begun.elapsed() > SILENCE {
                         return Ok(None);

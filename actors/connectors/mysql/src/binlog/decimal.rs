@@ -1,7 +1,7 @@
-//! Exact numbers: groups of nine digits in four bytes, big endian, complemented when negative, the
-//! sign in the top bit (`decimal2bin` of the servers).
+//! Decodes DECIMAL values: groups of nine digits in four bytes, big endian, complemented when negative, with the sign
+//! in the top bit (the servers' `decimal2bin`).
 
-use super::{bytes_reader::Reader, error::EventError};
+use super::{bytes_reader::BytesReader, error::EventError};
 
 /// Bytes of so many digits that do not fill a group.
 const PARTIAL: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
@@ -31,17 +31,17 @@ pub(crate) fn stored_length(precision: u8, scale: u8) -> usize {
     whole / 9 * 4 + partial(whole % 9) + scale / 9 * 4 + partial(scale % 9)
 }
 
-/// Room for the text of any number that a server stores: 81 digits, a zero in front, sign and point.
-pub(crate) type Text = [u8; 96];
+/// A buffer for the text of any DECIMAL that a server stores: 81 digits, a leading zero, sign and point.
+pub(crate) type DecimalBuffer = [u8; 96];
 
 /// The canonical text of a number, written into `text`.
 ///
 /// Groups are written from the last to the first, each with nine digits: what is too much of one lies where the next comes.
 pub(crate) fn read<'t>(
-    r: &mut Reader<'_>,
+    r: &mut BytesReader<'_>,
     precision: u8,
     scale: u8,
-    text: &'t mut Text,
+    text: &'t mut DecimalBuffer,
 ) -> Result<&'t str, EventError> {
     let stored = r.take(stored_length(precision, scale))?;
     let Some(first) = stored.first() else {
@@ -83,7 +83,7 @@ struct Digits<'s, 't> {
     stored: &'s [u8],
     /// What undoes the complement.
     flip: u8,
-    text: &'t mut Text,
+    text: &'t mut DecimalBuffer,
     /// Where the text so far begins.
     at: usize,
 }
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     fn text(bytes: &[u8], precision: u8, scale: u8) -> String {
-        read(&mut Reader::new(bytes), precision, scale, &mut [0; _])
+        read(&mut BytesReader::new(bytes), precision, scale, &mut [0; _])
             .unwrap()
             .to_owned()
     }
@@ -213,8 +213,16 @@ mod tests {
     fn impossible_digits_are_refused() {
         let mut out = [0; _];
         let long = [&[0x80][..], &[0; 200]].concat();
-        assert!(read(&mut Reader::new(&long), 255, 0, &mut out).is_err());
-        assert!(read(&mut Reader::new(&[0xff, 0xff, 0xff, 0xff, 0xff]), 10, 0, &mut out).is_err());
-        assert!(read(&mut Reader::new(&[0x80]), 65, 30, &mut out).is_err());
+        assert!(read(&mut BytesReader::new(&long), 255, 0, &mut out).is_err());
+        assert!(
+            read(
+                &mut BytesReader::new(&[0xff, 0xff, 0xff, 0xff, 0xff]),
+                10,
+                0,
+                &mut out
+            )
+            .is_err()
+        );
+        assert!(read(&mut BytesReader::new(&[0x80]), 65, 30, &mut out).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! From records to row changes.
+//! Decodes captured records into row changes.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -13,18 +13,18 @@ use oms_core::{
 };
 
 use super::{
-    access::{Access, emptied_at_start},
-    bytes_reader::Reader,
-    effects::Effects,
+    access::{ObjectAccess, emptied_at_start},
+    bytes_reader::BytesReader,
+    effects::IndirectWrites,
     error::EventError,
     event_header::{EventHeader, FLAG_IGNORABLE, HEADER_LENGTH},
-    event_kind::{self, Role},
+    event_kind::{self, EventRole},
     gtid_event::GtidEvent,
     own_writes::OwnWrites,
     payload::PayloadReader,
     query_event::{QueryEvent, is_word},
     rows_event::RowsEvent,
-    statement::{Meaning, ProjectNames},
+    statement::{ProjectNames, StatementClass},
     statement_text::StatementText,
     table_map::TableMapEvent,
     table_plan::{RowScratch, TablePlan},
@@ -73,7 +73,7 @@ struct Open {
     /// It changed rows of the project that are left out.
     left_out: bool,
     /// What the capture noted of the statement that follows.
-    effects: Option<Box<Effects>>,
+    effects: Option<Box<IndirectWrites>>,
     /// What its only statement means, if it is one.
     statement: Option<Box<LoggedStatement>>,
 }
@@ -246,7 +246,7 @@ impl BinlogDecoder {
             let (header, body) = EventHeader::parse(event)?;
             let allowed = matches!(
                 event_kind::role(header.kind),
-                Role::Body | Role::Statement | Role::StatementInput
+                EventRole::Body | EventRole::Statement | EventRole::StatementInput
             ) || header.kind == event_kind::XID;
             if !allowed {
                 return Err(EventError::unknown(format!(
@@ -307,23 +307,23 @@ impl BinlogDecoder {
             return result;
         }
         match event_kind::role(header.kind) {
-            Role::TransactionName => {
+            EventRole::TransactionName => {
                 let named = GtidEvent::parse(header, body)?;
                 if let Some(open) = &mut self.open {
                     open.id = named.gtid;
                 }
                 Ok(())
             }
-            Role::Statement => self.statement(header, body, last, out),
-            Role::Body => match header.kind {
+            EventRole::Statement => self.statement(header, body, last, out),
+            EventRole::Body => match header.kind {
                 event_kind::TRANSACTION_CONTEXT | event_kind::VIEW_CHANGE => Ok(()),
                 _ => self.rows(header.kind, body, out),
             },
-            Role::End => self.end(header, body),
-            Role::StatementInput => Ok(()),
-            _ if header.kind == Effects::KIND => {
+            EventRole::End => self.end(header, body),
+            EventRole::StatementInput => Ok(()),
+            _ if header.kind == IndirectWrites::KIND => {
                 if let Some(open) = &mut self.open {
-                    open.effects = Some(Box::new(Effects::parse(body)?));
+                    open.effects = Some(Box::new(IndirectWrites::parse(body)?));
                 }
                 Ok(())
             }
@@ -339,7 +339,7 @@ impl BinlogDecoder {
         if header.kind != event_kind::XA_PREPARE {
             return Ok(());
         }
-        let one_phase = Reader::new(body).u8()? != 0;
+        let one_phase = BytesReader::new(body).u8()? != 0;
         match &self.open {
             // A capture moves the rows to the commit. They are still here in a file and in the change log of an older version.
             Some(open) if open.begun && !one_phase => Err(EventError::unknown(
@@ -366,7 +366,7 @@ impl BinlogDecoder {
         let read = StatementText::of(header, &event, last);
         let tokens = read.tokens();
         let effects = self.open.as_mut().and_then(|open| open.effects.take());
-        let (mut statement, mut meaning) = (read.text, Meaning::Definition);
+        let (mut statement, mut meaning) = (read.text, StatementClass::Definition);
         let (mut defines, mut leads) = (true, false);
         if let Some(tokens) = &tokens {
             meaning = self.names.judge(&database, tokens);
@@ -374,8 +374,8 @@ impl BinlogDecoder {
             leads = self.tables.follows_definitions() && ProjectNames::creates_table(tokens);
             if let Some(table) = emptied_at_start(tokens).filter(|name| self.names.is_in_memory(name)) {
                 statement = format!("TRUNCATE TABLE {table}");
-                (meaning, leads) = (Meaning::Definition, true);
-            } else if let Some(access) = Access::of_statement(&database, tokens)
+                (meaning, leads) = (StatementClass::Definition, true);
+            } else if let Some(access) = ObjectAccess::of_statement(&database, tokens)
                 && let Some(what) = self.names.written(&access, effects.as_deref())
             {
                 return Err(EventError::of(
@@ -400,17 +400,17 @@ impl BinlogDecoder {
             now_us: i64::from(header.timestamp) * 1_000_000 + i64::from(event.session.microseconds),
             exact: read.exact,
             in_transaction: false,
-            unrelated: meaning != Meaning::Definition,
+            unrelated: meaning != StatementClass::Definition,
         };
-        let follows = self.tables.follows_definitions() && meaning == Meaning::Other && defines;
+        let follows = self.tables.follows_definitions() && meaning == StatementClass::Other && defines;
         let begun = self.open.as_ref().is_some_and(|o| o.begun);
         match meaning {
             // A capture leaves out the rows and this statement.
-            Meaning::PartialRollback if begun => Err(EventError::unknown(
+            StatementClass::PartialRollback if begun => Err(EventError::unknown(
                 "a transaction that was rolled back to a savepoint was captured by an older version",
             )),
             // CREATE TABLE … SELECT, whose rows follow in the same transaction; the emptying of a MEMORY table.
-            Meaning::Definition | Meaning::Other if leads && !last && !begun => {
+            StatementClass::Definition | StatementClass::Other if leads && !last && !begun => {
                 context.in_transaction = true;
                 out.push(LogEvent::Ddl(Box::new(LoggedDdl {
                     database,
@@ -421,7 +421,7 @@ impl BinlogDecoder {
                 })));
                 Ok(())
             }
-            Meaning::Definition if !last => Err(EventError::definition(format!(
+            StatementClass::Definition if !last => Err(EventError::definition(format!(
                 "a statement that may change the definition of tables of the project is part of a transaction: {}",
                 verb(&statement)
             ))),
@@ -430,7 +430,7 @@ impl BinlogDecoder {
                     && last
                 {
                     open.statement = Some(Box::new(LoggedStatement {
-                        defines: meaning == Meaning::Definition || follows,
+                        defines: meaning == StatementClass::Definition || follows,
                         database,
                         text: statement,
                         context,
@@ -539,7 +539,7 @@ impl BinlogDecoder {
             open.begun = true;
             out.extend(once_with(|| LogEvent::Begin { id: open.id.take() }));
         }
-        let mut r = Reader::new(&event.rows);
+        let mut r = BytesReader::new(&event.rows);
         let mut before_rest = usize::MAX;
         while !r.is_empty() {
             // A row without any column takes no bytes and would come for ever.

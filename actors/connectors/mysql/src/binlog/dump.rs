@@ -1,4 +1,4 @@
-//! Asking a server for its binary log.
+//! Requests a binary log dump from a server and reads its packets.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use oms_core::{BinlogPosition, Failure, GtidState, MariaDbGtidPosition, MysqlGti
 use super::{encryption::Stream, login, own_writes::OwnWrites, packet::PacketStream};
 use crate::connection::{Endpoint, Flavor};
 
-/// How to follow a log.
+/// Options for capturing a binary log.
 #[derive(Clone, Debug)]
 pub struct CaptureOptions {
     /// Number this reader calls itself at the source. It must differ from those of the source and
@@ -55,11 +55,11 @@ const UNKNOWN_VARIABLE: u16 = 1193;
 
 /// A connection on which a server sends its log.
 #[derive(Debug)]
-pub struct Dump {
+pub struct BinlogDump {
     packets: PacketStream<Stream>,
 }
 
-impl Dump {
+impl BinlogDump {
     /// Logs in, prepares the session and starts the dump behind `from`: by its transactions if it
     /// names them, else by file and offset.
     pub async fn start(
@@ -72,7 +72,7 @@ impl Dump {
             endpoint,
             options.max_event,
             options.connect_timeout,
-            login::Abilities::default(),
+            login::ClientCapabilities::default(),
         )
         .await?;
         let mut dump = Self { packets };
@@ -183,7 +183,7 @@ fn expect_ok(packet: &[u8], what: &str) -> Result<(), Failure> {
     }
 }
 
-/// What comes on a dump connection.
+/// A packet received on a dump connection.
 #[derive(Debug)]
 pub enum DumpPacket {
     /// An event as it was sent, with its checksum.

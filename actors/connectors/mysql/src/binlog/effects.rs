@@ -1,4 +1,4 @@
-//! The record in which a capture notes what a statement may write beside the tables that it names.
+//! The record in which a capture lists a statement's possible indirect writes, beyond the tables that it names.
 
 use bytes::Bytes;
 use oms_core::TableName;
@@ -10,10 +10,10 @@ use super::{
     event_kind,
 };
 
-/// What the triggers, views and stored routines of a statement may write. It is part of change logs.
+/// The tables that a statement's triggers, views and stored routines may write. It is stored in change logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Effects {
+pub(crate) struct IndirectWrites {
     /// Tables, each with the object that writes it.
     pub(crate) tables: Vec<(TableName, String)>,
     /// Databases of which any table may be written, each with the reason.
@@ -22,7 +22,7 @@ pub(crate) struct Effects {
     pub(crate) anything: Option<String>,
 }
 
-impl Effects {
+impl IndirectWrites {
     /// The type of its event. Servers' own events of this type never become records, and older versions pass it over.
     pub(crate) const KIND: u8 = event_kind::IGNORABLE;
 

@@ -1,14 +1,14 @@
-//! Why an event could not be used.
+//! The error type for events that cannot be parsed or decoded.
 
 use std::borrow::Cow;
 
 use oms_core::{ErrorCode, Failure, RowError, codes};
 use thiserror::Error;
 
-use super::bytes_reader::Short;
+use super::bytes_reader::UnexpectedEnd;
 
-/// What is wrong with an event: a public code and the cause. The place in the log is put in front
-/// by whoever knows it. As small as a pointer: whatever is done for each value returns one or none.
+/// An error in an event: a public code and the cause. The caller that knows the log position prefixes it. The error is
+/// pointer-sized because every per-value function can return one.
 #[derive(Debug, Error)]
 #[error("{}", .0.detail)]
 pub(crate) struct EventError(Box<Cause>);
@@ -61,8 +61,8 @@ impl EventError {
     }
 }
 
-impl From<Short> for EventError {
-    fn from(_: Short) -> Self {
+impl From<UnexpectedEnd> for EventError {
+    fn from(_: UnexpectedEnd) -> Self {
         Self::corrupt("the event ends too early")
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::bytes_reader::{Reader, Short};
+use super::bytes_reader::{BytesReader, UnexpectedEnd};
 
 /// Bytes of the header in binary log version 4 (MySQL 5.0 and later, all of MariaDB).
 pub(crate) const HEADER_LENGTH: usize = 19;
@@ -33,8 +33,8 @@ pub(crate) struct EventHeader {
 
 impl EventHeader {
     /// Reads the header off the front of an event.
-    pub(crate) fn parse(event: &[u8]) -> Result<(Self, &[u8]), Short> {
-        let mut r = Reader::new(event);
+    pub(crate) fn parse(event: &[u8]) -> Result<(Self, &[u8]), UnexpectedEnd> {
+        let mut r = BytesReader::new(event);
         let header = Self {
             timestamp: r.u32()?,
             kind: r.u8()?,

@@ -46,9 +46,9 @@ pub(crate) const MARIADB_WRITE_ROWS_COMPRESSED: u8 = 169;
 pub(crate) const MARIADB_UPDATE_ROWS_COMPRESSED: u8 = 170;
 pub(crate) const MARIADB_DELETE_ROWS_COMPRESSED: u8 = 171;
 
-/// What an event is in the structure of the log.
+/// The role of an event in the structure of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum EventRole {
     /// State of the file or the stream, outside transactions.
     Context,
     /// The stream is alive.
@@ -73,10 +73,10 @@ pub(crate) enum Role {
 
 /// The role of an event type.
 #[inline]
-pub(crate) fn role(kind: u8) -> Role {
+pub(crate) fn role(kind: u8) -> EventRole {
     // Asked for every event, several times.
-    static ROLES: [Role; 256] = {
-        let mut roles = [Role::Unknown; 256];
+    static ROLES: [EventRole; 256] = {
+        let mut roles = [EventRole::Unknown; 256];
         let mut kind = 0;
         while kind < 256 {
             roles[kind] = role_of(kind as u8);
@@ -87,7 +87,7 @@ pub(crate) fn role(kind: u8) -> Role {
     ROLES[usize::from(kind)]
 }
 
-const fn role_of(kind: u8) -> Role {
+const fn role_of(kind: u8) -> EventRole {
     match kind {
         STOP
         | ROTATE
@@ -95,13 +95,13 @@ const fn role_of(kind: u8) -> Role {
         | PREVIOUS_GTIDS
         | MARIADB_GTID_LIST
         | MARIADB_BINLOG_CHECKPOINT
-        | MARIADB_START_ENCRYPTION => Role::Context,
-        HEARTBEAT | HEARTBEAT_V2 => Role::Heartbeat,
-        GTID | ANONYMOUS_GTID | GTID_TAGGED | MARIADB_GTID => Role::TransactionName,
-        QUERY | MARIADB_QUERY_COMPRESSED | EXECUTE_LOAD_QUERY => Role::Statement,
-        XID | XA_PREPARE => Role::End,
-        TRANSACTION_PAYLOAD => Role::WholeTransaction,
-        INTVAR | RAND | USER_VAR | BEGIN_LOAD_QUERY | APPEND_BLOCK | DELETE_FILE => Role::StatementInput,
+        | MARIADB_START_ENCRYPTION => EventRole::Context,
+        HEARTBEAT | HEARTBEAT_V2 => EventRole::Heartbeat,
+        GTID | ANONYMOUS_GTID | GTID_TAGGED | MARIADB_GTID => EventRole::TransactionName,
+        QUERY | MARIADB_QUERY_COMPRESSED | EXECUTE_LOAD_QUERY => EventRole::Statement,
+        XID | XA_PREPARE => EventRole::End,
+        TRANSACTION_PAYLOAD => EventRole::WholeTransaction,
+        INTVAR | RAND | USER_VAR | BEGIN_LOAD_QUERY | APPEND_BLOCK | DELETE_FILE => EventRole::StatementInput,
         TABLE_MAP
         | WRITE_ROWS_V1..=DELETE_ROWS_V1
         | ROWS_QUERY..=DELETE_ROWS
@@ -109,8 +109,8 @@ const fn role_of(kind: u8) -> Role {
         | TRANSACTION_CONTEXT
         | VIEW_CHANGE
         | MARIADB_ANNOTATE_ROWS
-        | MARIADB_WRITE_ROWS_COMPRESSED_V1..=MARIADB_DELETE_ROWS_COMPRESSED => Role::Body,
-        INCIDENT => Role::Incident,
-        _ => Role::Unknown,
+        | MARIADB_WRITE_ROWS_COMPRESSED_V1..=MARIADB_DELETE_ROWS_COMPRESSED => EventRole::Body,
+        INCIDENT => EventRole::Incident,
+        _ => EventRole::Unknown,
     }
 }

@@ -1,4 +1,4 @@
-//! When the server removes its binary log.
+//! Reads the server's binary log retention period.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},

@@ -1,4 +1,4 @@
-//! From the events of a dump to records: transaction borders, positions, checksums. Pure.
+//! Turns the events of a dump into records: finds transaction boundaries, tracks positions, verifies checksums. Pure.
 
 use std::collections::VecDeque;
 
@@ -7,16 +7,16 @@ use oms_core::{BinlogPosition, CapturedRecord, Failure, Gtid, GtidState, Positio
 use uuid::Uuid;
 
 use super::{
-    bytes_reader::Reader,
+    bytes_reader::BytesReader,
     checksum::{self, CHECKSUM_LENGTH},
     error::EventError,
     event_header::{EventHeader, FLAG_IGNORABLE, HEADER_LENGTH},
-    event_kind::{self, Role},
+    event_kind::{self, EventRole},
     format_description::FormatDescription,
     gtid_event::GtidEvent,
     outcome::beginning,
     query_event::{QueryEvent, begins_with, ends_in_rollback, is_word},
-    sampler::Sampler,
+    sampler::TransactionSampler,
 };
 
 /// Follows the events of one dump connection and turns them into records.
@@ -34,7 +34,7 @@ pub struct LogFollower {
     group: Group,
     /// What names the transaction that is read.
     named: Option<GtidEvent>,
-    sampler: Option<Sampler>,
+    sampler: Option<TransactionSampler>,
 }
 
 /// Where the follower stands in a transaction.
@@ -118,7 +118,7 @@ impl LogFollower {
         }
         let role = event_kind::role(header.kind);
         self.strip_checksum(&header, role, &mut event)?;
-        if role == Role::Unknown {
+        if role == EventRole::Unknown {
             if header.flags & FLAG_IGNORABLE != 0 || header.kind == event_kind::IGNORABLE {
                 self.advance(&header);
                 return Ok(());
@@ -132,7 +132,7 @@ impl LogFollower {
         let mut source_time_us = i64::from(header.timestamp) * 1_000_000;
         let body = event.get(HEADER_LENGTH..).unwrap_or_default();
         match role {
-            Role::Heartbeat => {
+            EventRole::Heartbeat => {
                 self.heartbeat(&header, body)?;
                 if self.group == Group::Between {
                     out.push_back(CapturedRecord {
@@ -144,7 +144,7 @@ impl LogFollower {
                 }
                 return Ok(());
             }
-            Role::Context => {
+            EventRole::Context => {
                 self.context(&header, body, out)?;
                 if header.timestamp == 0 {
                     source_time_us = now_us;
@@ -170,7 +170,7 @@ impl LogFollower {
         }
         self.advance(&header);
         match role {
-            Role::TransactionName => {
+            EventRole::TransactionName => {
                 if self.group != Group::Between {
                     return Err(EventError::corrupt("a transaction begins inside another"));
                 }
@@ -179,17 +179,17 @@ impl LogFollower {
                 self.named = Some(named);
                 flags = RecordFlags::TXN_FIRST;
             }
-            Role::Statement => {
+            EventRole::Statement => {
                 let word = QueryEvent::framing_word(&header, body)?;
                 flags = self.statement(word, header.kind)?;
             }
-            Role::End => {
+            EventRole::End => {
                 if self.group == Group::Between {
                     return Err(EventError::corrupt("a transaction ends that did not begin"));
                 }
                 flags = RecordFlags::TXN_LAST;
             }
-            Role::WholeTransaction => {
+            EventRole::WholeTransaction => {
                 if self.group != Group::Begun {
                     return Err(EventError::corrupt(
                         "a transaction payload without its GTID event",
@@ -197,11 +197,11 @@ impl LogFollower {
                 }
                 flags = RecordFlags::TXN_LAST;
             }
-            Role::StatementInput if self.group == Group::Between => {
+            EventRole::StatementInput if self.group == Group::Between => {
                 self.group = Group::Begun;
                 flags = RecordFlags::TXN_FIRST;
             }
-            Role::Body if self.group == Group::Between => {
+            EventRole::Body if self.group == Group::Between => {
                 // Statement texts for people may stand in front of BEGIN; nothing else may.
                 if !matches!(
                     header.kind,
@@ -211,7 +211,7 @@ impl LogFollower {
                 }
                 return Ok(());
             }
-            Role::Incident => {
+            EventRole::Incident => {
                 return Err(EventError::of(
                     codes::src::LOG_PURGED,
                     "the server notes here that events were lost, so the log has a gap",
@@ -246,7 +246,7 @@ impl LogFollower {
     fn sample(&mut self, header: &EventHeader, flags: RecordFlags, event: &[u8]) {
         if flags.has(RecordFlags::TXN_FIRST) {
             let file = self.place.file_number().filter(|_| header.end != 0);
-            self.sampler = file.map(|file| Sampler::new(file, beginning(header, &self.place)));
+            self.sampler = file.map(|file| TransactionSampler::new(file, beginning(header, &self.place)));
         }
         if let Some(sampler) = &mut self.sampler {
             sampler.add(event);
@@ -270,7 +270,7 @@ impl LogFollower {
     fn strip_checksum(
         &mut self,
         header: &EventHeader,
-        role: Role,
+        role: EventRole,
         event: &mut Bytes,
     ) -> Result<(), EventError> {
         if header.kind == event_kind::FORMAT_DESCRIPTION {
@@ -287,8 +287,8 @@ impl LogFollower {
             return Ok(());
         }
         // From MariaDB 11.4 on the events inside a transaction have no end position either.
-        let unplaced = header.end == 0 && role == Role::Context;
-        let made_up = header.is_artificial() || unplaced || role == Role::Heartbeat;
+        let unplaced = header.end == 0 && role == EventRole::Context;
+        let made_up = header.is_artificial() || unplaced || role == EventRole::Heartbeat;
         if made_up {
             if checksum::matches(event) {
                 event.truncate(event.len() - CHECKSUM_LENGTH);
@@ -311,7 +311,7 @@ impl LogFollower {
 
     fn heartbeat(&mut self, header: &EventHeader, body: &[u8]) -> Result<(), EventError> {
         let (file, offset) = if header.kind == event_kind::HEARTBEAT_V2 {
-            let mut r = Reader::new(body);
+            let mut r = BytesReader::new(body);
             let (mut file, mut offset) = (None, None);
             while !r.is_empty() {
                 let field = r.lenenc()?;
@@ -321,7 +321,7 @@ impl LogFollower {
                 let value = r.lenenc_bytes()?;
                 match field {
                     1 => file = Some(value),
-                    2 => offset = Some(Reader::new(value).lenenc()?),
+                    2 => offset = Some(BytesReader::new(value).lenenc()?),
                     _ => {}
                 }
             }
@@ -376,7 +376,7 @@ impl LogFollower {
             }
             return Ok(());
         }
-        let mut r = Reader::new(body);
+        let mut r = BytesReader::new(body);
         let offset = r.u64()?;
         let file = file_name(r.rest())?;
         if offset < 4 {
@@ -517,7 +517,7 @@ mod tests {
             file: "log.000001".into(),
             offset: 4,
             gtid: GtidState::None,
-            proof: oms_core::Proof::default(),
+            proof: oms_core::ContinuityProof::default(),
         });
         (follower.described, follower.checksums, follower.group) = (true, true, Group::Inside);
         let mut out = VecDeque::new();
@@ -542,7 +542,7 @@ mod tests {
             file: "log.000007".into(),
             offset: 1_000,
             gtid: GtidState::Mysql("6f6d736e-6f64-4500-8000-000000000001:1-5".parse().unwrap()),
-            proof: oms_core::Proof::default(),
+            proof: oms_core::ContinuityProof::default(),
         };
         let mut here = LogFollower::new(start.clone()).resumed();
         assert_eq!(rests(&mut here, &events), [1_000, 2_000]);

@@ -1,12 +1,12 @@
-//! The event that says how the others of a file are laid out.
+//! Parses the format description event, which gives the layout of the other events in its file.
 
 use super::{
-    bytes_reader::Reader, checksum::CHECKSUM_LENGTH, error::EventError, event_header::HEADER_LENGTH,
+    bytes_reader::BytesReader, checksum::CHECKSUM_LENGTH, error::EventError, event_header::HEADER_LENGTH,
     event_kind,
 };
 
-/// What of a format description matters here. The lengths of the fixed parts of events are checked
-/// against the ones this crate is written for, so that nothing else needs them.
+/// The relevant fields of a format description event. The lengths of the events' fixed parts are checked against those
+/// that this crate expects, so no other code needs them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FormatDescription {
     /// Whether the events of the file end with a CRC32.
@@ -37,7 +37,7 @@ const RELIED_ON: [(u8, u8); 13] = [
 impl FormatDescription {
     /// Reads the body (all behind the event header). A checksum may be behind it or not.
     pub(crate) fn parse(body: &[u8]) -> Result<Self, EventError> {
-        let mut r = Reader::new(body);
+        let mut r = BytesReader::new(body);
         let version = r.u16()?;
         if version != 4 {
             return Err(EventError::unknown(format!("binary log version {version}")));

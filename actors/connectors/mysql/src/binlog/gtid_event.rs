@@ -1,15 +1,15 @@
-//! The events that name transactions.
+//! Parses GTID events, which identify transactions.
 
 use oms_core::Gtid;
 use uuid::Uuid;
 
-use super::{bytes_reader::Reader, error::EventError, event_header::EventHeader, event_kind};
+use super::{bytes_reader::BytesReader, error::EventError, event_header::EventHeader, event_kind};
 
 /// The MariaDB transaction is one statement without BEGIN and COMMIT.
 const MARIADB_STANDALONE: u8 = 1;
 const MARIADB_GROUP_COMMIT_ID: u8 = 2;
 
-/// An event that names a transaction.
+/// An event that identifies a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GtidEvent {
     /// `None`: MySQL with `gtid_mode=OFF`.
@@ -24,7 +24,7 @@ pub(crate) struct GtidEvent {
 impl GtidEvent {
     /// Reads the body of an event of one of the four types.
     pub(crate) fn parse(header: &EventHeader, body: &[u8]) -> Result<Self, EventError> {
-        let mut r = Reader::new(body);
+        let mut r = BytesReader::new(body);
         match header.kind {
             event_kind::GTID | event_kind::ANONYMOUS_GTID => {
                 let _flags = r.u8()?;
@@ -86,7 +86,7 @@ fn check_number(number: u64) -> Result<(), EventError> {
 /// The event in the format of MySQL's serialization library: version, size, last field that must
 /// be understood, then pairs of field number and value
 /// (<https://dev.mysql.com/doc/dev/mysql-server/latest/PageLibsMysqlSerialization.html>).
-fn parse_tagged(mut r: Reader<'_>) -> Result<GtidEvent, EventError> {
+fn parse_tagged(mut r: BytesReader<'_>) -> Result<GtidEvent, EventError> {
     let version = r.u8()? >> 1;
     if version != 1 {
         return Err(EventError::unknown(format!(

@@ -1,21 +1,21 @@
-//! Finding out what a statement that was logged as text may write through triggers, views and stored routines.
+//! Determines what a statement that was logged as text may write through triggers, views and stored routines.
 //!
-//! The rules, and what cannot be known, are in `node/docs/design/binary-log.md`.
+//! The rules and their limits are in `node/docs/design/binary-log.md`.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use oms_core::{CapturedRecord, Failure, RecordFlags, TableName, codes};
 
 use super::{
-    access::{Access, Call, Write, emptied_at_start},
-    effects::Effects,
+    access::{ObjectAccess, RoutineCall, TableWrite, emptied_at_start},
+    effects::IndirectWrites,
     error::EventError,
     event_header::{EventHeader, FLAG_THREAD_SPECIFIC},
-    event_kind::{self, Role},
+    event_kind::{self, EventRole},
     log_stream::{FIRST_EVENT, LogStream},
     query_event::{QueryEvent, is_framing},
     statement_text::StatementText,
-    stored_objects::{Relation, Routine, StoredObjects},
+    stored_objects::{RelationLookup, RoutineLookup, StoredObjects},
     tokens::Token,
     trigger_history::TriggerHistory,
 };
@@ -26,8 +26,8 @@ const HISTORY_TIME: Duration = Duration::from_secs(30);
 
 /// A statement that changes rows.
 #[derive(Debug)]
-pub(super) struct Question {
-    access: Access,
+pub(super) struct DmlStatement {
+    access: ObjectAccess,
     /// The databases of all tables that it opened, where the log tells.
     opened: Vec<String>,
     uses_temporary: bool,
@@ -35,9 +35,9 @@ pub(super) struct Question {
     empties: bool,
 }
 
-/// Follows the statements of one capture.
+/// Inspects the statements of one capture for indirect writes.
 #[derive(Debug, Default)]
-pub(super) struct Inspector {
+pub(super) struct StatementInspector {
     objects: StoredObjects,
     since_start: TriggerHistory,
     /// Reaches further back. Read when it is first needed.
@@ -56,7 +56,7 @@ fn logged(record: &CapturedRecord, log: &LogStream) -> Result<Option<Logged>, Fa
     let Ok((header, body)) = EventHeader::parse(&record.payload) else {
         return Ok(None);
     };
-    if event_kind::role(header.kind) != Role::Statement {
+    if event_kind::role(header.kind) != EventRole::Statement {
         return Ok(None);
     }
     let event = QueryEvent::parse(&header, body, log.max_event()).map_err(|e| e.at(log.place()))?;
@@ -75,9 +75,9 @@ fn logged(record: &CapturedRecord, log: &LogStream) -> Result<Option<Logged>, Fa
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Use {
-    Write(Write),
+    Write(TableWrite),
     Read(TableName),
-    Call(Call),
+    Call(RoutineCall),
 }
 
 /// The walk from a statement through all that it uses.
@@ -86,7 +86,7 @@ struct Walk {
     /// Each with the object that uses it; `None` is the statement.
     waiting: Vec<(Use, Option<String>)>,
     seen: BTreeSet<Use>,
-    effects: Effects,
+    effects: IndirectWrites,
     /// What the account may not see, and the statement that lets it.
     hidden: Option<(String, String)>,
 }
@@ -98,7 +98,7 @@ impl Walk {
         }
     }
 
-    fn add_all(&mut self, access: &Access, by: Option<&str>) {
+    fn add_all(&mut self, access: &ObjectAccess, by: Option<&str>) {
         if let (false, Some(by)) = (access.understood, by) {
             self.effects.anything = Some(format!("{by} is not understood"));
         }
@@ -118,13 +118,13 @@ impl Walk {
     }
 }
 
-impl Inspector {
+impl StatementInspector {
     /// Takes the next statement, and tells whether its effects are to be found out.
     pub(super) fn read(
         &mut self,
         record: &CapturedRecord,
         log: &LogStream,
-    ) -> Result<Option<Question>, Failure> {
+    ) -> Result<Option<DmlStatement>, Failure> {
         let Some(logged) = logged(record, log)? else {
             return Ok(None);
         };
@@ -135,11 +135,12 @@ impl Inspector {
         {
             history.accept(&logged.database, tokens);
         }
-        let Some(access) = tokens.and_then(|tokens| Access::of_statement(&logged.database, tokens)) else {
+        let Some(access) = tokens.and_then(|tokens| ObjectAccess::of_statement(&logged.database, tokens))
+        else {
             self.objects.forget();
             return Ok(None);
         };
-        Ok(Some(Question {
+        Ok(Some(DmlStatement {
             access,
             opened: logged.opened,
             uses_temporary: logged.flags & FLAG_THREAD_SPECIFIC != 0,
@@ -151,7 +152,11 @@ impl Inspector {
     ///
     /// # Errors
     /// `OMS-SRC-0007` when the account may not see that. It is the capture that stops, so that a GRANT and a resume help.
-    pub(super) async fn effects(&mut self, question: Question, log: &LogStream) -> Result<Effects, Failure> {
+    pub(super) async fn effects(
+        &mut self,
+        question: DmlStatement,
+        log: &LogStream,
+    ) -> Result<IndirectWrites, Failure> {
         let mut walk = Walk::default();
         walk.add_all(&question.access, None);
         while let Some((used, by)) = walk.waiting.pop() {
@@ -161,7 +166,7 @@ impl Inspector {
                     Box::pin(self.write(&write, &question, log, &mut walk)).await?;
                 }
                 Use::Read(name) => {
-                    if let Relation::View(view) = self.objects.relation(log.endpoint(), &name).await? {
+                    if let RelationLookup::View(view) = self.objects.relation(log.endpoint(), &name).await? {
                         view_of(&name, view.as_deref(), None, &mut walk);
                     }
                 }
@@ -169,12 +174,12 @@ impl Inspector {
                     let kind = if call.procedure { "procedure" } else { "function" };
                     let what = format!("{kind} {}", call.name);
                     match self.objects.routine(log.endpoint(), &call).await? {
-                        Routine::Found(access) => walk.add_all(&access, Some(&what)),
-                        Routine::Missing if call.is_stored => {
+                        RoutineLookup::Found(access) => walk.add_all(&access, Some(&what)),
+                        RoutineLookup::Missing if call.is_stored => {
                             walk.effects.anything = Some(format!("{what} no longer exists"));
                         }
-                        Routine::Missing => {}
-                        Routine::Hidden => {
+                        RoutineLookup::Missing => {}
+                        RoutineLookup::Hidden => {
                             walk.hidden.get_or_insert((what, "GRANT SELECT ON *.*".into()));
                         }
                     }
@@ -187,20 +192,20 @@ impl Inspector {
 
     async fn write(
         &mut self,
-        write: &Write,
-        question: &Question,
+        write: &TableWrite,
+        question: &DmlStatement,
         log: &LogStream,
         walk: &mut Walk,
     ) -> Result<(), Failure> {
         let table = &write.table;
         let (mut triggers, exists, is_seen, holds_checksums) =
             match self.objects.relation(log.endpoint(), table).await? {
-                Relation::View(view) => {
+                RelationLookup::View(view) => {
                     view_of(table, view.as_deref(), Some(write), walk);
                     return Ok(());
                 }
-                Relation::Table { in_memory: true, .. } if question.empties => return Ok(()),
-                Relation::Table {
+                RelationLookup::Table { in_memory: true, .. } if question.empties => return Ok(()),
+                RelationLookup::Table {
                     triggers,
                     holds_checksums,
                     ..
@@ -209,7 +214,7 @@ impl Inspector {
                     (triggers.unwrap_or_default(), true, is_seen, holds_checksums)
                 }
                 // Temporary, or dropped since.
-                Relation::Missing {
+                RelationLookup::Missing {
                     may_read,
                     sees_triggers,
                 } => (
@@ -242,20 +247,20 @@ impl Inspector {
 }
 
 /// A view calls its functions when it is read, and passes a write on to its tables.
-fn view_of(name: &TableName, view: Option<&Access>, write: Option<&Write>, walk: &mut Walk) {
+fn view_of(name: &TableName, view: Option<&ObjectAccess>, write: Option<&TableWrite>, walk: &mut Walk) {
     let what = format!("view {name}");
     let Some(view) = view else {
         return walk.hide(what, "SELECT, SHOW VIEW", &name.database);
     };
     walk.add_all(view, Some(&what));
-    if let Some(&Write { changes, .. }) = write {
+    if let Some(&TableWrite { changes, .. }) = write {
         for table in view.reads.iter().cloned() {
-            walk.add(Use::Write(Write { table, changes }), Some(&what));
+            walk.add(Use::Write(TableWrite { table, changes }), Some(&what));
         }
     }
 }
 
-fn conclude(question: &Question, walk: Walk) -> Result<Effects, EventError> {
+fn conclude(question: &DmlStatement, walk: Walk) -> Result<IndirectWrites, EventError> {
     let mut effects = walk.effects;
     let Some((what, grant)) = walk.hidden else {
         return Ok(effects);

@@ -1,11 +1,11 @@
-//! Reading a binary log file itself, without a server.
+//! Reads a binary log file directly, without a server.
 
 use std::{collections::VecDeque, sync::Arc};
 
 use bytes::{Buf, Bytes};
 use oms_core::{
-    BinlogPosition, Failure, GtidState, LogDecoder, LogEvent, MariaDbGtidPosition, Position, Proof, TableMap,
-    codes,
+    BinlogPosition, ContinuityProof, Failure, GtidState, LogDecoder, LogEvent, MariaDbGtidPosition, Position,
+    TableMap, codes,
 };
 
 use super::{
@@ -58,7 +58,7 @@ pub fn decode_bytes(
         file: "file".to_owned(),
         offset: MAGIC.len() as u64,
         gtid: GtidState::MariaDb(MariaDbGtidPosition::default()),
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     };
     let mut follower = LogFollower::new(from.clone());
     let mut decoder = BinlogDecoder::new(tables.clone(), Position::from(from));

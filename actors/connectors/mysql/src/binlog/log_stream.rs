@@ -7,13 +7,13 @@ use std::{
 };
 
 use mysql_async::{Conn, ServerError, prelude::Queryable};
-use oms_core::{BinlogPosition, CapturedRecord, Failure, GtidState, Position, Proof, codes};
+use oms_core::{BinlogPosition, CapturedRecord, ContinuityProof, Failure, GtidState, Position, codes};
 
 use super::{
-    dump::{CaptureOptions, Dump, DumpPacket},
+    dump::{BinlogDump, CaptureOptions, DumpPacket},
     follower::LogFollower,
     login, place,
-    unpacked::Unpacked,
+    unpacked::UnpackedTransaction,
 };
 use crate::connection::{Endpoint, ServerInfo, Side, connect, failure, lost, unless_lost};
 
@@ -27,13 +27,13 @@ const START_SILENCE: Duration = Duration::from_secs(300);
 /// Where the events of a file begin.
 pub(super) const FIRST_EVENT: u64 = 4;
 
-/// A dump connection. The records are those of [`LogFollower`], but that some compressed transactions come event by
-/// event ([`Unpacked`]).
+/// The record stream of a dump connection. The records are those of [`LogFollower`], except that some compressed
+/// transactions are emitted event by event ([`UnpackedTransaction`]).
 #[derive(Debug)]
 pub(super) struct LogStream {
     options: CaptureOptions,
-    unpacked: Option<Box<Unpacked>>,
-    dump: Dump,
+    unpacked: Option<Box<UnpackedTransaction>>,
+    dump: BinlogDump,
     follower: LogFollower,
     ready: VecDeque<CapturedRecord>,
     endpoint: Endpoint,
@@ -66,7 +66,7 @@ impl LogStream {
             Ok((info, start, clock_difference_us))
         };
         let (info, start, clock_difference_us) = unless_lost(endpoint, Side::Source, asked).await?;
-        let dump = Dump::start(endpoint, info.flavor, options, &start).await?;
+        let dump = BinlogDump::start(endpoint, info.flavor, options, &start).await?;
         drop(conn);
         let same_server = matches!(from, Position::Binlog(p) if p.server == start.server);
         let mut follower = LogFollower::new(start);
@@ -95,7 +95,7 @@ impl LogStream {
             file: file.to_owned(),
             offset: u32::try_from(offset).map_or(FIRST_EVENT, u64::from),
             gtid: GtidState::None,
-            proof: Proof::default(),
+            proof: ContinuityProof::default(),
         });
         // A server ends the older of two dumps with one number.
         let random = RandomState::new().hash_one(self.options.server_id) as u32;
@@ -213,7 +213,7 @@ impl LogStream {
                 }
             }
             if let Some(record) = self.ready.pop_front() {
-                self.unpacked = Unpacked::if_needed(&record, self.options.max_event);
+                self.unpacked = UnpackedTransaction::if_needed(&record, self.options.max_event);
                 if self.unpacked.is_some() {
                     continue;
                 }

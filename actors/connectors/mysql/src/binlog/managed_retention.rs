@@ -1,4 +1,4 @@
-//! How long a managed service keeps the binary log. It removes files itself, whatever the server's variables say.
+//! Reads the binary log retention of a managed service, which purges files regardless of the server's variables.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
 /// The variables by which services are recognised.
 pub(crate) const VARIABLES: [&str; 3] = ["basedir", "aurora_version", "rds_release_date"];
 
-/// What a service says.
+/// The binary log retention that a managed service reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ManagedRetention {
     /// Amazon's `binlog retention hours`.

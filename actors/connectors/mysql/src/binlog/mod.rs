@@ -1,11 +1,11 @@
-//! Following and decoding the binary log of MySQL (5.5 and later) and MariaDB.
+//! Captures and decodes the binary log of MySQL (5.5 and later) and MariaDB.
 //!
-//! [`BinlogCapture`] speaks the replication protocol on a connection of its own and yields records:
-//! the events as logged, with transaction borders and positions ([`LogFollower`] finds them, without
-//! I/O). It leaves out rows that were rolled back to a savepoint, moves those of XA transactions to their
-//! commit, and notes what statements that were logged as text may have written. [`BinlogDecoder`] turns records into row changes, with definitions that were read from the
-//! catalog and are checked against what the log says. [`current_position`] and [`check_position`]
-//! ask a server about its log.
+//! [`BinlogCapture`] speaks the replication protocol on a dedicated connection and yields records: the events as
+//! logged, with transaction boundaries and positions ([`LogFollower`] finds them, without I/O). It drops rows that were
+//! rolled back to a savepoint, moves the rows of XA transactions to their commit, and records what statements that were
+//! logged as text may have written. [`BinlogDecoder`] turns records into row changes, using table schemas that were
+//! read from the catalog and are checked against the log. [`current_position`] and [`check_position`] query a server
+//! about its log.
 
 mod access;
 mod built_in;
@@ -59,7 +59,7 @@ pub use capture::BinlogCapture;
 pub use continuity::check_proof;
 pub(crate) use continuity::{check_continuity, with_proof};
 pub use decoder::BinlogDecoder;
-pub use dump::{CaptureOptions, Dump, DumpPacket};
+pub use dump::{BinlogDump, CaptureOptions, DumpPacket};
 pub(crate) use expiry::expiry;
 pub use follower::LogFollower;
 pub use log_file::{decode_bytes, events_of_file};

@@ -8,7 +8,7 @@ use oms_core::{BinlogPosition, CapturedRecord, RecordFlags};
 use super::{
     error::EventError,
     event_header::EventHeader,
-    event_kind::{self, Role},
+    event_kind::{self, EventRole},
     query_event::{QueryEvent, begins_with, is_framing},
     savepoints::Savepoints,
     tokens::{ANSI_QUOTES, Tokens},
@@ -21,7 +21,7 @@ const MARIADB_PREPARED_XA: (usize, u8) = (12, 64);
 
 /// The withheld part of a transaction.
 #[derive(Debug)]
-pub(super) struct Withheld {
+pub(super) struct WithheldEvents {
     /// Where the transaction begins, and with which event.
     pub(super) file: String,
     pub(super) offset: u64,
@@ -36,7 +36,7 @@ pub(super) struct Withheld {
     pub(super) bytes: usize,
 }
 
-impl Withheld {
+impl WithheldEvents {
     pub(super) fn forget_events(&mut self) {
         (self.events, self.bytes) = (None, 0);
     }
@@ -51,8 +51,8 @@ impl Withheld {
         let undone = self.undone.get(at).is_some_and(|range| range.contains(&number));
         number >= self.from
             && match event_kind::role(header.kind) {
-                Role::Body => !undone || header.kind == event_kind::TABLE_MAP,
-                Role::Statement => {
+                EventRole::Body => !undone || header.kind == event_kind::TABLE_MAP,
+                EventRole::Statement => {
                     let word = QueryEvent::framing_word(&header, body).ok().flatten();
                     statements && !word.is_some_and(is_framing)
                 }
@@ -61,17 +61,17 @@ impl Withheld {
     }
 }
 
-/// What is to be done with a record.
+/// The action to take for a record.
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum RecordAction {
     /// It is given.
     Pass,
     /// It is not given, or later.
     Withhold,
     /// It commits a transaction: first this is given.
-    Release(Box<Withheld>),
+    Release(Box<WithheldEvents>),
     /// It is given, and prepares the XA transaction of this id.
-    Prepare(String, Box<Withheld>),
+    Prepare(String, Box<WithheldEvents>),
     /// It is the XA COMMIT of a transaction that was prepared before.
     Commit(String),
     /// It is given, and is the XA ROLLBACK of a transaction that was prepared before.
@@ -80,14 +80,14 @@ pub(super) enum Step {
 
 #[derive(Debug)]
 struct Open {
-    withheld: Withheld,
+    withheld: WithheldEvents,
     savepoints: Savepoints,
     xid: Option<String>,
 }
 
-/// Follows records, and withholds the rows of an XA transaction and those after a savepoint.
+/// Tracks transaction outcomes, and withholds the rows of an XA transaction and those after a savepoint.
 #[derive(Debug)]
-pub(super) struct Outcomes {
+pub(super) struct OutcomeTracker {
     /// Bytes of one transaction that are kept in memory.
     memory: usize,
     /// The offset and the first event of the last transaction that began.
@@ -101,7 +101,7 @@ pub(super) fn beginning(first: &EventHeader, place: &BinlogPosition) -> u64 {
     place.offset.saturating_sub(u64::from(first.size))
 }
 
-impl Outcomes {
+impl OutcomeTracker {
     pub(super) fn new(memory: usize) -> Self {
         Self {
             memory,
@@ -122,14 +122,14 @@ impl Outcomes {
         &mut self,
         record: &CapturedRecord,
         place: &BinlogPosition,
-    ) -> Result<Step, EventError> {
+    ) -> Result<RecordAction, EventError> {
         let flags = record.flags;
         if flags.has(RecordFlags::CONTEXT) || flags.has(RecordFlags::HEARTBEAT) {
-            return Ok(Step::Pass);
+            return Ok(RecordAction::Pass);
         }
         if flags.has(RecordFlags::TXN_ABORT) {
             self.open = None;
-            return Ok(Step::Pass);
+            return Ok(RecordAction::Pass);
         }
         let (header, body) = EventHeader::parse(&record.payload)?;
         self.number += 1;
@@ -141,7 +141,7 @@ impl Outcomes {
             }
         }
         let role = event_kind::role(header.kind);
-        if role == Role::Statement {
+        if role == EventRole::Statement {
             let text = QueryEvent::framing_word(&header, body)?.unwrap_or_default();
             if let Some(step) = self.statement(text, place)? {
                 return Ok(step);
@@ -152,10 +152,10 @@ impl Outcomes {
             return self.end(prepares);
         }
         let Some(open) = &mut self.open else {
-            return Ok(Step::Pass);
+            return Ok(RecordAction::Pass);
         };
         let withheld = &mut open.withheld;
-        if let (Role::Body | Role::Statement, Some(events)) = (role, &mut withheld.events) {
+        if let (EventRole::Body | EventRole::Statement, Some(events)) = (role, &mut withheld.events) {
             withheld.bytes += record.payload.len() + OVERHEAD;
             if withheld.bytes <= self.memory {
                 // A copy: the record is part of a larger buffer, which nothing would count.
@@ -164,14 +164,14 @@ impl Outcomes {
                 withheld.forget_events();
             }
         }
-        Ok(if role == Role::Body {
-            Step::Withhold
+        Ok(if role == EventRole::Body {
+            RecordAction::Withhold
         } else {
-            Step::Pass
+            RecordAction::Pass
         })
     }
 
-    fn statement(&mut self, text: &[u8], place: &BinlogPosition) -> Result<Option<Step>, EventError> {
+    fn statement(&mut self, text: &[u8], place: &BinlogPosition) -> Result<Option<RecordAction>, EventError> {
         let after = |words: &str| {
             let rest = text.get(words.len()..).filter(|_| begins_with(text, words))?;
             Some(String::from_utf8_lossy(rest.trim_ascii()))
@@ -183,7 +183,7 @@ impl Outcomes {
             self.withhold(place)?
                 .savepoints
                 .roll_back(&unquoted(&name), number)?;
-            return Ok(Some(Step::Withhold));
+            return Ok(Some(RecordAction::Withhold));
         } else if begins_with(text, "XA START") || begins_with(text, "XA BEGIN") {
             self.withhold(place)?;
         } else if let Some(xid) = after("XA END") {
@@ -194,9 +194,9 @@ impl Outcomes {
                     "an XA COMMIT that is not a transaction of its own",
                 ));
             }
-            return Ok(Some(Step::Commit(xid.into_owned())));
+            return Ok(Some(RecordAction::Commit(xid.into_owned())));
         } else if let Some(xid) = after("XA ROLLBACK") {
-            return Ok(Some(Step::Rollback(xid.into_owned())));
+            return Ok(Some(RecordAction::Rollback(xid.into_owned())));
         }
         Ok(None)
     }
@@ -209,7 +209,7 @@ impl Outcomes {
         let from = self.number;
         Ok(self.open.get_or_insert_with(|| {
             Box::new(Open {
-                withheld: Withheld {
+                withheld: WithheldEvents {
                     file: place.file.clone(),
                     offset,
                     first,
@@ -224,22 +224,22 @@ impl Outcomes {
         }))
     }
 
-    fn end(&mut self, prepares: bool) -> Result<Step, EventError> {
+    fn end(&mut self, prepares: bool) -> Result<RecordAction, EventError> {
         let without_id = || EventError::unknown("an XA PREPARE without XA START and XA END");
         let Some(open) = self.open.take() else {
             return if prepares {
                 Err(without_id())
             } else {
-                Ok(Step::Pass)
+                Ok(RecordAction::Pass)
             };
         };
-        let withheld = Box::new(Withheld {
+        let withheld = Box::new(WithheldEvents {
             undone: open.savepoints.into_undone(),
             ..open.withheld
         });
         match prepares {
-            true => Ok(Step::Prepare(open.xid.ok_or_else(without_id)?, withheld)),
-            false => Ok(Step::Release(withheld)),
+            true => Ok(RecordAction::Prepare(open.xid.ok_or_else(without_id)?, withheld)),
+            false => Ok(RecordAction::Release(withheld)),
         }
     }
 }

@@ -1,14 +1,15 @@
-//! Which transactions of a log were written by the other direction of a link.
+//! Loop prevention: recognizes the transactions that the opposite direction of a replication link wrote.
 
 use oms_core::{Column, ColumnType, LoopFilter, ProjectId, RowChange, TableName, TableSchema, Value, codes};
 
 use super::{error::EventError, table_map::TableMapEvent, table_plan::TablePlan};
 use crate::sink::{FENCE_TABLE, META_DATABASE};
 
-/// Tells the transactions that projects of one family wrote, by the row of the fence table that each of them changes before
-/// anything else. Cheap to clone; clones count together.
+/// Recognizes the transactions that projects of one replication topology wrote, by the fence table row that each of
+/// them changes first. Cheap to clone; clones share their counters.
 ///
-/// A project reads one of two databases, and its family writes there only in the other direction: what the family wrote is an echo.
+/// A project reads one of two databases, and its topology writes to that one only in the opposite direction, so
+/// replicating those writes would form a loop.
 #[derive(Clone, Debug)]
 pub struct OwnWrites(pub LoopFilter);
 

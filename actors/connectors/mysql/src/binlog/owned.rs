@@ -1,4 +1,4 @@
-//! Transactions that are being committed.
+//! Parses `gtid_owned`: the GTIDs of transactions that are being committed.
 
 use oms_core::{Failure, MysqlGtidSet, codes};
 

@@ -5,10 +5,9 @@ use std::io::Read;
 use bytes::{Buf, Bytes, buf::Reader as BufReader};
 use zstd::stream::read::Decoder;
 
-use super::{bytes_reader::Reader, error::EventError, event_header::HEADER_LENGTH};
+use super::{bytes_reader::BytesReader, error::EventError, event_header::HEADER_LENGTH};
 
-/// Gives the events of a transaction payload one after the other. In memory is one event and the
-/// decompressor's window.
+/// Iterates over the events of a transaction payload. Holds one event and the decompressor's window in memory.
 pub(crate) struct PayloadReader {
     stream: Stream,
     event: Vec<u8>,
@@ -38,7 +37,7 @@ const NONE: u64 = 255;
 impl PayloadReader {
     /// Opens the body of a TRANSACTION_PAYLOAD event. Events above `limit` bytes are refused.
     pub(crate) fn open(body: &Bytes, limit: usize) -> Result<Self, EventError> {
-        let mut r = Reader::new(body);
+        let mut r = BytesReader::new(body);
         let (mut size, mut compression, mut uncompressed) = (None, None, None);
         loop {
             let field = r.lenenc()?;
@@ -46,7 +45,7 @@ impl PayloadReader {
                 break;
             }
             let value = r.lenenc_bytes()?;
-            let number = Reader::new(value).lenenc()?;
+            let number = BytesReader::new(value).lenenc()?;
             match field {
                 SIZE => size = Some(number),
                 COMPRESSION => compression = Some(number),
@@ -101,7 +100,7 @@ impl PayloadReader {
         }
         let mut head = [0u8; HEADER_LENGTH];
         self.read_exact(&mut head)?;
-        let size = Reader::new(head.get(9..).unwrap_or_default()).u32()? as usize;
+        let size = BytesReader::new(head.get(9..).unwrap_or_default()).u32()? as usize;
         if size < HEADER_LENGTH || size > self.limit || size as u64 > self.left {
             return Err(EventError::corrupt(format!(
                 "an event of {size} bytes in a transaction payload with {} left",

@@ -1,9 +1,9 @@
-//! Where a server's log is, and whether it can be read from somewhere.
+//! Reads a server's current binary log position, and checks that the log can be read from a given position.
 
 use std::time::{Duration, Instant};
 
 use mysql_async::{Conn, Row, prelude::Queryable};
-use oms_core::{BinlogPosition, Failure, GtidState, MysqlGtidSet, Position, Proof, codes};
+use oms_core::{BinlogPosition, ContinuityProof, Failure, GtidState, MysqlGtidSet, Position, codes};
 
 use tokio::time::sleep;
 
@@ -42,7 +42,7 @@ pub async fn current_position(conn: &mut Conn, info: &ServerInfo) -> Result<Posi
         file,
         offset,
         gtid,
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     }))
 }
 
@@ -85,7 +85,7 @@ pub async fn start_position(conn: &mut Conn, info: &ServerInfo) -> Result<Positi
         file,
         offset,
         gtid: GtidState::Mysql(parse(&executed)?),
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     }))
 }
 
@@ -147,7 +147,7 @@ pub(crate) async fn start(
         _ => return Err(other_server(info, &from, "it names no transactions")),
     }
     if !same_server {
-        from.proof = Proof::default();
+        from.proof = ContinuityProof::default();
     }
     from.server.clone_from(&info.server);
     Ok(from)

@@ -1,7 +1,7 @@
-//! Statements logged as text.
+//! Parses query events: statements that are logged as text.
 
 use super::{
-    bytes_reader::{Reader, Short},
+    bytes_reader::{BytesReader, UnexpectedEnd},
     compressed,
     error::EventError,
     event_header::EventHeader,
@@ -19,7 +19,7 @@ pub(crate) struct QueryEvent<'a> {
     pub(crate) session: SessionState<'a>,
 }
 
-/// What the status variables of a statement say of the session that ran it.
+/// The settings of the session that ran a statement, from the event's status variables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SessionState<'a> {
     /// The bits of `sql_mode`.
@@ -46,7 +46,7 @@ pub(crate) struct SessionState<'a> {
 impl<'a> QueryEvent<'a> {
     /// Reads the body of a QUERY, MariaDB compressed QUERY or EXECUTE_LOAD_QUERY event.
     pub(crate) fn parse(header: &EventHeader, body: &'a [u8], limit: usize) -> Result<Self, EventError> {
-        let mut r = Reader::new(body);
+        let mut r = BytesReader::new(body);
         r.take(8)?;
         let database_length = usize::from(r.u8()?);
         r.take(2)?;
@@ -91,13 +91,13 @@ impl<'a> SessionState<'a> {
     /// by the server.
     fn read(status: &'a [u8]) -> Self {
         let mut state = Self::default();
-        let mut r = Reader::new(status);
+        let mut r = BytesReader::new(status);
         // What breaks off tells nothing more.
         let _ = state.take(&mut r);
         state
     }
 
-    fn take(&mut self, r: &mut Reader<'a>) -> Result<(), Short> {
+    fn take(&mut self, r: &mut BytesReader<'a>) -> Result<(), UnexpectedEnd> {
         while !r.is_empty() {
             // `Q_*_CODE` of the servers.
             match r.u8()? {

@@ -1,10 +1,10 @@
-//! The events that hold changed rows.
+//! Parses rows events, which hold changed rows.
 
 use std::borrow::Cow;
 
-use super::{bytes_reader::Reader, compressed, error::EventError, event_kind::*};
+use super::{bytes_reader::BytesReader, compressed, error::EventError, event_kind::*};
 
-/// What happened to the rows of an event.
+/// The operation of a rows event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RowsKind {
     Write,
@@ -76,7 +76,7 @@ impl<'a> RowsEvent<'a> {
     /// The number of the table, which is enough to pass events of other tables over. `None`: the
     /// event concerns no table.
     pub(crate) fn table_id(body: &[u8]) -> Result<Option<u64>, EventError> {
-        let id = Reader::new(body).uint(6)?;
+        let id = BytesReader::new(body).uint(6)?;
         Ok((id != NO_TABLE).then_some(id))
     }
 
@@ -99,7 +99,7 @@ impl<'a> RowsEvent<'a> {
             MARIADB_DELETE_ROWS_COMPRESSED => (RowsKind::Delete, true, true),
             other => return Err(EventError::unknown(format!("row events of type {other}"))),
         };
-        let mut r = Reader::new(body);
+        let mut r = BytesReader::new(body);
         r.take(6)?;
         let flags = r.u16()?;
         if flags & !KNOWN_FLAGS != 0 {

@@ -1,18 +1,18 @@
-//! The checksum by which a transaction is recognized again. Pure.
+//! Computes the checksum that identifies a transaction when it is read again. Pure.
 
 use oms_core::BinlogSample;
 
 /// Bounds what is read again of a large transaction.
 const SAMPLE_BYTES: usize = 64 << 10;
 
-/// Sums the first event of a transaction, and the following ones as long as they fit into [`SAMPLE_BYTES`].
+/// Checksums the first event of a transaction, and the following ones as long as they fit into [`SAMPLE_BYTES`].
 #[derive(Debug)]
-pub(super) struct Sampler {
+pub(super) struct TransactionSampler {
     pub(super) sample: BinlogSample,
     bytes: usize,
 }
 
-impl Sampler {
+impl TransactionSampler {
     pub(super) fn new(file: u64, offset: u64) -> Self {
         Self {
             sample: BinlogSample {

@@ -1,4 +1,4 @@
-//! Which records of a transaction were rolled back to a savepoint.
+//! Tracks which records of a transaction were rolled back to a savepoint.
 
 use std::{collections::VecDeque, ops::Range};
 

@@ -1,20 +1,22 @@
-//! From a time to a position in the log.
+//! Finds the binary log position for a timestamp.
 //!
-//! What a log tells of time: MySQL from 8.0 on dates each transaction with the moment of its commit. All other servers date
-//! it with the second in which the statement began that committed it. So dates need not rise: a long statement stands
-//! behind short ones that began later. Found is therefore the *first transaction in the log's order* whose date is not
-//! before the wanted time: all with such dates lie behind it.
+//! MySQL 8.0 and later log each transaction's commit time. All other servers log the second in which the committing
+//! statement began. Timestamps are therefore not monotonic: a long statement is logged after short ones that began
+//! later. So the result is the *first transaction in log order* whose timestamp is not before the requested time: no
+//! transaction with such a timestamp precedes it.
 //!
-//! Reading every file would take hours, so the file to begin with is looked for by halves. One may begin there only if no
-//! earlier file holds such a date. A file's own date does not tell: the statement that filled the former file may have begun
-//! long before. Its first transactions do: if [`ENOUGH`] of them, most of them short ones, are dated before the wanted time,
-//! then all before the file were committed before it.
+//! Reading every file would take hours, so the first file to scan is found by binary search. The scan may start at a
+//! file only if no earlier file holds such a timestamp. The file's own timestamp does not prove that, because the
+//! statement that filled the previous file may have begun long before. Its first transactions do: if [`ENOUGH`] of
+//! them, most of them short, are dated before the requested time, then all transactions before the file were committed
+//! before that time.
 
 use std::time::Duration;
 
 use mysql_async::{Conn, Row, prelude::Queryable as _};
 use oms_core::{
-    BinlogPosition, CapturedRecord, CivilDateTime, Failure, GtidState, Position, Proof, RecordFlags, codes,
+    BinlogPosition, CapturedRecord, CivilDateTime, ContinuityProof, Failure, GtidState, Position,
+    RecordFlags, codes,
 };
 
 use super::{
@@ -131,7 +133,7 @@ impl Search<'_> {
             file: file.to_owned(),
             offset: FIRST_EVENT,
             gtid,
-            proof: Proof::default(),
+            proof: ContinuityProof::default(),
         }))
     }
 

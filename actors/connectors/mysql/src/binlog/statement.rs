@@ -1,17 +1,17 @@
-//! What a statement logged as text may have changed.
+//! Classifies a statement that was logged as text, and determines what it may have changed.
 
 use std::collections::BTreeSet;
 
 use oms_core::{TableMap, TableName};
 
 use super::{
-    access::Access,
-    effects::Effects,
+    access::ObjectAccess,
+    effects::IndirectWrites,
     tokens::{Token, after_any, qualified},
 };
 
-/// The names a statement is compared with. Without regard to case, because a server that folds
-/// names logs statements as they were typed.
+/// The project's table and database names, against which statements are matched. Matching ignores case, because a
+/// server that folds names logs statements as they were typed.
 #[derive(Debug)]
 pub(crate) struct ProjectNames {
     tables: BTreeSet<(String, String)>,
@@ -21,9 +21,9 @@ pub(crate) struct ProjectNames {
     marks: Option<&'static str>,
 }
 
-/// What a statement means for the project.
+/// The classification of a statement by its effect on the project.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Meaning {
+pub(crate) enum StatementClass {
     /// It frames or divides a transaction.
     Framing,
     /// It undoes part of a transaction.
@@ -149,7 +149,7 @@ impl ProjectNames {
     ///
     /// `effects` is what the capture found out about it. Without that, every table and function in a database of the
     /// project counts, since it may be a view or have triggers.
-    pub(crate) fn written(&self, access: &Access, effects: Option<&Effects>) -> Option<String> {
+    pub(crate) fn written(&self, access: &ObjectAccess, effects: Option<&IndirectWrites>) -> Option<String> {
         if let Some(write) = access.writes.iter().find(|write| self.has_rows_of(&write.table)) {
             return Some(format!("writes {}", write.table));
         }
@@ -208,9 +208,9 @@ impl ProjectNames {
 
     /// Judges a statement executed with a default database. What is not known to be harmless counts as a
     /// change of a definition.
-    pub(crate) fn judge(&self, database: &str, tokens: &[Token]) -> Meaning {
+    pub(crate) fn judge(&self, database: &str, tokens: &[Token]) -> StatementClass {
         if is_lookup_index(tokens) {
-            return Meaning::Other;
+            return StatementClass::Other;
         }
         Judge {
             names: self,
@@ -248,36 +248,36 @@ struct Judge<'a> {
 }
 
 impl Judge<'_> {
-    fn judge(mut self) -> Meaning {
+    fn judge(mut self) -> StatementClass {
         let Some(Token::Word(verb)) = self.tokens.first() else {
             return match self.tokens {
-                [] | [Token::Symbol('('), ..] => Meaning::Other,
-                _ => Meaning::Definition,
+                [] | [Token::Symbol('('), ..] => StatementClass::Other,
+                _ => StatementClass::Definition,
             };
         };
         let verb = verb.to_ascii_uppercase();
         self.skip(1);
         match verb.as_str() {
-            "BEGIN" | "COMMIT" | "ROLLBACK" if self.tokens.is_empty() => Meaning::Framing,
-            "SAVEPOINT" | "RELEASE" | "XA" => Meaning::Framing,
-            "START" if self.next_is("TRANSACTION") => Meaning::Framing,
-            "ROLLBACK" if self.next_is("TO") => Meaning::PartialRollback,
-            _ if Access::is_verb(&verb) => Meaning::Other,
+            "BEGIN" | "COMMIT" | "ROLLBACK" if self.tokens.is_empty() => StatementClass::Framing,
+            "SAVEPOINT" | "RELEASE" | "XA" => StatementClass::Framing,
+            "START" if self.next_is("TRANSACTION") => StatementClass::Framing,
+            "ROLLBACK" if self.next_is("TO") => StatementClass::PartialRollback,
+            _ if ObjectAccess::is_verb(&verb) => StatementClass::Other,
             "CREATE" | "ALTER" | "DROP" => self.object(&verb),
             "TRUNCATE" => {
                 self.skip_word("TABLE");
                 self.tables(1)
             }
-            "RENAME" if self.next_is("USER") => Meaning::Other,
+            "RENAME" if self.next_is("USER") => StatementClass::Other,
             "RENAME" => {
                 if !self.skip_word("TABLE") && !self.skip_word("TABLES") {
-                    return Meaning::Definition;
+                    return StatementClass::Definition;
                 }
                 self.any_table()
             }
             "GRANT" | "REVOKE" | "FLUSH" | "OPTIMIZE" | "REPAIR" | "CHECK" | "CHECKSUM" | "INSTALL"
-            | "UNINSTALL" | "PURGE" | "USE" | "CACHE" => Meaning::Other,
-            _ => Meaning::Definition,
+            | "UNINSTALL" | "PURGE" | "USE" | "CACHE" => StatementClass::Other,
+            _ => StatementClass::Definition,
         }
     }
 
@@ -312,47 +312,47 @@ impl Judge<'_> {
     }
 
     /// Judges a list of at most `limit` tables.
-    fn tables(&mut self, limit: usize) -> Meaning {
+    fn tables(&mut self, limit: usize) -> StatementClass {
         for _ in 0..limit {
             match self.qualified() {
                 Some((database, table)) if !self.names.has_table(&database, &table) => {}
-                _ => return Meaning::Definition,
+                _ => return StatementClass::Definition,
             }
             match self.tokens.first() {
                 Some(Token::Symbol(',')) => self.skip(1),
-                _ => return Meaning::Other,
+                _ => return StatementClass::Other,
             }
         }
-        Meaning::Other
+        StatementClass::Other
     }
 
     /// Whether any name in the rest could be a table of the project.
-    fn any_table(&mut self) -> Meaning {
+    fn any_table(&mut self) -> StatementClass {
         while !self.tokens.is_empty() {
             let before = self.tokens.len();
             if let Some((database, table)) = self.qualified()
                 && self.names.has_table(&database, &table)
             {
-                return Meaning::Definition;
+                return StatementClass::Definition;
             }
             if self.tokens.len() == before {
                 self.skip(1);
             }
         }
-        Meaning::Other
+        StatementClass::Other
     }
 
     /// Judges the rest of a CREATE, ALTER or DROP.
-    fn object(&mut self, verb: &str) -> Meaning {
+    fn object(&mut self, verb: &str) -> StatementClass {
         let Some((kind, rest)) = from_object_kind(self.tokens).split_first() else {
-            return Meaning::Definition;
+            return StatementClass::Definition;
         };
         let attributes = self.tokens.get(..self.tokens.len() - rest.len());
         let has = |word| attributes.unwrap_or_default().iter().any(|t| t.is(word));
         let (temporary, replaces) = (has("TEMPORARY"), has("REPLACE"));
         self.tokens = rest;
         if temporary {
-            return Meaning::Other;
+            return StatementClass::Other;
         }
         // MariaDB's sequences are tables: one can replace a table.
         if kind.is_any(&["TABLE", "TABLES"]) || kind.is("SEQUENCE") && replaces {
@@ -365,26 +365,26 @@ impl Judge<'_> {
         }
         if kind.is_any(&["DATABASE", "SCHEMA"]) {
             return match verb == "CREATE" && !replaces {
-                true => Meaning::Other,
+                true => StatementClass::Other,
                 false => self.database_statement(),
             };
         }
         if kind.is("INDEX") {
             let Some(at) = self.tokens.iter().position(|t| t.is("ON")) else {
-                return Meaning::Definition;
+                return StatementClass::Definition;
             };
             self.skip(at + 1);
             return self.tables(1);
         }
         match kind.is_any(&WITHOUT_ROWS) {
-            true => Meaning::Other,
-            false => Meaning::Definition,
+            true => StatementClass::Other,
+            false => StatementClass::Definition,
         }
     }
 
-    fn alter_table(&mut self) -> Meaning {
-        if self.tables(1) == Meaning::Definition {
-            return Meaning::Definition;
+    fn alter_table(&mut self) -> StatementClass {
+        if self.tables(1) == StatementClass::Definition {
+            return StatementClass::Definition;
         }
         // Another table may take the name or the content of one of the project: RENAME, and EXCHANGE or CONVERT of a
         // partition.
@@ -396,15 +396,15 @@ impl Judge<'_> {
                     .is_some_and(|t| t.is_any(&["COLUMN", "INDEX", "KEY"]));
             if renames || word.is("TABLE") {
                 let _ = self.skip_word("TO") || self.skip_word("AS");
-                if self.tables(1) == Meaning::Definition {
-                    return Meaning::Definition;
+                if self.tables(1) == StatementClass::Definition {
+                    return StatementClass::Definition;
                 }
             }
         }
-        Meaning::Other
+        StatementClass::Other
     }
 
-    fn database_statement(&mut self) -> Meaning {
+    fn database_statement(&mut self) -> StatementClass {
         self.skip_if_exists();
         // ALTER DATABASE without a name means the default one: its options follow at once.
         let named = self.tokens.first().and_then(Token::name);
@@ -422,9 +422,9 @@ impl Judge<'_> {
                 option.iter().any(|o| self.next_is(o))
             };
         if concerns {
-            Meaning::Definition
+            StatementClass::Definition
         } else {
-            Meaning::Other
+            StatementClass::Other
         }
     }
 }

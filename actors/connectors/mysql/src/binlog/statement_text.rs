@@ -1,4 +1,4 @@
-//! The text of a logged statement, as it is judged and followed.
+//! Normalizes the text of a logged statement for classification and DDL replication.
 
 use super::{
     client_charset,

@@ -1,4 +1,4 @@
-//! Asking the source about the triggers, views and routines that a statement uses.
+//! Looks up at the source the triggers, views and routines that a statement uses.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -6,7 +6,7 @@ use mysql_async::{Conn, Error, Row, prelude::Queryable};
 use oms_core::{Failure, TableName};
 
 use super::{
-    access::{Access, Call},
+    access::{ObjectAccess, RoutineCall},
     tokens::{ANSI_QUOTES, NO_BACKSLASH_ESCAPES, Token, tokenize},
     trigger_history::Trigger,
 };
@@ -18,9 +18,9 @@ use crate::{
 /// Answers that are kept, of each kind.
 const KEPT: usize = 10_000;
 
-/// What the name of a table stands for now.
+/// The result of looking up a table name in the current catalog.
 #[derive(Clone, Debug)]
-pub(super) enum Relation {
+pub(super) enum RelationLookup {
     /// Nothing that the account sees.
     Missing {
         /// It would see a table of that name.
@@ -29,7 +29,7 @@ pub(super) enum Relation {
         sees_triggers: bool,
     },
     /// A view. `None`: the account may not see its definition.
-    View(Option<Arc<Access>>),
+    View(Option<Arc<ObjectAccess>>),
     Table {
         /// `None`: the account may not see them.
         triggers: Option<Vec<Trigger>>,
@@ -39,21 +39,21 @@ pub(super) enum Relation {
     },
 }
 
-/// What the name of a routine stands for now.
+/// The result of looking up a routine name in the current catalog.
 #[derive(Clone, Debug)]
-pub(super) enum Routine {
+pub(super) enum RoutineLookup {
     Missing,
     /// The account may not see whether it exists, or what it does.
     Hidden,
-    Found(Arc<Access>),
+    Found(Arc<ObjectAccess>),
 }
 
-/// The catalog of a source, with the answers since the last change of a definition.
+/// Catalog lookups at a source, cached until the next DDL statement.
 #[derive(Debug, Default)]
 pub(super) struct StoredObjects {
     session: Option<(Conn, Grants)>,
-    relations: BTreeMap<TableName, Relation>,
-    routines: BTreeMap<Call, Routine>,
+    relations: BTreeMap<TableName, RelationLookup>,
+    routines: BTreeMap<RoutineCall, RoutineLookup>,
 }
 
 impl StoredObjects {
@@ -90,7 +90,7 @@ impl StoredObjects {
         &mut self,
         endpoint: &Endpoint,
         name: &TableName,
-    ) -> Result<Relation, Failure> {
+    ) -> Result<RelationLookup, Failure> {
         if let Some(known) = self.relations.get(name) {
             return Ok(known.clone());
         }
@@ -100,7 +100,11 @@ impl StoredObjects {
         Ok(found)
     }
 
-    pub(super) async fn routine(&mut self, endpoint: &Endpoint, call: &Call) -> Result<Routine, Failure> {
+    pub(super) async fn routine(
+        &mut self,
+        endpoint: &Endpoint,
+        call: &RoutineCall,
+    ) -> Result<RoutineLookup, Failure> {
         if let Some(known) = self.routines.get(call) {
             return Ok(known.clone());
         }
@@ -124,13 +128,13 @@ async fn asked<T>(
     Box::pin(unless_lost(endpoint, Side::Source, answer)).await
 }
 
-async fn relation(conn: &mut Conn, grants: &Grants, name: &TableName) -> Result<Relation, Error> {
+async fn relation(conn: &mut Conn, grants: &Grants, name: &TableName) -> Result<RelationLookup, Error> {
     let key = (&name.database, &name.table);
     let sees_triggers = grants.has_on_table("TRIGGER", name);
     let query =
         "SELECT table_type, engine FROM information_schema.tables WHERE table_schema = ? AND table_name = ?";
     let Some(row) = conn.exec_first::<Row, _, _>(query, key).await? else {
-        return Ok(Relation::Missing {
+        return Ok(RelationLookup::Missing {
             may_read: grants.has_on_table("SELECT", name),
             sees_triggers,
         });
@@ -138,7 +142,7 @@ async fn relation(conn: &mut Conn, grants: &Grants, name: &TableName) -> Result<
     if text(&row, 0).is_some_and(|kind| kind == "VIEW") {
         let shown = show(conn, "VIEW", name).await?;
         let definition = shown.and_then(|row| text(&row, 1));
-        return Ok(Relation::View(
+        return Ok(RelationLookup::View(
             definition.map(|text| body(&name.database, tokenize(&text, 0))),
         ));
     }
@@ -147,7 +151,7 @@ async fn relation(conn: &mut Conn, grants: &Grants, name: &TableName) -> Result<
     let columns: Vec<Row> = conn.exec(query, key).await?;
     let columns: Vec<String> = columns.iter().filter_map(|row| text(row, 0)).collect();
     let has = |wanted: &str| columns.iter().any(|column| column == wanted);
-    Ok(Relation::Table {
+    Ok(RelationLookup::Table {
         triggers: if sees_triggers {
             triggers(conn, name).await?
         } else {
@@ -178,15 +182,15 @@ async fn triggers(conn: &mut Conn, table: &TableName) -> Result<Option<Vec<Trigg
     Ok(Some(all))
 }
 
-async fn routine(conn: &mut Conn, grants: &Grants, call: &Call) -> Result<Routine, Error> {
+async fn routine(conn: &mut Conn, grants: &Grants, call: &RoutineCall) -> Result<RoutineLookup, Error> {
     let kind = if call.procedure { "PROCEDURE" } else { "FUNCTION" };
     let sees_all =
         grants.has_global("SHOW_ROUTINE") || grants.has_on_table("SELECT", &TableName::new("mysql", "proc"));
     Ok(
         match show(conn, kind, &call.name).await?.map(|row| program(&row)) {
-            Some(Some(tokens)) => Routine::Found(body(&call.name.database, tokens)),
-            None if sees_all => Routine::Missing,
-            Some(None) | None => Routine::Hidden,
+            Some(Some(tokens)) => RoutineLookup::Found(body(&call.name.database, tokens)),
+            None if sees_all => RoutineLookup::Missing,
+            Some(None) | None => RoutineLookup::Hidden,
         },
     )
 }
@@ -217,8 +221,10 @@ fn program(row: &Row) -> Option<Option<Vec<Token>>> {
     Some(tokenize(&text, sql_mode))
 }
 
-fn body(database: &str, tokens: Option<Vec<Token>>) -> Arc<Access> {
-    Arc::new(tokens.map_or_else(Access::unknown, |tokens| Access::of_body(database, &tokens)))
+fn body(database: &str, tokens: Option<Vec<Token>>) -> Arc<ObjectAccess> {
+    Arc::new(tokens.map_or_else(ObjectAccess::unknown, |tokens| {
+        ObjectAccess::of_body(database, &tokens)
+    }))
 }
 
 fn text(row: &Row, index: usize) -> Option<String> {

@@ -1,6 +1,6 @@
-//! The event that numbers a table for the row events behind it.
+//! Parses table map events, which assign a table the id that the following rows events use.
 
-use super::{bytes_reader::Reader, error::EventError};
+use super::{bytes_reader::BytesReader, error::EventError};
 
 /// A table map: the table's name and the storage types of its columns.
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +24,7 @@ pub(crate) struct StorageType {
 impl<'a> TableMapEvent<'a> {
     /// Reads the table's number and leaves the rest, which is equal for equal tables.
     pub(crate) fn split(body: &'a [u8]) -> Result<(u64, &'a [u8]), EventError> {
-        let mut r = Reader::new(body);
+        let mut r = BytesReader::new(body);
         let table_id = r.uint(6)?;
         r.u16()?;
         Ok((table_id, r.rest()))
@@ -33,7 +33,7 @@ impl<'a> TableMapEvent<'a> {
     /// Reads the body.
     pub(crate) fn parse(body: &'a [u8]) -> Result<Self, EventError> {
         let (table_id, rest) = Self::split(body)?;
-        let mut r = Reader::new(rest);
+        let mut r = BytesReader::new(rest);
         let mut name = || -> Result<&'a [u8], EventError> {
             let name = r.lenenc_bytes()?;
             match r.u8()? {
@@ -58,7 +58,7 @@ impl<'a> TableMapEvent<'a> {
 
     /// The storage types of all columns, in order.
     pub(crate) fn storage_types(&self) -> Result<Vec<StorageType>, EventError> {
-        let mut r = Reader::new(self.metadata);
+        let mut r = BytesReader::new(self.metadata);
         let mut out = Vec::with_capacity(self.types.len());
         for &number in self.types {
             let bytes = metadata_bytes(number)

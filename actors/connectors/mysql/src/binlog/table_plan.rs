@@ -1,18 +1,18 @@
-//! How rows of one table are read: its definition checked against its table map.
+//! Decodes the rows of one table, after checking its schema against its table map.
 
 use oms_core::{ColumnType, Row, RowBuilder, RowChange, TableName, TableSchema, Value, codes};
 
 use super::{
-    bytes_reader::Reader,
+    bytes_reader::BytesReader,
     column_plan::ColumnPlan,
     error::EventError,
-    json::{self, Document},
+    json::{self, JsonDocument},
     rows_event::{ColumnBits, RowsEvent, RowsKind, has_bit},
     table_map::{StorageType, TableMapEvent, storage},
     value_reader::{json_bytes, read_value, skip_value},
 };
 
-/// How to read rows of a table.
+/// The decoding plan for a table's rows.
 #[derive(Debug)]
 pub(crate) struct TablePlan {
     /// The table's number in the project.
@@ -119,7 +119,7 @@ impl TablePlan {
     /// Reads what happened to one row and moves behind it.
     pub(crate) fn read_change(
         &self,
-        r: &mut Reader<'_>,
+        r: &mut BytesReader<'_>,
         event: &RowsEvent<'_>,
         scratch: &mut RowScratch,
         change: &mut RowChange,
@@ -143,7 +143,7 @@ impl TablePlan {
     /// Reads one row into `out`. With `base`, remembers where its JSON values lie, as offsets from there.
     fn read_row(
         &self,
-        r: &mut Reader<'_>,
+        r: &mut BytesReader<'_>,
         present: ColumnBits<'_>,
         scratch: &mut RowScratch,
         base: Option<&[u8]>,
@@ -210,7 +210,7 @@ impl TablePlan {
     /// which [`TablePlan::read_row`] read from `rows` just now.
     fn read_partial_row(
         &self,
-        r: &mut Reader<'_>,
+        r: &mut BytesReader<'_>,
         present: ColumnBits<'_>,
         scratch: &mut RowScratch,
         rows: &[u8],
@@ -270,7 +270,7 @@ impl TablePlan {
                                     ),
                                 )
                             })?;
-                        let mut document = Document::from_binary(before).map_err(|e| self.at_column(i, e))?;
+                        let mut document = JsonDocument::from_binary(before).map_err(|e| self.at_column(i, e))?;
                         json::apply(&mut document, changes).map_err(|e| self.at_column(i, e))?;
                         text.clear();
                         document.write(text)?;

@@ -1,8 +1,8 @@
-//! Dates and times as storage engines keep them.
+//! Decodes dates and times from the storage engines' binary formats.
 
 use oms_core::{CivilDate, CivilDateTime, Duration};
 
-use super::{bytes_reader::Reader, error::EventError};
+use super::{bytes_reader::BytesReader, error::EventError};
 
 /// Bytes of a fraction with this many digits.
 fn fraction_bytes(digits: u8) -> usize {
@@ -62,13 +62,13 @@ fn span(negative: bool, hours: u64, minute: u64, second: u64, micros: u32) -> Re
 }
 
 /// DATE: 15 bits year, 4 month, 5 day, little endian.
-pub(crate) fn date(r: &mut Reader<'_>) -> Result<CivilDate, EventError> {
+pub(crate) fn date(r: &mut BytesReader<'_>) -> Result<CivilDate, EventError> {
     let n = r.uint(3)?;
     civil(n >> 9, n >> 5 & 15, n & 31)
 }
 
 /// TIME before MySQL 5.6: the digits HHMMSS as a signed number of three bytes.
-pub(crate) fn old_time(r: &mut Reader<'_>) -> Result<Duration, EventError> {
+pub(crate) fn old_time(r: &mut BytesReader<'_>) -> Result<Duration, EventError> {
     let n = (r.uint(3)? << 40) as i64 >> 40;
     let m = n.unsigned_abs();
     span(n < 0, m / 10_000, m / 100 % 100, m % 100, 0)
@@ -76,7 +76,7 @@ pub(crate) fn old_time(r: &mut Reader<'_>) -> Result<Duration, EventError> {
 
 /// TIME: sign, 10 bits hours, 6 minutes, 6 seconds, fraction; as one number with an offset, so
 /// that negative values complement the fraction as well.
-pub(crate) fn time(r: &mut Reader<'_>, digits: u8) -> Result<Duration, EventError> {
+pub(crate) fn time(r: &mut BytesReader<'_>, digits: u8) -> Result<Duration, EventError> {
     let bytes = fraction_bytes(digits);
     let bits = 8 * (3 + bytes) as u32;
     let n = r.uint_be(3 + bytes)? as i64 - (1i64 << (bits - 1));
@@ -87,7 +87,7 @@ pub(crate) fn time(r: &mut Reader<'_>, digits: u8) -> Result<Duration, EventErro
 }
 
 /// TIME with a fraction in MariaDB's own format: units of the fraction above the smallest time.
-pub(crate) fn mariadb_time(r: &mut Reader<'_>, digits: u8) -> Result<Duration, EventError> {
+pub(crate) fn mariadb_time(r: &mut BytesReader<'_>, digits: u8) -> Result<Duration, EventError> {
     const LENGTH: [usize; 7] = [3, 4, 4, 5, 5, 5, 6];
     const LARGEST: i64 = 838 * 3600 + 59 * 60 + 59;
     let length = LENGTH.get(usize::from(digits)).copied().unwrap_or(6);
@@ -101,7 +101,7 @@ pub(crate) fn mariadb_time(r: &mut Reader<'_>, digits: u8) -> Result<Duration, E
 }
 
 /// DATETIME before MySQL 5.6: the digits YYYYMMDDHHMMSS as a number.
-pub(crate) fn old_datetime(r: &mut Reader<'_>) -> Result<CivilDateTime, EventError> {
+pub(crate) fn old_datetime(r: &mut BytesReader<'_>) -> Result<CivilDateTime, EventError> {
     let n = r.u64()?;
     let (d, t) = (n / 1_000_000, n % 1_000_000);
     let date = civil(d / 10_000, d / 100 % 100, d % 100)?;
@@ -110,7 +110,7 @@ pub(crate) fn old_datetime(r: &mut Reader<'_>) -> Result<CivilDateTime, EventErr
 
 /// DATETIME: sign, 17 bits year and month (13 per year), 5 day, 5 hour, 6 minute, 6 second; then
 /// the fraction.
-pub(crate) fn datetime(r: &mut Reader<'_>, digits: u8) -> Result<CivilDateTime, EventError> {
+pub(crate) fn datetime(r: &mut BytesReader<'_>, digits: u8) -> Result<CivilDateTime, EventError> {
     let n = r
         .uint_be(5)?
         .checked_sub(0x80_0000_0000)
@@ -122,7 +122,7 @@ pub(crate) fn datetime(r: &mut Reader<'_>, digits: u8) -> Result<CivilDateTime, 
 }
 
 /// DATETIME with a fraction in MariaDB's own format: mixed radix in units of the fraction.
-pub(crate) fn mariadb_datetime(r: &mut Reader<'_>, digits: u8) -> Result<CivilDateTime, EventError> {
+pub(crate) fn mariadb_datetime(r: &mut BytesReader<'_>, digits: u8) -> Result<CivilDateTime, EventError> {
     const LENGTH: [usize; 7] = [5, 6, 6, 7, 7, 7, 8];
     let length = LENGTH.get(usize::from(digits)).copied().unwrap_or(8);
     let unit = 10u64.pow(6 - u32::from(digits.min(6)));
@@ -138,19 +138,19 @@ pub(crate) fn mariadb_datetime(r: &mut Reader<'_>, digits: u8) -> Result<CivilDa
 }
 
 /// TIMESTAMP before MySQL 5.6: seconds, little endian. In microseconds since the epoch.
-pub(crate) fn old_timestamp(r: &mut Reader<'_>) -> Result<i64, EventError> {
+pub(crate) fn old_timestamp(r: &mut BytesReader<'_>) -> Result<i64, EventError> {
     Ok(i64::from(r.u32()?) * 1_000_000)
 }
 
 /// TIMESTAMP: seconds, big endian, and the fraction.
-pub(crate) fn timestamp(r: &mut Reader<'_>, digits: u8) -> Result<i64, EventError> {
+pub(crate) fn timestamp(r: &mut BytesReader<'_>, digits: u8) -> Result<i64, EventError> {
     let seconds = r.uint_be(4)? as i64;
     let micros = fraction_micros(r.uint_be(fraction_bytes(digits))?, digits)?;
     Ok(seconds * 1_000_000 + i64::from(micros))
 }
 
 /// TIMESTAMP with a fraction in MariaDB's own format: seconds and fraction, big endian.
-pub(crate) fn mariadb_timestamp(r: &mut Reader<'_>, digits: u8) -> Result<i64, EventError> {
+pub(crate) fn mariadb_timestamp(r: &mut BytesReader<'_>, digits: u8) -> Result<i64, EventError> {
     let seconds = r.uint_be(4)? as i64;
     let stored = r.uint_be(fraction_bytes(digits))?;
     // The fraction is in units of its last digit, unlike MySQL's.
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     fn us(bytes: &[u8], digits: u8) -> i64 {
-        time(&mut Reader::new(bytes), digits).unwrap().0
+        time(&mut BytesReader::new(bytes), digits).unwrap().0
     }
 
     #[test]
@@ -184,15 +184,18 @@ mod tests {
     #[test]
     fn times_of_the_old_format() {
         let n = (-8_385_959i32).to_le_bytes();
-        let t = old_time(&mut Reader::new(&n[..3])).unwrap();
+        let t = old_time(&mut BytesReader::new(&n[..3])).unwrap();
         assert_eq!(t.0, -(838 * 3600 + 59 * 60 + 59) * 1_000_000);
     }
 
     #[test]
     fn dates_out_of_range_are_refused() {
-        assert!(date(&mut Reader::new(&[0xff, 0xff, 0xff])).is_err());
-        assert!(datetime(&mut Reader::new(&[0; 5]), 0).is_err());
-        assert!(old_datetime(&mut Reader::new(&[0xff; 8])).is_err());
-        assert_eq!(date(&mut Reader::new(&[0; 3])).unwrap(), CivilDate::default());
+        assert!(date(&mut BytesReader::new(&[0xff, 0xff, 0xff])).is_err());
+        assert!(datetime(&mut BytesReader::new(&[0; 5]), 0).is_err());
+        assert!(old_datetime(&mut BytesReader::new(&[0xff; 8])).is_err());
+        assert_eq!(
+            date(&mut BytesReader::new(&[0; 3])).unwrap(),
+            CivilDate::default()
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Words and symbols of a logged statement.
+//! Tokenizes a logged statement.
 
 use oms_core::TableName;
 use oms_sql::{Dialect, Lexer, TokenKind};
@@ -55,7 +55,7 @@ pub(crate) fn tokenize(text: &str, sql_mode: u64) -> Option<Vec<Token>> {
     (tokens.0.rest().is_empty() && !tokens.0.in_versioned_comment()).then_some(all)
 }
 
-/// The tokens of a statement, with the content of versioned comments. Ends early before what is not closed.
+/// The tokens of a statement, including the content of versioned comments. Ends early at an unterminated token.
 #[derive(Debug)]
 pub(crate) struct Tokens<'a>(pub(crate) Lexer<'a>);
 

@@ -1,7 +1,7 @@
-//! Giving rows where they were committed: those of XA transactions, and those after savepoints.
+//! Emits the rows of XA transactions, and rows after savepoints, at the position of their commit.
 //!
-//! Nothing is stored. What does not fit into memory, and what was prepared before the capture began, is read from the
-//! source's log again, on a second connection.
+//! Nothing is written to disk. Rows that do not fit into memory, and transactions that were prepared before the capture
+//! began, are read from the source's log again, on a second connection.
 
 use std::collections::{HashMap, HashSet};
 
@@ -12,7 +12,7 @@ use super::{
     event_header::EventHeader,
     event_kind,
     log_stream::{FIRST_EVENT, LogStream},
-    outcome::{Outcomes, Step, Withheld, beginning},
+    outcome::{OutcomeTracker, RecordAction, WithheldEvents, beginning},
 };
 
 /// Bytes in memory of the transaction that is read, and again of all prepared ones together.
@@ -21,20 +21,20 @@ const MEMORY: usize = 16 << 20;
 const REMEMBERED: usize = 50_000;
 
 /// The records of a log without the rows that were not committed.
-pub(super) struct Transactions {
+pub(super) struct CommittedStream {
     log: LogStream,
-    outcomes: Outcomes,
+    outcomes: OutcomeTracker,
     /// By XA id.
-    prepared: HashMap<String, Box<Withheld>>,
+    prepared: HashMap<String, Box<WithheldEvents>>,
     prepared_bytes: usize,
     replay: Option<Box<Replay>>,
 }
 
-impl Transactions {
+impl CommittedStream {
     pub(super) fn new(log: LogStream) -> Self {
         Self {
             log,
-            outcomes: Outcomes::new(MEMORY),
+            outcomes: OutcomeTracker::new(MEMORY),
             prepared: HashMap::new(),
             prepared_bytes: 0,
             replay: None,
@@ -67,25 +67,25 @@ impl Transactions {
             let record = self.log.next().await?;
             let place = self.log.place();
             match self.outcomes.accept(&record, place).map_err(|e| e.at(place))? {
-                Step::Pass => return Ok(record),
-                Step::Withhold => {}
-                Step::Release(withheld) => {
+                RecordAction::Pass => return Ok(record),
+                RecordAction::Withhold => {}
+                RecordAction::Release(withheld) => {
                     self.replay = Some(Box::pin(Replay::open(&self.log, withheld, false, record)).await?);
                 }
-                Step::Prepare(xid, withheld) => {
+                RecordAction::Prepare(xid, withheld) => {
                     self.remember(xid, withheld);
                     return Ok(record);
                 }
-                Step::Rollback(xid) => {
+                RecordAction::Rollback(xid) => {
                     self.take(&xid);
                     return Ok(record);
                 }
-                Step::Commit(xid) => Box::pin(self.commit(&xid, record)).await?,
+                RecordAction::Commit(xid) => Box::pin(self.commit(&xid, record)).await?,
             }
         }
     }
 
-    fn remember(&mut self, xid: String, mut withheld: Box<Withheld>) {
+    fn remember(&mut self, xid: String, mut withheld: Box<WithheldEvents>) {
         self.take(&xid);
         if self.prepared_bytes + withheld.bytes > MEMORY {
             withheld.forget_events();
@@ -96,7 +96,7 @@ impl Transactions {
         }
     }
 
-    fn take(&mut self, xid: &str) -> Option<Box<Withheld>> {
+    fn take(&mut self, xid: &str) -> Option<Box<WithheldEvents>> {
         let withheld = self.prepared.remove(xid)?;
         self.prepared_bytes -= withheld.bytes;
         Some(withheld)
@@ -132,7 +132,7 @@ impl Transactions {
 
     /// Finds the last XA PREPARE of this id before the transaction that is read, file by file backwards. Others that are
     /// still open are remembered, so that a restart costs one search.
-    async fn search(&mut self, xid: &str) -> Result<Box<Withheld>, Failure> {
+    async fn search(&mut self, xid: &str) -> Result<Box<WithheldEvents>, Failure> {
         tracing::info!("searching the source's log for the prepared XA transaction {xid}");
         let files = self.log.files_so_far().await?;
         let mut end = self.outcomes.offset();
@@ -165,7 +165,7 @@ impl Transactions {
 #[derive(Default)]
 struct Crossing {
     /// Prepared in it and not ended.
-    open: HashMap<String, Box<Withheld>>,
+    open: HashMap<String, Box<WithheldEvents>>,
     /// Ended in it and prepared before.
     ended: HashSet<String>,
 }
@@ -173,7 +173,7 @@ struct Crossing {
 /// Reads a file up to the transaction that begins at `end`.
 async fn read_file(log: &LogStream, file: &str, end: u64) -> Result<Crossing, Failure> {
     let mut stream = log.beside(file, FIRST_EVENT).await?;
-    let mut outcomes = Outcomes::new(0);
+    let mut outcomes = OutcomeTracker::new(0);
     let mut crossing = Crossing::default();
     loop {
         let record = stream.next().await?;
@@ -183,20 +183,20 @@ async fn read_file(log: &LogStream, file: &str, end: u64) -> Result<Crossing, Fa
             return Ok(crossing);
         }
         match step {
-            Step::Prepare(xid, withheld) => drop(crossing.open.insert(xid, withheld)),
-            Step::Commit(xid) | Step::Rollback(xid) => {
+            RecordAction::Prepare(xid, withheld) => drop(crossing.open.insert(xid, withheld)),
+            RecordAction::Commit(xid) | RecordAction::Rollback(xid) => {
                 if crossing.open.remove(&xid).is_none() {
                     crossing.ended.insert(xid);
                 }
             }
-            Step::Pass | Step::Withhold | Step::Release(_) => {}
+            RecordAction::Pass | RecordAction::Withhold | RecordAction::Release(_) => {}
         }
     }
 }
 
 /// Gives what was withheld of a transaction.
 struct Replay {
-    withheld: Box<Withheld>,
+    withheld: Box<WithheldEvents>,
     events: Events,
     statements: bool,
     /// The record that commits.
@@ -212,7 +212,7 @@ enum Events {
 impl Replay {
     async fn open(
         log: &LogStream,
-        mut withheld: Box<Withheld>,
+        mut withheld: Box<WithheldEvents>,
         statements: bool,
         last: CapturedRecord,
     ) -> Result<Box<Self>, Failure> {
@@ -253,7 +253,7 @@ impl Replay {
 }
 
 /// A stream after the first record of a transaction that was read before.
-async fn reopen(log: &LogStream, withheld: &Withheld) -> Result<Box<LogStream>, Failure> {
+async fn reopen(log: &LogStream, withheld: &WithheldEvents) -> Result<Box<LogStream>, Failure> {
     let mut stream = Box::new(log.beside(&withheld.file, withheld.offset).await?);
     loop {
         let record = stream.next().await?;
@@ -273,7 +273,7 @@ async fn reopen(log: &LogStream, withheld: &Withheld) -> Result<Box<LogStream>, 
     }
 }
 
-fn differs(withheld: &Withheld) -> Failure {
+fn differs(withheld: &WithheldEvents) -> Failure {
     Failure::new(
         codes::src::LOG_PURGED,
         format!(

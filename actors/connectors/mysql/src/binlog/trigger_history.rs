@@ -1,13 +1,13 @@
-//! What a stretch of the log tells about triggers. Pure.
+//! Reconstructs triggers from the DDL in a range of the log. Pure.
 //!
-//! An account without the TRIGGER privilege sees no triggers in the catalog, and every account sees only those of now.
+//! The catalog is not enough: it shows only current triggers, and none to an account without the TRIGGER privilege.
 
 use std::{collections::HashSet, sync::Arc};
 
 use oms_core::TableName;
 
 use super::{
-    access::{Access, Changes},
+    access::{ChangeKinds, ObjectAccess},
     statement::from_object_kind,
     tokens::{Token, after_any, qualified},
 };
@@ -21,8 +21,8 @@ const IF_EXISTS: [&str; 3] = ["IF", "NOT", "EXISTS"];
 pub(super) struct Trigger {
     pub(super) name: TableName,
     pub(super) table: TableName,
-    pub(super) fired_by: Changes,
-    pub(super) access: Arc<Access>,
+    pub(super) fired_by: ChangeKinds,
+    pub(super) access: Arc<ObjectAccess>,
 }
 
 impl Trigger {
@@ -34,14 +34,14 @@ impl Trigger {
         let (table, body) = qualified(rest.get(1..)?, &name.database)?;
         Some(Self {
             name: TableName::new(&table.database, name.table),
-            fired_by: Changes::named(events),
-            access: Arc::new(Access::of_body(&table.database, body)),
+            fired_by: ChangeKinds::named(events),
+            access: Arc::new(ObjectAccess::of_body(&table.database, body)),
             table,
         })
     }
 }
 
-/// The triggers that were created in a stretch of the log, and the tables that have no others.
+/// The triggers that were created in a range of the log, and the tables that are known to have no others.
 #[derive(Debug, Default)]
 pub(super) struct TriggerHistory {
     /// Created in the stretch. Names are exact here and compared without case for triggers: both err towards a stop.

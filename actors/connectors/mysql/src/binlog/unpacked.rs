@@ -1,4 +1,4 @@
-//! Compressed transactions that the capture has to see event by event.
+//! Expands the compressed transactions that the capture must process event by event.
 
 use bytes::Bytes;
 use oms_core::{CapturedRecord, RecordFlags};
@@ -6,21 +6,21 @@ use oms_core::{CapturedRecord, RecordFlags};
 use super::{
     error::EventError,
     event_header::{EventHeader, HEADER_LENGTH},
-    event_kind::{self, Role},
+    event_kind::{self, EventRole},
     payload::PayloadReader,
     query_event::{QueryEvent, begins_with, ends_in_rollback, is_word},
 };
 
 /// The events of a compressed transaction as records, one in memory at a time.
 #[derive(Debug)]
-pub(super) struct Unpacked {
+pub(super) struct UnpackedTransaction {
     reader: PayloadReader,
     whole: CapturedRecord,
     /// Read ahead, to know which one is the last.
     event: Option<Bytes>,
 }
 
-impl Unpacked {
+impl UnpackedTransaction {
     /// Of a compressed transaction that is more than rows and a commit: XA, a rollback, a statement as text. A damaged one
     /// is left to the decoder, which reports it.
     #[inline]
@@ -74,7 +74,7 @@ impl Unpacked {
 fn is_plain(mut reader: PayloadReader) -> Result<bool, EventError> {
     while let Some(event) = reader.next()? {
         let (header, body) = EventHeader::parse(event)?;
-        if event_kind::role(header.kind) == Role::Statement {
+        if event_kind::role(header.kind) == EventRole::Statement {
             let text = QueryEvent::framing_word(&header, body)?.unwrap_or_default();
             if !(is_word(text, "BEGIN") || is_word(text, "COMMIT") || begins_with(text, "SAVEPOINT")) {
                 return Ok(false);

@@ -1,4 +1,4 @@
-//! From stored bytes to canonical values.
+//! Decodes column values from their storage format to canonical values.
 
 use std::{
     fmt::Write,
@@ -9,7 +9,7 @@ use std::{
 use oms_core::{RowBuilder, RowWriter, Value};
 
 use super::{
-    bytes_reader::{Reader, Short},
+    bytes_reader::{BytesReader, UnexpectedEnd},
     column_plan::ColumnPlan,
     compressed, decimal,
     error::EventError,
@@ -24,7 +24,7 @@ const MAX_INFLATED: usize = 1 << 30;
 #[inline(always)]
 pub(crate) fn read_value(
     plan: &ColumnPlan,
-    r: &mut Reader<'_>,
+    r: &mut BytesReader<'_>,
     row: &mut RowWriter<'_>,
     scratch: &mut String,
 ) -> Result<(), EventError> {
@@ -45,7 +45,7 @@ pub(crate) fn read_value(
 
 /// Bytes behind their length.
 #[inline]
-fn prefixed<'a>(r: &mut Reader<'a>, prefix: u8) -> Result<&'a [u8], Short> {
+fn prefixed<'a>(r: &mut BytesReader<'a>, prefix: u8) -> Result<&'a [u8], UnexpectedEnd> {
     let n = r.uint(usize::from(prefix))? as usize;
     r.take(n)
 }
@@ -53,7 +53,7 @@ fn prefixed<'a>(r: &mut Reader<'a>, prefix: u8) -> Result<&'a [u8], Short> {
 /// The same for every kind.
 fn read_other(
     plan: &ColumnPlan,
-    r: &mut Reader<'_>,
+    r: &mut BytesReader<'_>,
     row: &mut RowWriter<'_>,
     scratch: &mut String,
 ) -> Result<(), EventError> {
@@ -143,7 +143,7 @@ fn read_other(
 }
 
 /// Reads past a value.
-pub(crate) fn skip_value(plan: &ColumnPlan, r: &mut Reader<'_>) -> Result<(), EventError> {
+pub(crate) fn skip_value(plan: &ColumnPlan, r: &mut BytesReader<'_>) -> Result<(), EventError> {
     let start = *r;
     RowBuilder::new()
         .write(1, |mut row| {
@@ -154,7 +154,7 @@ pub(crate) fn skip_value(plan: &ColumnPlan, r: &mut Reader<'_>) -> Result<(), Ev
 }
 
 /// The stored bytes of a JSON value.
-pub(crate) fn json_bytes<'a>(r: &mut Reader<'a>) -> Result<&'a [u8], EventError> {
+pub(crate) fn json_bytes<'a>(r: &mut BytesReader<'a>) -> Result<&'a [u8], EventError> {
     let n = r.u32()? as usize;
     Ok(r.take(n)?)
 }
@@ -182,9 +182,9 @@ fn padded(bytes: &[u8], length: usize) -> Result<Vec<u8>, EventError> {
 /// A value of a MariaDB column with COMPRESSED: a byte that says how (0: not at all; else the
 /// algorithm in the high half, bit 3 for a raw stream, and the bytes of the length), the length,
 /// big endian, and the stream.
-fn inflated(r: &mut Reader<'_>, prefix: u8) -> Result<Vec<u8>, EventError> {
+fn inflated(r: &mut BytesReader<'_>, prefix: u8) -> Result<Vec<u8>, EventError> {
     let n = r.uint(usize::from(prefix))? as usize;
-    let mut stored = Reader::new(r.take(n)?);
+    let mut stored = BytesReader::new(r.take(n)?);
     if stored.is_empty() {
         return Ok(Vec::new());
     }

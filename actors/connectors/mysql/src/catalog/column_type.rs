@@ -4,9 +4,9 @@ use oms_core::ColumnType;
 
 use crate::connection::Flavor;
 
-/// What `information_schema.columns` says about one column's type.
+/// The fields of `information_schema.columns` that describe a column's type.
 #[derive(Clone, Debug, Default)]
-pub(super) struct TypeText {
+pub(super) struct ColumnTypeInfo {
     pub(super) data_type: String,
     pub(super) column_type: String,
     pub(super) characters: Option<u64>,
@@ -17,7 +17,7 @@ pub(super) struct TypeText {
     pub(super) collation: Option<String>,
 }
 
-impl TypeText {
+impl ColumnTypeInfo {
     /// TiDB keeps the text of every character set as UTF-8, and TiCDC sends it so.
     pub(super) fn present_as_utf8(&mut self) {
         if let Some("latin1" | "gbk" | "gb18030") = self.charset.as_deref() {
@@ -30,7 +30,7 @@ impl TypeText {
 }
 
 /// The type, or `None` when its values cannot be read exactly (unknown types; VECTOR, arrays).
-pub(super) fn parse(t: &TypeText, flavor: Flavor) -> Option<ColumnType> {
+pub(super) fn parse(t: &ColumnTypeInfo, flavor: Flavor) -> Option<ColumnType> {
     let data_type = t.data_type.to_ascii_lowercase();
     let full = t.column_type.to_ascii_lowercase();
     let unsigned = full.contains("unsigned");
@@ -197,11 +197,11 @@ mod tests {
 
     #[test]
     fn types_carry_their_sizes() {
-        let t = |data: &str, full: &str| TypeText {
+        let t = |data: &str, full: &str| ColumnTypeInfo {
             data_type: data.into(),
             column_type: full.into(),
             precision: Some(9),
-            ..TypeText::default()
+            ..ColumnTypeInfo::default()
         };
         assert_eq!(
             parse(&t("int", "int(5) unsigned zerofill"), Flavor::Mysql),

@@ -1,4 +1,4 @@
-//! The server's own texts of its definitions.
+//! Reads the DDL of objects with `SHOW CREATE`.
 
 mod characters;
 mod literals;

@@ -1,4 +1,4 @@
-//! Notices ENUM and SET members that DDL has renumbered.
+//! Detects ENUM and SET members that DDL has renumbered.
 
 use mysql_async::{Row, prelude::Queryable as _};
 use oms_core::{Column, ColumnType, Failure, TableSchema, codes};

@@ -1,5 +1,4 @@
-//! Reading definitions: tables as row movers need them, and the texts that schema migration
-//! converts.
+//! Reads the catalog: table schemas for copying and replicating rows, and the DDL that schema migration converts.
 
 mod cascades;
 mod column_type;
@@ -13,8 +12,8 @@ mod tables;
 pub use definitions::ViewDefinition;
 pub use objects::{Database, ForeignKey, ForeignKeyRule, Partitioning, Trigger};
 pub use oms_core::{CatalogObject, ObjectType};
-pub use outline::{Outline, OutlineIndex, outline};
-pub use programs::{Program, ProgramDefinition, TRIGGER_GUARD};
+pub use outline::{OutlineIndex, TableOutline, outline};
+pub use programs::{ProgramDefinition, StoredProgram, TRIGGER_GUARD};
 
 use mysql_async::{Conn, Params, Row, prelude::Queryable};
 use oms_core::{Failure, codes};

@@ -1,4 +1,4 @@
-//! What databases hold.
+//! Lists databases and their objects: tables, views, foreign keys, triggers and partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ pub struct Database {
     pub system: bool,
 }
 
-/// What happens to referring rows.
+/// The effect of a foreign key's ON UPDATE or ON DELETE rule on the referencing rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ForeignKeyRule {
     /// RESTRICT or NO ACTION.
@@ -259,15 +259,6 @@ impl Catalog<'_> {
             submethod: optional_text(first, 3),
             partitions,
         }))
-    }
-
-    /// Comments of a table's columns that have one, in table order.
-    pub async fn column_comments(&mut self, name: &TableName) -> Result<Vec<(String, String)>, Failure> {
-        let query = "SELECT column_name AS a, column_comment AS b FROM information_schema.columns \
-                     WHERE table_schema = ? AND table_name = ? AND column_comment <> '' \
-                     ORDER BY ordinal_position";
-        let rows = self.rows(query, (&name.database, &name.table)).await?;
-        Ok(rows.iter().map(|r| (text(r, 0), text(r, 1))).collect())
     }
 
     /// The tables and views that a view reads: every `` `a`.`b` `` of its definition that names an

@@ -1,13 +1,13 @@
-//! Names of the parts of a table.
+//! Lists the names of a table's columns, indexes, constraints and partitions.
 
 use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::{Failure, TableName};
 
 use crate::connection::{Side, failure};
 
-/// Names of the parts of a table: what every server of the family tells alike.
+/// The names of a table's columns, indexes, constraints and partitions, which all MySQL-family servers report alike.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outline {
+pub struct TableOutline {
     /// Columns in their order.
     pub columns: Vec<String>,
     /// Keys.
@@ -32,7 +32,7 @@ pub struct OutlineIndex {
 }
 
 /// Asks for the parts of a table; `None` if there is no such table.
-pub async fn outline(conn: &mut Conn, side: Side, name: &TableName) -> Result<Option<Outline>, Failure> {
+pub async fn outline(conn: &mut Conn, side: Side, name: &TableName) -> Result<Option<TableOutline>, Failure> {
     let map = |e| failure(e, side).context(name);
     let names = (name.database.as_str(), name.table.as_str());
     let of = |what: &str, from: &str, rest: &str| {
@@ -44,12 +44,12 @@ pub async fn outline(conn: &mut Conn, side: Side, name: &TableName) -> Result<Op
     if there.is_none() {
         return Ok(None);
     }
-    let mut table = Outline {
+    let mut table = TableOutline {
         columns: conn
             .exec(of("column_name", "columns", " ORDER BY ordinal_position"), names)
             .await
             .map_err(map)?,
-        ..Outline::default()
+        ..TableOutline::default()
     };
     let parts: Vec<(String, u64, Option<String>)> = conn
         .exec(

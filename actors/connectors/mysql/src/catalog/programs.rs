@@ -1,4 +1,4 @@
-//! What runs inside of the server: triggers, routines and events.
+//! Reads stored programs: triggers, routines and events.
 
 use mysql_async::{Row, prelude::Queryable as _};
 use oms_core::{Failure, codes};
@@ -11,7 +11,7 @@ pub const TRIGGER_GUARD: &str = "IF @omsnode_writes IS NULL THEN ";
 
 /// A trigger, stored procedure, stored function or event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Program {
+pub struct StoredProgram {
     /// `trigger`, `procedure`, `function` or `event`; at MariaDB also `package` and `package body`.
     pub kind: String,
     /// Its name in its database.
@@ -21,7 +21,7 @@ pub struct Program {
 /// A program with the session settings that it was created under and runs with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProgramDefinition {
-    /// As in [`Program`].
+    /// As in [`StoredProgram`].
     pub kind: String,
     /// Its database.
     pub database: String,
@@ -65,7 +65,7 @@ impl Catalog<'_> {
         Ok(guarded.map(|row| text(row, 0)).collect())
     }
 
-    /// The definition of a program of this `kind` (see [`Program`]).
+    /// The definition of a program of this `kind` (see [`StoredProgram`]).
     ///
     /// # Errors
     /// `OMS-SRC-0005`/`OMS-DST-0005` when the account may not read it.
@@ -145,7 +145,7 @@ impl Catalog<'_> {
     }
 
     /// All programs of a database that the account sees, by kind and name.
-    pub async fn programs(&mut self, database: &str) -> Result<Vec<Program>, Failure> {
+    pub async fn programs(&mut self, database: &str) -> Result<Vec<StoredProgram>, Failure> {
         let query = "SELECT LOWER(routine_type) AS a, routine_name AS b FROM information_schema.routines \
                      WHERE routine_schema = ?";
         let mut rows = self.rows(query, (database,)).await?;
@@ -155,9 +155,9 @@ impl Catalog<'_> {
         ] {
             rows.extend(self.rows_if_any(query, database).await?);
         }
-        let mut programs: Vec<Program> = rows
+        let mut programs: Vec<StoredProgram> = rows
             .iter()
-            .map(|row| Program {
+            .map(|row| StoredProgram {
                 kind: text(row, 0),
                 name: text(row, 1),
             })

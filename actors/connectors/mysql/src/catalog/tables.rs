@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use mysql_async::{Error, Row, prelude::Queryable};
-use oms_core::{Column, Failure, Generated, Key, KeyPart, TableName, TableSchema, codes};
+use oms_core::{Column, Failure, GeneratedKind, Key, KeyPart, TableName, TableSchema, codes};
 
 use super::{
     Catalog,
-    column_type::{TypeText, parse},
+    column_type::{ColumnTypeInfo, parse},
     number, optional_text, quoted, text,
 };
 use crate::connection::{Flavor, Side, failure};
@@ -185,7 +185,7 @@ impl Catalog<'_> {
 
     /// A column, and its type's text if that type cannot be read.
     fn column(&self, row: &Row) -> (Column, Option<String>) {
-        let mut kind = TypeText {
+        let mut kind = ColumnTypeInfo {
             data_type: text(row, 2),
             column_type: text(row, 3),
             characters: number(row, 4),
@@ -201,9 +201,9 @@ impl Catalog<'_> {
         let extra = text(row, 11).to_ascii_uppercase();
         // `DEFAULT_GENERATED` is MySQL's word for an expression default, which is not generated.
         let generated = if extra.contains("VIRTUAL GENERATED") || extra == "VIRTUAL" {
-            Some(Generated::Virtual)
+            Some(GeneratedKind::Virtual)
         } else if extra.contains("STORED GENERATED") || extra == "PERSISTENT" {
-            Some(Generated::Stored)
+            Some(GeneratedKind::Stored)
         } else {
             None
         };

@@ -1,4 +1,4 @@
-//! Where a server is and how to log in.
+//! A server's address, credentials and TLS settings.
 
 use oms_core::Secret;
 

@@ -1,4 +1,4 @@
-//! From the driver's errors to public codes.
+//! Maps the driver's errors to public error codes.
 
 use std::io;
 
@@ -7,9 +7,9 @@ use oms_core::{ErrorCode, Failure, codes};
 
 use super::Side;
 
-/// What an error means, before it is known on which side it happened.
+/// The class of an error, independent of whether it occurred at the source or the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Meaning {
+pub(crate) enum ErrorClass {
     Unreachable,
     AccessDenied,
     TlsRequired,
@@ -23,7 +23,7 @@ pub(crate) enum Meaning {
     StatementFailed,
 }
 
-impl Meaning {
+impl ErrorClass {
     pub(crate) fn code(self, side: Side) -> ErrorCode {
         use Side::{Destination, Source};
         match (self, side) {
@@ -98,21 +98,21 @@ fn server_detail(e: &ServerError) -> String {
 /// Numbers are those of the MySQL and MariaDB error references; OceanBase uses MySQL's where one
 /// fits, and else its own from 4000 on, which overlap with MySQL's newer ones, so that those are
 /// recognised by number and text together.
-pub(crate) fn server_meaning(e: &ServerError) -> Meaning {
+pub(crate) fn server_meaning(e: &ServerError) -> ErrorClass {
     let text = e.message.to_ascii_lowercase();
     let has = |words: &str| text.contains(words);
     match e.code {
-        1045 if has("ssl") || has("secure transport") => Meaning::TlsRequired,
-        3159 | 4031 | 1524 | 1525 if has("insecure transport") => Meaning::TlsRequired,
-        _ if has("insecure transport are prohibited") => Meaning::TlsRequired,
+        1045 if has("ssl") || has("secure transport") => ErrorClass::TlsRequired,
+        3159 | 4031 | 1524 | 1525 if has("insecure transport") => ErrorClass::TlsRequired,
+        _ if has("insecure transport are prohibited") => ErrorClass::TlsRequired,
         1045 | 1130 | 1129 | 1251 | 1524 | 1698 | 1820 | 1862 | 1873 | 3118 | 4151 | 3955 | 3032 => {
-            Meaning::AccessDenied
+            ErrorClass::AccessDenied
         }
-        1142 | 1143 | 1044 | 1227 | 1370 | 1345 | 1410 | 1419 | 1698..=1699 => Meaning::PrivilegeMissing,
-        1049 | 1051 | 1146 | 1109 => Meaning::TableMissing,
-        1021 | 1114 => Meaning::DiskFull,
-        1030 | 1026 | 1034 | 1598 | 3019 if has("28") || has("no space") => Meaning::DiskFull,
-        4184 if has("disk") => Meaning::DiskFull,
+        1142 | 1143 | 1044 | 1227 | 1370 | 1345 | 1410 | 1419 | 1698..=1699 => ErrorClass::PrivilegeMissing,
+        1049 | 1051 | 1146 | 1109 => ErrorClass::TableMissing,
+        1021 | 1114 => ErrorClass::DiskFull,
+        1030 | 1026 | 1034 | 1598 | 3019 if has("28") || has("no space") => ErrorClass::DiskFull,
+        4184 if has("disk") => ErrorClass::DiskFull,
         1264
         | 1265
         | 1292
@@ -126,72 +126,74 @@ pub(crate) fn server_meaning(e: &ServerError) -> Meaning {
         | 3616
         | 3617
         | 3618
-        | 1439 => Meaning::NotRepresentable,
+        | 1439 => ErrorClass::NotRepresentable,
         // Locks and interruptions.
         1205 | 1213 | 1206 | 1317 | 1689 | 1637 | 3024 | 3058 | 3101 | 3572 | 1969 | 1020 => {
-            Meaning::Transient
+            ErrorClass::Transient
         }
         // Too many connections or threads, out of memory, shutting down.
-        1037 | 1040 | 1041 | 1135 | 1203 | 1226 | 1053 | 1077..=1080 | 4040 => Meaning::Transient,
+        1037 | 1040 | 1041 | 1135 | 1203 | 1226 | 1053 | 1077..=1080 | 4040 => ErrorClass::Transient,
         // Broken connections that the server still could tell about.
-        1152..=1161 | 1184 | 1927 | 2006 | 2013 | 4031 if e.code != 1153 => Meaning::Unreachable,
+        1152..=1161 | 1184 | 1927 | 2006 | 2013 | 4031 if e.code != 1153 => ErrorClass::Unreachable,
         // Read-only for now: a fail-over or an operator is at work.
-        1290 | 1836 | 3100 if has("read-only") || has("read only") || has("read_only") => Meaning::Transient,
-        1047 | 1213..=1214 if has("wsrep") => Meaning::Transient,
-        // OceanBase.
-        4012 | 6212 if has("timeout") => Meaning::Transient,
-        4013 | 4030 if has("memory") => Meaning::Transient,
-        4023 if has("again") || has("eagain") => Meaning::Transient,
-        4038 | 4654 | 4721 | 4722 | 4725 if has("master") || has("leader") || has("location") => {
-            Meaning::Transient
+        1290 | 1836 | 3100 if has("read-only") || has("read only") || has("read_only") => {
+            ErrorClass::Transient
         }
-        4265 | 5158 | 5627 if has("schema") => Meaning::Transient,
+        1047 | 1213..=1214 if has("wsrep") => ErrorClass::Transient,
+        // OceanBase.
+        4012 | 6212 if has("timeout") => ErrorClass::Transient,
+        4013 | 4030 if has("memory") => ErrorClass::Transient,
+        4023 if has("again") || has("eagain") => ErrorClass::Transient,
+        4038 | 4654 | 4721 | 4722 | 4725 if has("master") || has("leader") || has("location") => {
+            ErrorClass::Transient
+        }
+        4265 | 5158 | 5627 if has("schema") => ErrorClass::Transient,
         // A server of the cluster starts, stops or does not answer another; a partition or a unit has moved.
-        8001 | 8002 if has("initializing") || has("stopping") => Meaning::Transient,
-        4012 | 4265 if has("rpc") => Meaning::Transient,
-        4225 if has("partition") => Meaning::Transient,
-        6231 if has("replica") => Meaning::Transient,
-        4653 | 4719 | 4723 | 5150 => Meaning::Transient,
-        6001 | 6002 | 6004..=6006 | 6210 | 6211 | 6213 | 6224..=6226 => Meaning::Transient,
+        8001 | 8002 if has("initializing") || has("stopping") => ErrorClass::Transient,
+        4012 | 4265 if has("rpc") => ErrorClass::Transient,
+        4225 if has("partition") => ErrorClass::Transient,
+        6231 if has("replica") => ErrorClass::Transient,
+        4653 | 4719 | 4723 | 5150 => ErrorClass::Transient,
+        6001 | 6002 | 6004..=6006 | 6210 | 6211 | 6213 | 6224..=6226 => ErrorClass::Transient,
         // TiDB: a write conflict, a schema that has just changed, or PD, TiKV or a region that does not answer.
         8002 | 8005 | 8022 | 8027 | 8028 | 9007 if has("retry") || has("conflict") || has("schema") => {
-            Meaning::Transient
+            ErrorClass::Transient
         }
-        9001..=9005 | 9010 | 9011 if has("timeout") || has("tikv") || has("region") => Meaning::Transient,
-        _ => Meaning::StatementFailed,
+        9001..=9005 | 9010 | 9011 if has("timeout") || has("tikv") || has("region") => ErrorClass::Transient,
+        _ => ErrorClass::StatementFailed,
     }
 }
 
-fn client_meaning(e: &Error) -> Meaning {
+fn client_meaning(e: &Error) -> ErrorClass {
     match e {
         Error::Io(IoError::Tls(TlsError::Tls(tls))) => tls_meaning(tls),
-        Error::Io(IoError::Tls(_)) => Meaning::TlsRequired,
+        Error::Io(IoError::Tls(_)) => ErrorClass::TlsRequired,
         Error::Io(IoError::Io(io)) => io_meaning(io),
         Error::Driver(driver) => match driver {
-            DriverError::ConnectionClosed | DriverError::PoolDisconnected => Meaning::Unreachable,
-            DriverError::NoClientSslFlagFromServer => Meaning::TlsRequired,
+            DriverError::ConnectionClosed | DriverError::PoolDisconnected => ErrorClass::Unreachable,
+            DriverError::NoClientSslFlagFromServer => ErrorClass::TlsRequired,
             DriverError::CleartextPluginDisabled
             | DriverError::UnknownAuthPlugin { .. }
-            | DriverError::MysqlOldPasswordDisabled => Meaning::AccessDenied,
+            | DriverError::MysqlOldPasswordDisabled => ErrorClass::AccessDenied,
             DriverError::PacketOutOfOrder
             | DriverError::UnexpectedPacket { .. }
             | DriverError::BadCompressedPacketHeader
-            | DriverError::CantParseServerVersion { .. } => Meaning::WrongProtocol,
-            _ => Meaning::StatementFailed,
+            | DriverError::CantParseServerVersion { .. } => ErrorClass::WrongProtocol,
+            _ => ErrorClass::StatementFailed,
         },
-        Error::Other(_) | Error::Url(_) | Error::Server(_) => Meaning::StatementFailed,
+        Error::Other(_) | Error::Url(_) | Error::Server(_) => ErrorClass::StatementFailed,
     }
 }
 
-fn tls_meaning(e: &rustls::Error) -> Meaning {
+fn tls_meaning(e: &rustls::Error) -> ErrorClass {
     match e {
-        rustls::Error::InvalidCertificate(_) => Meaning::CertificateRefused,
-        _ => Meaning::TlsRequired,
+        rustls::Error::InvalidCertificate(_) => ErrorClass::CertificateRefused,
+        _ => ErrorClass::TlsRequired,
     }
 }
 
 /// What an error of a stream means. A TLS failure inside it arrives as an I/O error that wraps it.
-pub(crate) fn io_meaning(e: &io::Error) -> Meaning {
+pub(crate) fn io_meaning(e: &io::Error) -> ErrorClass {
     if let Some(tls) = e
         .get_ref()
         .and_then(|inner| inner.downcast_ref::<rustls::Error>())
@@ -199,8 +201,8 @@ pub(crate) fn io_meaning(e: &io::Error) -> Meaning {
         return tls_meaning(tls);
     }
     match e.kind() {
-        io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput => Meaning::WrongProtocol,
-        _ => Meaning::Unreachable,
+        io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput => ErrorClass::WrongProtocol,
+        _ => ErrorClass::Unreachable,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Finding out what is wrong with a port that does not let us in.
+//! Diagnoses a failed connection by probing which protocol the port speaks.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use tokio::{
     time::timeout,
 };
 
-/// What answers at an address.
+/// The result of probing an address.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum ProbeResult {
     /// A MySQL greeting or a MySQL error packet.
     Mysql,
     /// Something that is certainly not MySQL; its name if known.
@@ -25,14 +25,14 @@ const STEP: Duration = Duration::from_secs(3);
 
 /// Connects and listens, and speaks only if the other side keeps silent. For the diagnosis after a
 /// failed connection, not for the normal path: a server counts aborted handshakes.
-pub(crate) async fn ask(host: &str, port: u16) -> Answer {
+pub(crate) async fn ask(host: &str, port: u16) -> ProbeResult {
     let mut first = [0u8; 5];
     let Ok(Ok(mut stream)) = timeout(STEP, TcpStream::connect((host, port))).await else {
-        return Answer::Nothing;
+        return ProbeResult::Nothing;
     };
     match timeout(STEP, stream.read_exact(&mut first)).await {
         Ok(Ok(_)) => return classify(first),
-        Ok(Err(_)) => return Answer::Nothing,
+        Ok(Err(_)) => return ProbeResult::Nothing,
         Err(_) => {}
     }
     // Silent so far: servers of client-speaks-first protocols answer to their own greetings.
@@ -44,7 +44,7 @@ pub(crate) async fn ask(host: &str, port: u16) -> Answer {
     ];
     for (probe, name) in probes {
         let Ok(Ok(mut stream)) = timeout(STEP, TcpStream::connect((host, port))).await else {
-            return Answer::Nothing;
+            return ProbeResult::Nothing;
         };
         if stream.write_all(probe).await.is_err() {
             continue;
@@ -59,23 +59,23 @@ pub(crate) async fn ask(host: &str, port: u16) -> Answer {
             _ => answer.starts_with(b"HTTP"),
         };
         if matches {
-            return Answer::Other(name);
+            return ProbeResult::Other(name);
         }
         if !answer.is_empty() && answer.starts_with(b"HTTP") {
-            return Answer::Other("HTTP");
+            return ProbeResult::Other("HTTP");
         }
     }
-    Answer::Silent
+    ProbeResult::Silent
 }
 
 /// A MySQL packet starts with a three-byte length and sequence number 0; the greeting's first byte
 /// is the protocol version 10, an error's is 255.
-fn classify(first: [u8; 5]) -> Answer {
+fn classify(first: [u8; 5]) -> ProbeResult {
     match first {
-        [_, _, 0, 0, 10 | 255] => Answer::Mysql,
-        [b'S', b'S', b'H', ..] => Answer::Other("SSH"),
-        [b'H', b'T', b'T', b'P', _] => Answer::Other("HTTP"),
-        _ => Answer::Other("an unknown protocol"),
+        [_, _, 0, 0, 10 | 255] => ProbeResult::Mysql,
+        [b'S', b'S', b'H', ..] => ProbeResult::Other("SSH"),
+        [b'H', b'T', b'T', b'P', _] => ProbeResult::Other("HTTP"),
+        _ => ProbeResult::Other("an unknown protocol"),
     }
 }
 
@@ -85,9 +85,9 @@ mod tests {
 
     #[test]
     fn greetings_are_told_apart() {
-        assert_eq!(classify([0x4a, 0, 0, 0, 10]), Answer::Mysql);
-        assert_eq!(classify([0x20, 0, 0, 0, 255]), Answer::Mysql);
-        assert_eq!(classify(*b"SSH-2"), Answer::Other("SSH"));
-        assert_eq!(classify(*b"220 m"), Answer::Other("an unknown protocol"));
+        assert_eq!(classify([0x4a, 0, 0, 0, 10]), ProbeResult::Mysql);
+        assert_eq!(classify([0x20, 0, 0, 0, 255]), ProbeResult::Mysql);
+        assert_eq!(classify(*b"SSH-2"), ProbeResult::Other("SSH"));
+        assert_eq!(classify(*b"220 m"), ProbeResult::Other("an unknown protocol"));
     }
 }

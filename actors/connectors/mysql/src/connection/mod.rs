@@ -1,4 +1,4 @@
-//! Opening connections and naming their errors.
+//! Opens connections and classifies their errors.
 
 mod endpoint;
 mod failure;
@@ -12,7 +12,7 @@ mod session;
 pub use crate::wire::tls_configuration;
 pub use endpoint::{Endpoint, Side, TlsMode};
 pub use failure::failure;
-pub(crate) use failure::{Meaning, io_meaning};
+pub(crate) use failure::{ErrorClass, io_meaning};
 pub use identity::identity;
 pub use oms_core::Secret;
 pub use open::{CONNECT_TIMEOUT, connect};

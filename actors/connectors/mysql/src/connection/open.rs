@@ -9,8 +9,8 @@ use tokio::time::Instant;
 
 use super::{
     Endpoint, Side, TlsMode,
-    failure::{Meaning, failure},
-    greeting::{Answer, ask},
+    failure::{ErrorClass, failure},
+    greeting::{ProbeResult, ask},
     session, unless_lost,
 };
 use crate::wire::login;
@@ -74,7 +74,7 @@ async fn set_up<T>(
             "{}: the session was not set up within {seconds} s",
             endpoint.place()
         );
-        Err(Failure::new(Meaning::Unreachable.code(side), detail))
+        Err(Failure::new(ErrorClass::Unreachable.code(side), detail))
     })
 }
 
@@ -149,25 +149,24 @@ fn options(endpoint: &Endpoint, tls: TlsMode, side: Side) -> OptsBuilder {
 
 /// Finds the cause behind a failed connection.
 async fn explain(endpoint: &Endpoint, side: Side, error: Option<Error>, begun: Instant) -> Failure {
-    let of = |meaning: Meaning, detail: String| Failure::new(meaning.code(side), detail);
+    let of = |meaning: ErrorClass, detail: String| Failure::new(meaning.code(side), detail);
     let Some(error) = error else {
         let seconds = CONNECT_TIMEOUT.as_secs();
         return match ask(&endpoint.host, endpoint.port).await {
-            Answer::Other(name) => of(Meaning::WrongProtocol, format!("{name} answers here")),
+            ProbeResult::Other(name) => of(ErrorClass::WrongProtocol, format!("{name} answers here")),
             // Either not a database, or one that hangs. A hanging server comes back by itself, so
             // this must not stop a component for good.
-            Answer::Silent => of(
-                Meaning::Unreachable,
+            ProbeResult::Silent => of(
+                ErrorClass::Unreachable,
                 format!(
                     "the port accepts connections but nothing greeted within {seconds} s: it is not a \
                      MySQL port, or the server hangs"
                 ),
             )
             .lasting_for(begun.elapsed()),
-            Answer::Nothing => {
-                of(Meaning::Unreachable, format!("no answer within {seconds} s")).lasting_for(begun.elapsed())
-            }
-            Answer::Mysql => of(Meaning::Unreachable, format!("no answer within {seconds} s")),
+            ProbeResult::Nothing => of(ErrorClass::Unreachable, format!("no answer within {seconds} s"))
+                .lasting_for(begun.elapsed()),
+            ProbeResult::Mysql => of(ErrorClass::Unreachable, format!("no answer within {seconds} s")),
         };
     };
     if let Error::Server(server) = &error {
@@ -177,7 +176,7 @@ async fn explain(endpoint: &Endpoint, side: Side, error: Option<Error>, begun: I
             && open(endpoint, TlsMode::Require, side).await.is_ok()
         {
             return of(
-                Meaning::TlsRequired,
+                ErrorClass::TlsRequired,
                 "the account must use an encrypted connection".into(),
             );
         }
@@ -185,21 +184,21 @@ async fn explain(endpoint: &Endpoint, side: Side, error: Option<Error>, begun: I
     }
     let told = failure(error, side);
     let unclear = [
-        Meaning::Unreachable.code(side),
-        Meaning::WrongProtocol.code(side),
-        Meaning::StatementFailed.code(side),
-        Meaning::TlsRequired.code(side),
+        ErrorClass::Unreachable.code(side),
+        ErrorClass::WrongProtocol.code(side),
+        ErrorClass::StatementFailed.code(side),
+        ErrorClass::TlsRequired.code(side),
     ];
     if !unclear.contains(&told.code()) {
         return told;
     }
     match ask(&endpoint.host, endpoint.port).await {
-        Answer::Other(name) => of(Meaning::WrongProtocol, format!("{name} answers here")),
-        Answer::Nothing => of(Meaning::Unreachable, told.detail().to_owned()),
+        ProbeResult::Other(name) => of(ErrorClass::WrongProtocol, format!("{name} answers here")),
+        ProbeResult::Nothing => of(ErrorClass::Unreachable, told.detail().to_owned()),
         // The server speaks MySQL, so what failed is the connection.
-        Answer::Mysql if told.code() == Meaning::WrongProtocol.code(side) => {
-            of(Meaning::Unreachable, told.detail().to_owned())
+        ProbeResult::Mysql if told.code() == ErrorClass::WrongProtocol.code(side) => {
+            of(ErrorClass::Unreachable, told.detail().to_owned())
         }
-        Answer::Mysql | Answer::Silent => told,
+        ProbeResult::Mysql | ProbeResult::Silent => told,
     }
 }

@@ -1,4 +1,4 @@
-//! Telling a server that works long on something from one that cannot be reached.
+//! Distinguishes a server that is running a long statement from one that is unreachable.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! What a server is and can do.
+//! Probes a server's flavor, version and capabilities.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use oms_core::Failure;
 
 use super::{Side, failure};
 
-/// The family member.
+/// The server product within the MySQL family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Flavor {
     /// MySQL and forks that call themselves so.

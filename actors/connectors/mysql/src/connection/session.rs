@@ -1,4 +1,4 @@
-//! The session's settings.
+//! The session variables that are set on every new connection.
 
 use mysql_async::{Conn, Error, prelude::Queryable};
 

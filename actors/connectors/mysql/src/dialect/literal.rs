@@ -57,8 +57,8 @@ pub(super) fn literal(
             }
         },
         Value::Json(text) => {
-            let typed =
-                (*to == ColumnType::Json).then(|| json::expression(text, json::Parsing::default(), &quoted));
+            let typed = (*to == ColumnType::Json)
+                .then(|| json::expression(text, json::JsonParseContext::default(), &quoted));
             typed.flatten().unwrap_or_else(|| quoted(&json::unmarked(text)))
         }
         // An empty text would be refused or be another member.

@@ -3,7 +3,7 @@
 use mysql_async::{Conn, Error};
 use oms_core::{PrecheckItem, PrecheckSide};
 
-use super::ledger::Ledger;
+use super::ledger::PrecheckCollector;
 use crate::connection::{Flavor, ServerInfo, variables};
 
 const REDO: &str = "innodb_flush_log_at_trx_commit";
@@ -13,7 +13,7 @@ pub(super) async fn check(
     conn: &mut Conn,
     info: &ServerInfo,
     side: PrecheckSide,
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<(), Error> {
     // These commit by consensus, and show MySQL's variables without using them.
     if matches!(info.flavor, Flavor::OceanBase | Flavor::TiDb) {

@@ -1,4 +1,4 @@
-//! Foreign keys of the selected tables.
+//! Checks the foreign keys of the selected tables.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use mysql_async::{Conn, Error};
 use oms_core::{Failure, PrecheckPlan, PrecheckSide, TableName, TableSchema, codes};
 
 use super::{
-    ledger::{Ledger, listed},
+    ledger::{PrecheckCollector, listed},
     objects::folded,
     privileges,
 };
@@ -17,7 +17,7 @@ pub(super) async fn check(
     catalog: &mut Catalog<'_>,
     plan: &PrecheckPlan,
     fold: bool,
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<(), Failure> {
     let side = PrecheckSide::Source;
     let selected: BTreeSet<TableName> = plan.tables.iter().map(|(s, _)| folded(s, fold)).collect();
@@ -57,7 +57,7 @@ pub(super) async fn check(
 pub(super) async fn snapshots(
     conn: &mut Conn,
     tables: &[TableSchema],
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<(), Error> {
     let changed = tables.iter().filter(|table| !table.cascades.is_empty());
     let changed: Vec<String> = changed.map(|table| table.name.to_string()).collect();

@@ -1,11 +1,11 @@
-//! What an account may do, from `SHOW GRANTS`.
+//! Parses an account's privileges from `SHOW GRANTS`.
 
 use std::collections::BTreeSet;
 
 use mysql_async::{Conn, Error, prelude::Queryable};
 use oms_core::TableName;
 
-/// On what a line of `SHOW GRANTS` grants.
+/// The object to which a line of `SHOW GRANTS` applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GrantScope {
     /// Everything.

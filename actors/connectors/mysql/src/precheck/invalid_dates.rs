@@ -1,12 +1,16 @@
-//! Whether new columns of an OceanBase destination hold dates that no calendar has.
+//! Checks whether new columns at an OceanBase destination can store invalid dates, such as February 30.
 
 use mysql_async::{Conn, Error, prelude::Queryable as _};
 use oms_core::{ColumnType, PrecheckSide, TableSchema};
 
-use super::ledger::Ledger;
+use super::ledger::PrecheckCollector;
 
 /// Warns if they do not, and the source's tables have dates.
-pub(super) async fn check(conn: &mut Conn, tables: &[TableSchema], ledger: &mut Ledger) -> Result<(), Error> {
+pub(super) async fn check(
+    conn: &mut Conn,
+    tables: &[TableSchema],
+    ledger: &mut PrecheckCollector,
+) -> Result<(), Error> {
     let mut columns = tables.iter().flat_map(|table| &table.columns);
     if !columns.any(|column| matches!(column.ty, ColumnType::Date | ColumnType::DateTime { .. })) {
         return Ok(());

@@ -1,17 +1,17 @@
-//! Collecting items.
+//! Collects the results of precheck items.
 
 use oms_core::{ErrorCode, Failure, PRECHECK_KEYS, PrecheckItem, PrecheckSide, PrecheckStatus};
 
 /// At most this many names are listed in one message.
 const LISTED: usize = 20;
 
-/// The items so far.
+/// Accumulates the results of precheck items.
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
+pub(super) struct PrecheckCollector {
     items: Vec<PrecheckItem>,
 }
 
-impl Ledger {
+impl PrecheckCollector {
     pub(super) fn passed(&mut self, key: &'static str, side: PrecheckSide, message: impl Into<String>) {
         self.add(key, side, PrecheckStatus::Passed, false, None, message.into(), "");
     }

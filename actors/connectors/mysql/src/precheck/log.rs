@@ -1,11 +1,11 @@
-//! The source's binary log.
+//! Checks the source's binary log settings.
 
 use std::collections::BTreeMap;
 
 use mysql_async::{Conn, Error, Row, prelude::Queryable};
 use oms_core::{Failure, PrecheckPlan, PrecheckSide, PrecheckStatus, codes};
 
-use super::ledger::{Ledger, listed};
+use super::ledger::{PrecheckCollector, listed};
 use crate::{
     binlog::managed_retention::{self, ManagedRetention},
     connection::{Flavor, ServerInfo, Side, failure, variables},
@@ -50,7 +50,7 @@ pub(super) async fn check(
     conn: &mut Conn,
     info: &ServerInfo,
     plan: &PrecheckPlan,
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<(), Error> {
     let names = [
         "log_bin",
@@ -99,7 +99,7 @@ pub(crate) async fn check_filters(
     info: &ServerInfo,
     databases: &[&str],
 ) -> Result<(), Failure> {
-    let mut ledger = Ledger::default();
+    let mut ledger = PrecheckCollector::default();
     if let Some(filters) = log_status(conn).await.map_err(|e| failure(e, Side::Source))? {
         judge_filters(info, &filters, databases, &mut ledger);
     }
@@ -119,7 +119,7 @@ fn logs_updates(v: &BTreeMap<String, String>) -> bool {
     !setting.is_some_and(|value| value.eq_ignore_ascii_case("OFF"))
 }
 
-fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, found: &Found<'_>, ledger: &mut Ledger) {
+fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, found: &Found<'_>, ledger: &mut PrecheckCollector) {
     let get = |name: &str| v.get(name).map(String::as_str).unwrap_or_default();
     let number = |name: &str| get(name).parse::<f64>().ok();
     // OceanBase says `log_bin = ON` without having a log, so the status decides.
@@ -250,7 +250,12 @@ fn managed_warning(retention: ManagedRetention) -> Option<(String, &'static str)
 }
 
 /// Whether the server logs all databases.
-fn judge_filters(info: &ServerInfo, filters: &Filters, databases: &[&str], ledger: &mut Ledger) -> bool {
+fn judge_filters(
+    info: &ServerInfo,
+    filters: &Filters,
+    databases: &[&str],
+    ledger: &mut PrecheckCollector,
+) -> bool {
     // With binlog_do_db, servers do not look at the other list.
     let (setting, list, is_wanted) = match (filters.only.as_str(), filters.ignored.as_str()) {
         ("", "") => return true,
@@ -384,7 +389,7 @@ mod tests {
             .iter()
             .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
             .collect();
-        let mut ledger = Ledger::default();
+        let mut ledger = PrecheckCollector::default();
         judge(&info(server_id), &v, &found, &mut ledger);
         ledger
             .into_items()

@@ -1,4 +1,4 @@
-//! Checks before anything is changed.
+//! Prechecks: read-only checks of source and destination before a project changes anything.
 
 mod durability;
 mod foreign_keys;

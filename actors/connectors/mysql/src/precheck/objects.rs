@@ -1,4 +1,4 @@
-//! The objects of the project at both ends.
+//! Checks the project's objects at the source and the destination.
 
 mod engines;
 
@@ -14,7 +14,7 @@ use oms_core::{
 
 use super::{
     foreign_keys,
-    ledger::{Ledger, listed},
+    ledger::{PrecheckCollector, listed},
 };
 use crate::{
     catalog::{Catalog, CatalogObject, Database, ObjectType},
@@ -26,7 +26,7 @@ pub(super) use oms_core::table_rules::folded;
 /// Columns that one destination table may have (OceanBase: 4096 minus its hidden ones).
 const COLUMN_LIMIT: usize = 4_092;
 
-/// What the objects' checks found, for later ones.
+/// The source tables that the object checks read, kept for later checks.
 #[derive(Debug, Default)]
 pub(super) struct SourceObjects {
     pub(super) tables: Vec<TableSchema>,
@@ -37,7 +37,7 @@ pub(super) async fn source(
     catalog: &mut Catalog<'_>,
     info: &ServerInfo,
     plan: &PrecheckPlan,
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<SourceObjects, Failure> {
     let side = PrecheckSide::Source;
     let existing = existing(catalog, plan.source_databases(), side, ledger).await?;
@@ -101,7 +101,7 @@ pub(super) async fn source(
     Ok(SourceObjects { tables })
 }
 
-fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: &mut Ledger) {
+fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: &mut PrecheckCollector) {
     let side = PrecheckSide::Source;
     let mut float = Vec::new();
     let mut generated = Vec::new();
@@ -209,7 +209,7 @@ async fn views(
     plan: &PrecheckPlan,
     existing: &BTreeMap<TableName, CatalogObject>,
     fold: bool,
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<(), Failure> {
     let (key, side) = ("RDB_OBJECT_DEPENDENCY_INTEGRITY", PrecheckSide::Source);
     if plan.views.is_empty() {
@@ -260,7 +260,7 @@ pub(super) async fn destination(
     info: &ServerInfo,
     plan: &PrecheckPlan,
     source: &SourceObjects,
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<(), Failure> {
     let side = PrecheckSide::Destination;
     let fold = info.lower_case_table_names != 0;
@@ -351,7 +351,7 @@ pub(super) async fn destination(
 }
 
 /// Two sources may not become one destination table, also not by the destination's folding, unless they are merged.
-fn collisions(plan: &PrecheckPlan, fold: bool, ledger: &mut Ledger) {
+fn collisions(plan: &PrecheckPlan, fold: bool, ledger: &mut PrecheckCollector) {
     let mut same = Vec::new();
     for (first, pair) in name_collisions(plan.tables.iter().chain(&plan.views), fold) {
         let (source, destination) = pair;
@@ -388,7 +388,7 @@ async fn existing(
     catalog: &mut Catalog<'_>,
     databases: Vec<&str>,
     side: PrecheckSide,
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<BTreeMap<TableName, CatalogObject>, Failure> {
     let known = catalog.databases().await?;
     let fold = catalog.folds_case().await?;

@@ -1,18 +1,18 @@
-//! Both ends compared.
+//! Checks that compare the source with the destination.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use mysql_async::{Conn, Error, prelude::Queryable};
 use oms_core::{PrecheckPlan, PrecheckSide, TableSchema, codes};
 
-use super::ledger::Ledger;
+use super::ledger::PrecheckCollector;
 use crate::connection::{Endpoint, ServerInfo};
 
 const BOTH: PrecheckSide = PrecheckSide::Both;
 
-/// What was read from each end for the comparison.
+/// The properties of one server that are compared between source and destination.
 #[derive(Clone, Debug)]
-pub(super) struct End {
+pub(super) struct ServerFacts {
     pub(super) info: ServerInfo,
     /// Its clock, in microseconds since the epoch, minus ours.
     pub(super) clock_ahead_us: i64,
@@ -20,7 +20,7 @@ pub(super) struct End {
     pub(super) zone_seconds: i64,
 }
 
-impl End {
+impl ServerFacts {
     pub(super) async fn read(conn: &mut Conn, info: ServerInfo, now_us: i64) -> Result<Self, Error> {
         // Microseconds since the epoch, computed without the session's zone.
         let since_epoch = |now| format!("SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01 00:00:00', {now})");
@@ -76,10 +76,10 @@ fn offset(name: &str) -> Option<i64> {
 pub(super) fn check(
     plan: &PrecheckPlan,
     endpoints: (&Endpoint, &Endpoint),
-    source: &End,
-    destination: &End,
+    source: &ServerFacts,
+    destination: &ServerFacts,
     tables: &[TableSchema],
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) {
     same_table(plan, endpoints, source, destination, ledger);
     case(source, destination, ledger);
@@ -138,9 +138,9 @@ pub(super) fn check(
 fn same_table(
     plan: &PrecheckPlan,
     endpoints: (&Endpoint, &Endpoint),
-    source: &End,
-    destination: &End,
-    ledger: &mut Ledger,
+    source: &ServerFacts,
+    destination: &ServerFacts,
+    ledger: &mut PrecheckCollector,
 ) {
     let key = "DB_TABLE_CYCLICALLY";
     // A server identity may be absent or copied; an equal address is proof by itself.
@@ -167,7 +167,7 @@ fn same_table(
     );
 }
 
-fn case(source: &End, destination: &End, ledger: &mut Ledger) {
+fn case(source: &ServerFacts, destination: &ServerFacts, ledger: &mut PrecheckCollector) {
     let key = "DB_LOWER_CASE_TABLE_NAMES";
     let (from, to) = (
         source.info.lower_case_table_names,
@@ -190,7 +190,7 @@ fn case(source: &End, destination: &End, ledger: &mut Ledger) {
     }
 }
 
-fn charsets(destination: &End, tables: &[TableSchema], ledger: &mut Ledger) {
+fn charsets(destination: &ServerFacts, tables: &[TableSchema], ledger: &mut PrecheckCollector) {
     let key = "DB_CHARSET";
     let mut foreign: BTreeMap<&str, String> = BTreeMap::new();
     for table in tables {
@@ -232,7 +232,7 @@ fn charsets(destination: &End, tables: &[TableSchema], ledger: &mut Ledger) {
 }
 
 /// Modes that change what statements mean; our own sessions set their mode themselves.
-fn sql_mode(source: &End, destination: &End, ledger: &mut Ledger) {
+fn sql_mode(source: &ServerFacts, destination: &ServerFacts, ledger: &mut PrecheckCollector) {
     const MEANING: [&str; 6] = [
         "ANSI_QUOTES",
         "PIPES_AS_CONCAT",
@@ -241,7 +241,7 @@ fn sql_mode(source: &End, destination: &End, ledger: &mut Ledger) {
         "REAL_AS_FLOAT",
         "NO_UNSIGNED_SUBTRACTION",
     ];
-    let of = |end: &End| -> BTreeSet<String> {
+    let of = |end: &ServerFacts| -> BTreeSet<String> {
         end.info
             .sql_mode
             .split(',')

@@ -1,4 +1,4 @@
-//! Privileges, named one by one.
+//! Checks the accounts' privileges and names each missing one.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use oms_core::{PrecheckPlan, PrecheckSide, TableName, TableSchema, codes};
 
 use super::{
     grants::Grants,
-    ledger::{Ledger, listed},
+    ledger::{PrecheckCollector, listed},
 };
 use crate::{
     catalog::quoted,
@@ -22,7 +22,7 @@ pub(super) async fn source(
     conn: &mut Conn,
     info: &ServerInfo,
     plan: &PrecheckPlan,
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<(), Error> {
     let side = PrecheckSide::Source;
     let grants = Grants::of(conn).await?;
@@ -109,7 +109,7 @@ pub(super) async fn can_place_snapshots(conn: &mut Conn) -> Result<bool, Error> 
 pub(super) async fn snapshots(
     conn: &mut Conn,
     tables: &[TableSchema],
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<(), Error> {
     let keyless: Vec<String> = tables
         .iter()
@@ -136,7 +136,7 @@ pub(super) async fn snapshots(
 pub(super) async fn destination(
     conn: &mut Conn,
     plan: &PrecheckPlan,
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<(), Error> {
     let side = PrecheckSide::Destination;
     let account = current_account(conn).await?;
@@ -219,7 +219,7 @@ async fn followed(
     conn: &mut Conn,
     grants: &Grants,
     plan: &PrecheckPlan,
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<(), Error> {
     // OceanBase does not ask for REFERENCES.
     let oceanbase = version(conn).await?.to_ascii_lowercase().contains("oceanbase");

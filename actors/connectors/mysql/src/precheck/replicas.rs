@@ -1,8 +1,8 @@
-//! The failover hosts and the standby of a source.
+//! Checks the failover hosts and the standby of a source.
 
 use oms_core::{Failure, GtidState, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, codes};
 
-use super::{ledger::Ledger, log};
+use super::{ledger::PrecheckCollector, log};
 use crate::{
     connection::{Endpoint, ServerInfo, Side, connect, failure},
     replicas::{Standby, find_primary, logged},
@@ -69,7 +69,7 @@ async fn obstacle(host: &Endpoint, plan: &PrecheckPlan) -> Result<Option<String>
     let mut why = None;
     if plan.steps.incr {
         let info = ServerInfo::probe(&mut conn, Side::Source).await?;
-        let mut ledger = Ledger::default();
+        let mut ledger = PrecheckCollector::default();
         log::check(&mut conn, &info, plan, &mut ledger)
             .await
             .map_err(refused)?;

@@ -1,13 +1,13 @@
-//! All items of one project.
+//! Runs all precheck items of a project.
 
 use mysql_async::Conn;
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, TableSchema};
 
 use super::{
     durability, foreign_keys, invalid_dates,
-    ledger::Ledger,
+    ledger::PrecheckCollector,
     log, objects,
-    pair::{self, End},
+    pair::{self, ServerFacts},
     privileges, system_views, visibility,
 };
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
 
 /// As [`run`], for a project whose destination is no database: only what the source must be.
 pub async fn run_source(source: &Endpoint, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
-    let mut ledger = Ledger::default();
+    let mut ledger = PrecheckCollector::default();
     if let Some((mut conn, end)) = open(source, Side::Source, plan, &mut ledger).await {
         if let Err(e) = check_source(&mut conn, &end.info, plan, &mut ledger).await {
             ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Source, &e);
@@ -39,7 +39,7 @@ pub async fn run_destination(
     plan: &PrecheckPlan,
     tables: Vec<TableSchema>,
 ) -> Vec<PrecheckItem> {
-    let mut ledger = Ledger::default();
+    let mut ledger = PrecheckCollector::default();
     if let Some((mut conn, end)) = open(destination, Side::Destination, plan, &mut ledger).await {
         let found = objects::SourceObjects { tables };
         if let Err(e) = check_destination(&mut conn, &end.info, plan, &found, &mut ledger).await {
@@ -54,7 +54,7 @@ pub async fn run_destination(
 ///
 /// Never fails: what goes wrong is an item that failed, and what depends on it is not checked.
 pub async fn run(source: &Endpoint, destination: &Endpoint, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
-    let mut ledger = Ledger::default();
+    let mut ledger = PrecheckCollector::default();
     let from = open(source, Side::Source, plan, &mut ledger).await;
     let to = open(destination, Side::Destination, plan, &mut ledger).await;
     let mut found = objects::SourceObjects::default();
@@ -108,8 +108,8 @@ async fn open(
     endpoint: &Endpoint,
     side: Side,
     plan: &PrecheckPlan,
-    ledger: &mut Ledger,
-) -> Option<(Conn, End)> {
+    ledger: &mut PrecheckCollector,
+) -> Option<(Conn, ServerFacts)> {
     let place = match side {
         Side::Source => PrecheckSide::Source,
         Side::Destination => PrecheckSide::Destination,
@@ -117,7 +117,7 @@ async fn open(
     let opened = async {
         let mut conn = connect(endpoint, side).await?;
         let info = ServerInfo::probe(&mut conn, side).await?;
-        let end = End::read(&mut conn, info, plan.now_us)
+        let end = ServerFacts::read(&mut conn, info, plan.now_us)
             .await
             .map_err(|e| failure(e, side))?;
         Ok::<_, Failure>((conn, end))
@@ -154,7 +154,7 @@ async fn check_source(
     conn: &mut Conn,
     info: &ServerInfo,
     plan: &PrecheckPlan,
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<objects::SourceObjects, Failure> {
     let at = |e| failure(e, Side::Source);
     if plan.steps.incr {
@@ -194,7 +194,7 @@ async fn check_destination(
     info: &ServerInfo,
     plan: &PrecheckPlan,
     found: &objects::SourceObjects,
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<(), Failure> {
     let side = PrecheckSide::Destination;
     let at = |e| failure(e, Side::Destination);

@@ -1,9 +1,9 @@
-//! The views of OceanBase that are read while it is written to.
+//! Checks access to the system views that are queried while writing to an OceanBase destination.
 
 use mysql_async::{Conn, Error, prelude::Queryable as _};
 use oms_core::{PrecheckPlan, PrecheckSide};
 
-use super::ledger::Ledger;
+use super::ledger::PrecheckCollector;
 use crate::catalog::TABLES_UNDER_TASKS;
 
 /// Ask OceanBase for the used bytes, the freeze trigger and the limit of its memstores. Each release knows one of them.
@@ -18,7 +18,11 @@ pub const MEMSTORE_QUERIES: [&str; 3] = [
 const KEY: &str = "DB_SYSTEM_VIEWS";
 
 /// Says what does not work at a destination whose release lacks these views, or whose account may not read them.
-pub(super) async fn check(conn: &mut Conn, plan: &PrecheckPlan, ledger: &mut Ledger) -> Result<(), Error> {
+pub(super) async fn check(
+    conn: &mut Conn,
+    plan: &PrecheckPlan,
+    ledger: &mut PrecheckCollector,
+) -> Result<(), Error> {
     let mut lacking = Vec::new();
     if plan.steps.full && !answers_one(conn, &MEMSTORE_QUERIES).await? {
         lacking.push("the memstores cannot be seen, so full import does not pause while they are full");

@@ -1,11 +1,11 @@
-//! Whether an account sees all triggers, routines and events. Servers leave out what it may not see, without a word.
+//! Checks that an account sees all triggers, routines and events. Servers silently omit those that it may not see.
 
 use std::collections::BTreeSet;
 
 use mysql_async::{Conn, Error, prelude::Queryable as _};
 use oms_core::{Failure, PrecheckPlan, PrecheckSide, TableName};
 
-use super::{grants::Grants, ledger::Ledger, privileges::account_name};
+use super::{grants::Grants, ledger::PrecheckCollector, privileges::account_name};
 use crate::{
     catalog::quoted,
     connection::{Flavor, ServerInfo, Side, failure},
@@ -17,7 +17,7 @@ pub const PROGRAMS_KEY: &str = "DB_ACCOUNT_PROGRAM_PRIVILEGE";
 /// `ER_UNKNOWN_TABLE` and `ER_NO_SUCH_TABLE`.
 const NO_TABLE: [u16; 2] = [1109, 1146];
 
-/// A kind of programs that may exist in a database without being seen.
+/// A kind of stored program that may exist in a database but is invisible to the account.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HiddenPrograms {
     /// `triggers`, `routines` or `events`.
@@ -137,7 +137,7 @@ pub(super) async fn check(
     info: &ServerInfo,
     plan: &PrecheckPlan,
     side: Side,
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) {
     let (place, tables, consequence): (_, Vec<TableName>, _) = match side {
         Side::Source => (

@@ -1,4 +1,4 @@
-//! What a server replicates.
+//! Reads a server's replication channels.
 
 use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
 use oms_core::{Failure, codes};
@@ -33,9 +33,9 @@ const OTHER_FILTERS: [&str; 7] = [
 ];
 
 /// A server's replication channels, running or not.
-pub(super) struct Channels(Vec<Row>);
+pub(super) struct ReplicationChannels(Vec<Row>);
 
-impl Channels {
+impl ReplicationChannels {
     /// # Errors
     /// `OMS-SRC-0005` when the account may not ask.
     pub(super) async fn of(conn: &mut Conn) -> Result<Self, Failure> {

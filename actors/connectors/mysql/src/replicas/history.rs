@@ -1,4 +1,4 @@
-//! Which transactions a server has, by their GTIDs.
+//! Reads and compares the GTID histories of servers.
 
 use std::time::Duration;
 
@@ -17,9 +17,9 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_m
 /// Domain, server and sequence number.
 type MariaDbGtid = (u32, u32, u64);
 
-/// The transactions of a server at one moment.
+/// The GTIDs of a server's transactions at one point in time.
 #[derive(Debug)]
-pub(crate) enum History {
+pub(crate) enum GtidHistory {
     Mysql {
         /// Queries see them.
         committed: MysqlGtidSet,
@@ -45,7 +45,7 @@ pub(crate) async fn logged(conn: &mut Conn, flavor: Flavor) -> Result<GtidState,
     })
 }
 
-impl History {
+impl GtidHistory {
     /// Asks a server that has GTIDs.
     pub(crate) async fn of(conn: &mut Conn, flavor: Flavor) -> Result<Self, Failure> {
         if flavor == Flavor::MariaDb {
@@ -199,8 +199,8 @@ fn listed(gtids: impl Iterator<Item = MariaDbGtid>) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn mariadb(server_id: u32, replicated: &str, logged: &str) -> History {
-        History::MariaDb {
+    fn mariadb(server_id: u32, replicated: &str, logged: &str) -> GtidHistory {
+        GtidHistory::MariaDb {
             server_id,
             replicated: list(replicated).unwrap(),
             logged: list(logged).unwrap(),

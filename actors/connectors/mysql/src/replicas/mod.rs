@@ -1,5 +1,5 @@
-//! The replicas of a source: which server is the primary, whether it continues another's log, and reading a standby.
-//! `node/docs/design/source-replicas.md` has the arguments.
+//! Replicas of a source: finding the primary, checking that it continues another server's log, and reading from a
+//! standby. The reasoning is in `node/docs/design/source-replicas.md`.
 
 mod channels;
 mod history;
@@ -8,7 +8,7 @@ mod standby;
 mod standby_reader;
 mod successor;
 
-pub(crate) use history::{History, logged};
+pub(crate) use history::{GtidHistory, logged};
 pub use primary::find_primary;
 pub use standby::Standby;
 pub(crate) use standby_reader::StandbyReader;

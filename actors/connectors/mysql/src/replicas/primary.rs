@@ -1,4 +1,4 @@
-//! Which of a source's servers is the primary.
+//! Finds the primary among a source's servers.
 
 use std::time::Duration;
 

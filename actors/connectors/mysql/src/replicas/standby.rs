@@ -6,7 +6,7 @@ use mysql_async::Conn;
 use oms_core::{Failure, GtidState, codes};
 use tokio::sync::OnceCell;
 
-use super::{History, channels::Channels, logged};
+use super::{GtidHistory, channels::ReplicationChannels, logged};
 use crate::connection::{Endpoint, Flavor, ServerInfo, Side, connect, unless_lost};
 
 /// How long a standby is waited for before the user is told that it lags.
@@ -57,7 +57,7 @@ impl Standby {
             return Ok(());
         };
         let needed = self.needed.get_or_init(|| async { present }).await;
-        let waited = History::wait_for(conn, flavor, needed, PATIENCE);
+        let waited = GtidHistory::wait_for(conn, flavor, needed, PATIENCE);
         match unless_lost(&self.endpoint, Side::Source, waited).await? {
             None => Ok(()),
             Some(lacking) => {
@@ -96,7 +96,9 @@ impl Standby {
                 flavor.name()
             ));
         }
-        let channels = Channels::of(conn).await.map_err(|f| f.context(&standby))?;
+        let channels = ReplicationChannels::of(conn)
+            .await
+            .map_err(|f| f.context(&standby))?;
         if ours.server == theirs.server {
             return Ok(None);
         }
@@ -113,8 +115,8 @@ impl Standby {
             );
         }
         // In this order: what the standby has of the primary, the primary then has, too.
-        let history = History::of(conn, flavor).await?;
-        if let Some(errant) = history.beyond(&History::of(primary, flavor).await?) {
+        let history = GtidHistory::of(conn, flavor).await?;
+        if let Some(errant) = history.beyond(&GtidHistory::of(primary, flavor).await?) {
             return unusable(&format!("has transactions that the primary lacks: {errant}"));
         }
         Ok(Some((flavor, present)))

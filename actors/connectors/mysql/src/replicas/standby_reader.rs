@@ -1,4 +1,4 @@
-//! Reading rows at a standby, and at the primary where the standby would not do.
+//! Reads rows from a standby, and from the primary where the standby is not sufficient.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,7 +9,7 @@ use oms_core::{
 };
 use tokio::sync::Semaphore;
 
-use super::{History, logged};
+use super::{GtidHistory, logged};
 use crate::snapshot::MysqlSnapshotReader;
 
 /// How long the standby may take to catch up before the primary is read instead: some rows by key, or a whole table.
@@ -72,7 +72,9 @@ impl StandbyReader {
             return Ok(false);
         }
         let (conn, flavor) = self.standby.idle().await?;
-        Ok(History::wait_for(conn, flavor, &present, within).await?.is_none())
+        Ok(GtidHistory::wait_for(conn, flavor, &present, within)
+            .await?
+            .is_none())
     }
 }
 

@@ -1,9 +1,9 @@
-//! Whether a MariaDB server's log continues that of another.
+//! Checks that a MariaDB server's log continues that of another server.
 
 use mysql_async::Conn;
 use oms_core::{Failure, MariaDbGtidPosition};
 
-use super::{History, channels::Channels};
+use super::{GtidHistory, channels::ReplicationChannels};
 use crate::{binlog::global_variable, connection::Flavor};
 
 /// Why the server's log does not hold exactly what follows a position of another server; `None`: it does.
@@ -13,7 +13,7 @@ pub(crate) async fn check_mariadb_successor(
     conn: &mut Conn,
     position: &MariaDbGtidPosition,
 ) -> Result<Option<String>, Failure> {
-    let history = History::of(conn, Flavor::MariaDb).await?;
+    let history = GtidHistory::of(conn, Flavor::MariaDb).await?;
     if let Some(lacking) = history.unlogged(position) {
         return Ok(Some(format!("its log lacks the transactions up to {lacking}")));
     }
@@ -25,6 +25,6 @@ pub(crate) async fn check_mariadb_successor(
             "it has replicated the transactions up to {later} without logging them: log_slave_updates is OFF"
         )));
     }
-    let is_replica = !Channels::of(conn).await?.is_empty();
+    let is_replica = !ReplicationChannels::of(conn).await?.is_empty();
     Ok(is_replica.then(|| "it is a replica with log_slave_updates=OFF".to_owned()))
 }

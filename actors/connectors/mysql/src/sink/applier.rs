@@ -1,4 +1,4 @@
-//! Applying the transactions of one lane.
+//! Applies the transactions of one apply worker (lane).
 
 use std::sync::Arc;
 
@@ -6,16 +6,16 @@ use async_trait::async_trait;
 use oms_core::{Applier, Failure, LaneState, Row, RowOp, codes};
 
 use super::{
-    batch::{self, Change, Step},
+    batch::{self, BatchStep, RowUpdate},
     block, cascade, collision,
-    fence::{Fence, Opening},
+    fence::{Fence, TransactionPrelude},
     invalid_dates,
     journal::Journal,
-    lookup_index::Indexer,
-    packet::{Expect, Origin, Packet, RecordEncoder},
-    plan::{Plans, TablePlan},
+    lookup_index::LookupIndexer,
+    packet::{ExpectedOutcome, StatementOrigin, StatementPacket, StatementQueue},
+    plan::{TablePlan, TablePlans},
     repeats,
-    resolver::Resolver,
+    resolver::ConflictResolver,
     session::{Session, impossible},
     statement::{self, InsertKind},
 };
@@ -37,12 +37,12 @@ enum Stage {
     Void,
 }
 
-/// The writer of one lane.
+/// Applies transactions for one apply worker.
 #[derive(Debug)]
 pub(crate) struct MysqlApplier {
     session: Session,
     fence: Fence,
-    plans: Arc<Plans>,
+    plans: Arc<TablePlans>,
     stage: Stage,
     /// The session has the time bound of streamed transactions.
     streamed: bool,
@@ -51,18 +51,18 @@ pub(crate) struct MysqlApplier {
     /// The session waits for locks.
     waits: bool,
     /// Decides where others change rows, too.
-    resolver: Option<Resolver>,
+    resolver: Option<ConflictResolver>,
     /// Notes what is written.
     journal: Option<Journal>,
     /// Adds indexes to tables without a key.
-    indexer: Option<Indexer>,
+    indexer: Option<LookupIndexer>,
     /// The open transaction has changed rows.
     has_written: bool,
 }
 
-/// By what an update and a delete find their row.
+/// The way an update or delete identifies its row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Matching {
+pub(crate) enum RowMatching {
     /// Its key.
     Key,
     /// Its key, if it is as it was before the change.
@@ -73,10 +73,10 @@ impl MysqlApplier {
     pub(crate) fn new(
         session: Session,
         fence: Fence,
-        plans: Arc<Plans>,
-        resolver: Option<Resolver>,
+        plans: Arc<TablePlans>,
+        resolver: Option<ConflictResolver>,
         journal: Option<Journal>,
-        indexer: Option<Indexer>,
+        indexer: Option<LookupIndexer>,
     ) -> Self {
         let blocks = session.dialect().executes_blocks(&session.server);
         Self {
@@ -156,7 +156,7 @@ impl MysqlApplier {
             return Ok(None);
         }
         let mut block = self.fence.block(&mut self.session, state).await?;
-        add_all(&mut self.session, &mut block, &self.plans, ops, Matching::Key).await?;
+        add_all(&mut self.session, &mut block, &self.plans, ops, RowMatching::Key).await?;
         Ok(block
             .finish()
             .filter(|sql| sql.len() < self.session.max_packet() / 2))
@@ -207,7 +207,7 @@ impl MysqlApplier {
             return written.map_err(|failure| explained(&self.plans, failure));
         }
         let Some(resolver) = &mut self.resolver else {
-            execute(&mut self.session, &self.plans, ops, None, Matching::Key).await?;
+            execute(&mut self.session, &self.plans, ops, None, RowMatching::Key).await?;
             return self.note(ops).await;
         };
         match resolver.write(&mut self.session, &self.plans, ops).await? {
@@ -221,7 +221,7 @@ impl MysqlApplier {
         let Some(journal) = self.journal.as_mut().filter(|_| !ops.is_empty()) else {
             return Ok(());
         };
-        let mut packet = Packet::new(&self.session, None);
+        let mut packet = StatementPacket::new(&self.session, None);
         for (statement, expect, origin) in journal.note(&self.plans, ops)? {
             packet.add(&mut self.session, statement, expect, origin).await?;
         }
@@ -237,12 +237,12 @@ fn has_actions(ops: &[RowOp]) -> bool {
 /// Writes changes in order; with an opening its transaction begins with them.
 pub(crate) async fn execute(
     session: &mut Session,
-    plans: &Plans,
+    plans: &TablePlans,
     ops: &[RowOp],
-    opening: Option<Opening>,
-    matching: Matching,
+    opening: Option<TransactionPrelude>,
+    matching: RowMatching,
 ) -> Result<(), Failure> {
-    let mut packet = Packet::new(session, opening);
+    let mut packet = StatementPacket::new(session, opening);
     let written = match add_all(session, &mut packet, plans, ops, matching).await {
         Ok(()) => packet.send(session).await,
         failed => failed,
@@ -258,7 +258,7 @@ pub(crate) async fn execute(
 }
 
 /// Names the collations of a duplicate key where they may be its cause.
-fn explained(plans: &Plans, failure: Failure) -> Failure {
+fn explained(plans: &TablePlans, failure: Failure) -> Failure {
     plans
         .iter()
         .fold(failure, |failure, plan| collision::explained(plan, failure))
@@ -266,10 +266,10 @@ fn explained(plans: &Plans, failure: Failure) -> Failure {
 
 pub(super) async fn add_all(
     session: &mut Session,
-    packet: &mut impl RecordEncoder,
-    plans: &Plans,
+    packet: &mut impl StatementQueue,
+    plans: &TablePlans,
     ops: &[RowOp],
-    matching: Matching,
+    matching: RowMatching,
 ) -> Result<(), Failure> {
     for op in ops {
         invalid_dates::check(
@@ -288,8 +288,8 @@ pub(super) async fn add_all(
             collision::add(session, packet, plan, before).await?;
             match matching {
                 _ if count > 1 => execute_repeated(session, packet, plan, step, count).await?,
-                Matching::Key => execute_step(session, packet, plan, step).await?,
-                Matching::WholeRow => execute_guarded(session, packet, plan, step).await?,
+                RowMatching::Key => execute_step(session, packet, plan, step).await?,
+                RowMatching::WholeRow => execute_guarded(session, packet, plan, step).await?,
             }
             collision::add(session, packet, plan, after).await?;
         }
@@ -297,8 +297,8 @@ pub(super) async fn add_all(
     Ok(())
 }
 
-fn origin(plan: &TablePlan, what: &'static str, first: usize, last: usize) -> Origin {
-    Origin {
+fn origin(plan: &TablePlan, what: &'static str, first: usize, last: usize) -> StatementOrigin {
+    StatementOrigin {
         what,
         table: plan.name.to_string(),
         first,
@@ -308,36 +308,45 @@ fn origin(plan: &TablePlan, what: &'static str, first: usize, last: usize) -> Or
 
 async fn execute_step(
     session: &mut Session,
-    packet: &mut impl RecordEncoder,
+    packet: &mut impl StatementQueue,
     plan: &TablePlan,
-    step: Step,
+    step: BatchStep,
 ) -> Result<(), Failure> {
     match step {
-        Step::Insert(rows) => insert(session, packet, plan, InsertKind::Insert, &rows).await,
-        Step::Replace(rows) if plan.other_unique_keys && session.protects_other_rows() => {
+        BatchStep::Insert(rows) => insert(session, packet, plan, InsertKind::Insert, &rows).await,
+        BatchStep::Replace(rows) if plan.other_unique_keys && session.protects_other_rows() => {
             let keys: Vec<_> = rows.iter().map(|(at, row)| (*at, row.clone(), false)).collect();
             delete(session, packet, plan, &keys, false).await?;
             insert(session, packet, plan, InsertKind::Insert, &rows).await
         }
-        Step::Replace(rows) => insert(session, packet, plan, InsertKind::Replace, &rows).await,
-        Step::Delete { rows, strict } => delete(session, packet, plan, &rows, strict).await,
-        Step::Updates(changes) => updates(session, packet, plan, &changes).await,
-        Step::Update {
+        BatchStep::Replace(rows) => insert(session, packet, plan, InsertKind::Replace, &rows).await,
+        BatchStep::Delete { rows, strict } => delete(session, packet, plan, &rows, strict).await,
+        BatchStep::Updates(changes) => updates(session, packet, plan, &changes).await,
+        BatchStep::Update {
             at,
             before,
             after,
             strict,
         } => {
             let made = statement::update(plan, &before, &after)?;
-            let expect = if strict { Expect::Rows(1) } else { Expect::Any };
+            let expect = if strict {
+                ExpectedOutcome::Rows(1)
+            } else {
+                ExpectedOutcome::Any
+            };
             packet
                 .add(session, made, expect, origin(plan, "update", at, at))
                 .await
         }
-        Step::DeleteIdentical { at, before } => {
+        BatchStep::DeleteIdentical { at, before } => {
             let made = statement::delete_identical(plan, &before)?;
             packet
-                .add(session, made, Expect::Rows(1), origin(plan, "delete", at, at))
+                .add(
+                    session,
+                    made,
+                    ExpectedOutcome::Rows(1),
+                    origin(plan, "delete", at, at),
+                )
                 .await
         }
     }
@@ -345,7 +354,7 @@ async fn execute_step(
 
 async fn delete(
     session: &mut Session,
-    packet: &mut impl RecordEncoder,
+    packet: &mut impl StatementQueue,
     plan: &TablePlan,
     rows: &[(usize, Row, bool)],
     strict: bool,
@@ -358,7 +367,11 @@ async fn delete(
         let named = filled(part, session.dialect().keys_named(part.len()));
         let made = statement::delete_keys(plan, named.map(|r| &r.1), constructors)?;
         let there = part.iter().filter(|r| r.2).count() as u64;
-        let expect = if strict { Expect::Rows(there) } else { Expect::Any };
+        let expect = if strict {
+            ExpectedOutcome::Rows(there)
+        } else {
+            ExpectedOutcome::Any
+        };
         let (first, last) = span(part.iter().map(|r| r.0));
         packet
             .add(session, made, expect, origin(plan, "delete", first, last))
@@ -370,23 +383,25 @@ async fn delete(
 /// A change of several equal rows of a table without a key.
 async fn execute_repeated(
     session: &mut Session,
-    packet: &mut impl RecordEncoder,
+    packet: &mut impl StatementQueue,
     plan: &TablePlan,
-    step: Step,
+    step: BatchStep,
     count: u64,
 ) -> Result<(), Failure> {
     let (made, what, at) = match step {
-        Step::Update {
+        BatchStep::Update {
             at, before, after, ..
         } => (statement::update(plan, &before, &after)?, "update", at),
-        Step::DeleteIdentical { at, before } => (statement::delete_identical(plan, &before)?, "delete", at),
+        BatchStep::DeleteIdentical { at, before } => {
+            (statement::delete_identical(plan, &before)?, "delete", at)
+        }
         _ => return Err(impossible("a step that cannot be repeated")),
     };
     packet
         .add(
             session,
             made.for_rows(count),
-            Expect::Rows(count),
+            ExpectedOutcome::Rows(count),
             origin(plan, what, at, at),
         )
         .await
@@ -395,28 +410,33 @@ async fn execute_repeated(
 /// As [`execute_step`], but a row is changed and deleted only if it is as it was before.
 async fn execute_guarded(
     session: &mut Session,
-    packet: &mut impl RecordEncoder,
+    packet: &mut impl StatementQueue,
     plan: &TablePlan,
-    step: Step,
+    step: BatchStep,
 ) -> Result<(), Failure> {
     let mut one = async |what, at, mut made: statement::Statement, before: &Row| {
         made.sql.extend_from_slice(b" AND ");
         statement::whole_row(&mut made.sql, plan, before)?;
         packet
-            .add(session, made, Expect::Rows(1), origin(plan, what, at, at))
+            .add(
+                session,
+                made,
+                ExpectedOutcome::Rows(1),
+                origin(plan, what, at, at),
+            )
             .await
     };
     match step {
-        Step::Updates(changes) => {
-            for Change { at, before, after } in &changes {
+        BatchStep::Updates(changes) => {
+            for RowUpdate { at, before, after } in &changes {
                 one("update", *at, statement::update(plan, before, after)?, before).await?;
             }
             Ok(())
         }
-        Step::Update {
+        BatchStep::Update {
             at, before, after, ..
         } => one("update", at, statement::update(plan, &before, &after)?, &before).await,
-        Step::Delete { rows, .. } => {
+        BatchStep::Delete { rows, .. } => {
             let (there, absent): (Vec<_>, Vec<_>) = rows.into_iter().partition(|r| r.2);
             for (at, before, _) in &there {
                 let made = statement::delete_keys(plan, std::iter::once(before), false)?;
@@ -425,7 +445,7 @@ async fn execute_guarded(
             if absent.is_empty() {
                 return Ok(());
             }
-            let absent = Step::Delete {
+            let absent = BatchStep::Delete {
                 rows: absent,
                 strict: true,
             };
@@ -441,12 +461,12 @@ const MOST_SETS: usize = 64;
 /// Updates that commute: those that change the same columns go together.
 async fn updates(
     session: &mut Session,
-    packet: &mut impl RecordEncoder,
+    packet: &mut impl StatementQueue,
     plan: &TablePlan,
-    changes: &[Change],
+    changes: &[RowUpdate],
 ) -> Result<(), Failure> {
-    let mut sets: Vec<(Vec<usize>, Vec<&Change>)> = Vec::new();
-    let mut alone: Vec<&Change> = Vec::new();
+    let mut sets: Vec<(Vec<usize>, Vec<&RowUpdate>)> = Vec::new();
+    let mut alone: Vec<&RowUpdate> = Vec::new();
     let mut columns = Vec::new();
     for change in changes {
         statement::changed_columns(plan, change, &mut columns);
@@ -479,7 +499,7 @@ async fn updates(
                 continue;
             };
             let (first, last) = span(part.iter().map(|c| c.at));
-            let expect = Expect::Rows(part.len() as u64);
+            let expect = ExpectedOutcome::Rows(part.len() as u64);
             packet
                 .add(session, made, expect, origin(plan, "update", first, last))
                 .await?;
@@ -488,14 +508,14 @@ async fn updates(
     for change in alone {
         let made = statement::update(plan, &change.before, &change.after)?;
         let told = origin(plan, "update", change.at, change.at);
-        packet.add(session, made, Expect::Rows(1), told).await?;
+        packet.add(session, made, ExpectedOutcome::Rows(1), told).await?;
     }
     Ok(())
 }
 
 async fn insert(
     session: &mut Session,
-    packet: &mut impl RecordEncoder,
+    packet: &mut impl StatementQueue,
     plan: &TablePlan,
     kind: InsertKind,
     rows: &[(usize, Row)],
@@ -510,9 +530,9 @@ async fn insert(
             statement::insert_rows(plan, kind, rest.iter().map(|r| &r.1), most_rows, most_bytes)?;
         let (part, later) = rest.split_at(taken.clamp(1, rest.len()));
         let expect = if kind == InsertKind::Insert {
-            Expect::Rows(part.len() as u64)
+            ExpectedOutcome::Rows(part.len() as u64)
         } else {
-            Expect::Any
+            ExpectedOutcome::Any
         };
         let (first, last) = span(part.iter().map(|r| r.0));
         packet
@@ -558,7 +578,14 @@ impl Applier for MysqlApplier {
         self.has_written = true;
         self.bound(false).await?;
         let opening = self.fence.opening(&mut self.session).await?;
-        execute(&mut self.session, &self.plans, ops, Some(opening), Matching::Key).await?;
+        execute(
+            &mut self.session,
+            &self.plans,
+            ops,
+            Some(opening),
+            RowMatching::Key,
+        )
+        .await?;
         self.note(ops).await?;
         self.stage = Stage::Open;
         Ok(())

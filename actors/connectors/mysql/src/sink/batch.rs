@@ -1,30 +1,30 @@
-//! From changes in source order to steps that may be executed in bulk. Pure.
+//! Plans a batch: turns changes in source order into steps that can be executed in bulk. Pure.
 //!
-//! Changes of different tables commute, because foreign keys are not checked in the writer's
-//! sessions. Within a table:
+//! Changes to different tables commute, because the writer's sessions do not check foreign keys. Within a table:
 //!
-//! * The changes of one key are merged into their net effect. A row that moves to another key leaves the one and comes
-//!   to the other. Executed are first all deletes, then all updates, then all inserts. A row that stays but changes a
-//!   value of another unique key is deleted and inserted, so that every unique value that the batch frees is free before
-//!   one is taken, whatever way values wander; the updates between touch none. A row that was deleted and whose key
-//!   value returns under another spelling that collates equal is gone before the new one comes.
-//! * What strict mode would have checked of the rows before and after the batch is still checked: how many rows each
-//!   statement finds. A row that comes and goes within the batch is deleted with an expected count of 0.
-//! * Where that cannot be told (images that lack columns, unique keys over expressions, columns that only the destination
-//!   has, a row that comes twice) the order is kept, and only neighbours of one kind are put together.
-//! * In safe mode only the last change of a key counts: rows to be gone are deleted, the others
-//!   replaced. Final images agree with each other in all unique keys. A REPLACE may remove another
-//!   row whose value it takes over; that row has a change of its own in the window being replayed.
+//! * The changes to one key are merged into their net effect. A row whose key changes is removed under the old key and
+//!   added under the new one. All deletes run first, then all updates, then all inserts. A row that keeps its key but
+//!   changes a value of another unique key is deleted and inserted. So every unique value that the batch frees is free
+//!   before any is taken, however values move between rows; the updates in between touch none. If a deleted row's key
+//!   returns in another spelling that collates equal, the old row is deleted before the new one is inserted.
+//! * Strict mode's checks on the rows before and after the batch still apply, through the number of rows that each
+//!   statement finds. A row that is inserted and deleted within the batch is deleted with an expected count of 0.
+//! * Where the net effect cannot be determined (images that lack columns, unique keys over expressions, columns that
+//!   only the destination has, a row that is inserted twice) the order is kept, and only adjacent changes of one kind
+//!   are grouped.
+//! * In safe mode only the last change to a key counts: rows that must be absent are deleted, the others replaced.
+//!   Final images agree with each other in all unique keys. A REPLACE may remove another row whose unique value it
+//!   takes over; that row has its own change in the window being replayed.
 
 use std::collections::HashMap;
 
 use oms_core::{ApplyMode, Failure, Row, RowOp, codes};
 
-use super::plan::{KeyBytes, Plans, TablePlan};
+use super::plan::{KeyBytes, TablePlan, TablePlans};
 
-/// A step. Indexes say which change of the batch it stems from, for messages.
+/// One step of a planned batch. The indexes identify the originating changes in the batch, for error messages.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum BatchStep {
     /// Rows that must not be there yet.
     Insert(Vec<(usize, Row)>),
     /// Rows that replace what has one of their keys.
@@ -42,14 +42,14 @@ pub(crate) enum Step {
         strict: bool,
     },
     /// Rows to change that must be there; neither their keys nor values of other unique keys change.
-    Updates(Vec<Change>),
+    Updates(Vec<RowUpdate>),
     /// One row of a table without a key to delete.
     DeleteIdentical { at: usize, before: Row },
 }
 
 /// An update of one row.
 #[derive(Debug)]
-pub(crate) struct Change {
+pub(crate) struct RowUpdate {
     /// Which change of the batch it stems from.
     pub(crate) at: usize,
     pub(crate) before: Row,
@@ -61,7 +61,7 @@ pub(crate) struct Change {
 #[derive(Debug)]
 pub(crate) struct TableSteps {
     pub(crate) table: u32,
-    pub(crate) steps: Vec<Step>,
+    pub(crate) steps: Vec<BatchStep>,
 }
 
 type Indexed<'a> = (usize, &'a RowOp);
@@ -70,7 +70,7 @@ type Indexed<'a> = (usize, &'a RowOp);
 ///
 /// # Errors
 /// `OMS-APPLY-0007` for absent columns that are needed, `OMS-APPLY-0008` for impossible changes.
-pub(crate) fn plan(ops: &[RowOp], plans: &Plans) -> Result<Vec<TableSteps>, Failure> {
+pub(crate) fn plan(ops: &[RowOp], plans: &TablePlans) -> Result<Vec<TableSteps>, Failure> {
     let mut all = Vec::new();
     let indexed: Vec<Indexed<'_>> = ops.iter().enumerate().collect();
     for run in indexed.chunk_by(|a, b| a.1.mode == b.1.mode) {
@@ -276,7 +276,7 @@ fn touches_unique(plan: &TablePlan, net: &Net, now: &Row) -> bool {
 }
 
 /// `None`: the batch holds something that must be executed in order.
-fn net_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Option<Vec<Step>>, Failure> {
+fn net_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Option<Vec<BatchStep>>, Failure> {
     let mut all = Nets {
         plan,
         nets: Vec::with_capacity(ops.len()),
@@ -309,7 +309,7 @@ fn net_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Option<Vec<Step>>,
                 deletes.push((net.at, net.first, true));
                 inserts.push((net.at, full));
             }
-            (true, Some(now)) => updates.push(Change {
+            (true, Some(now)) => updates.push(RowUpdate {
                 at: net.at,
                 after: now.clone(),
                 before: net.first,
@@ -322,27 +322,27 @@ fn net_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Option<Vec<Step>>,
     }
     let mut steps = Vec::with_capacity(3);
     if !deletes.is_empty() {
-        steps.push(Step::Delete {
+        steps.push(BatchStep::Delete {
             rows: deletes,
             strict: true,
         });
     }
     if !updates.is_empty() {
-        steps.push(Step::Updates(updates));
+        steps.push(BatchStep::Updates(updates));
     }
     if !inserts.is_empty() {
-        steps.push(Step::Insert(inserts));
+        steps.push(BatchStep::Insert(inserts));
     }
     Ok(Some(steps))
 }
 
-fn ordered_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Vec<Step>, Failure> {
-    let mut steps: Vec<Step> = Vec::new();
+fn ordered_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Vec<BatchStep>, Failure> {
+    let mut steps: Vec<BatchStep> = Vec::new();
     for &(at, op) in ops {
         match (&op.before, &op.after) {
             (None, Some(after)) => push_insert(&mut steps, at, after),
             (Some(before), Some(after)) => {
-                steps.push(Step::Update {
+                steps.push(BatchStep::Update {
                     at,
                     before: before.clone(),
                     after: after.clone(),
@@ -350,7 +350,7 @@ fn ordered_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Vec<Step>, Fai
                 });
             }
             (Some(before), None) if plan.key.is_none() => {
-                steps.push(Step::DeleteIdentical {
+                steps.push(BatchStep::DeleteIdentical {
                     at,
                     before: before.clone(),
                 });
@@ -362,31 +362,31 @@ fn ordered_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Vec<Step>, Fai
     Ok(steps)
 }
 
-fn push_insert(steps: &mut Vec<Step>, at: usize, row: &Row) {
+fn push_insert(steps: &mut Vec<BatchStep>, at: usize, row: &Row) {
     match steps.last_mut() {
-        Some(Step::Insert(rows)) => rows.push((at, row.clone())),
-        _ => steps.push(Step::Insert(vec![(at, row.clone())])),
+        Some(BatchStep::Insert(rows)) => rows.push((at, row.clone())),
+        _ => steps.push(BatchStep::Insert(vec![(at, row.clone())])),
     }
 }
 
-fn push_replace(steps: &mut Vec<Step>, at: usize, row: Row) {
+fn push_replace(steps: &mut Vec<BatchStep>, at: usize, row: Row) {
     match steps.last_mut() {
-        Some(Step::Replace(rows)) => rows.push((at, row)),
-        _ => steps.push(Step::Replace(vec![(at, row)])),
+        Some(BatchStep::Replace(rows)) => rows.push((at, row)),
+        _ => steps.push(BatchStep::Replace(vec![(at, row)])),
     }
 }
 
-fn push_delete(steps: &mut Vec<Step>, at: usize, row: &Row, strict: bool) {
+fn push_delete(steps: &mut Vec<BatchStep>, at: usize, row: &Row, strict: bool) {
     match steps.last_mut() {
-        Some(Step::Delete { rows, .. }) => rows.push((at, row.clone(), true)),
-        _ => steps.push(Step::Delete {
+        Some(BatchStep::Delete { rows, .. }) => rows.push((at, row.clone(), true)),
+        _ => steps.push(BatchStep::Delete {
             rows: vec![(at, row.clone(), true)],
             strict,
         }),
     }
 }
 
-fn safe_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Vec<Step>, Failure> {
+fn safe_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Vec<BatchStep>, Failure> {
     if plan.key.is_none() {
         let at = ops.first().map_or(0, |o| o.0);
         return Err(internal(
@@ -395,7 +395,7 @@ fn safe_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Vec<Step>, Failur
             "a table without a key cannot be written in safe mode",
         ));
     }
-    let mut ordered: Vec<Step> = Vec::new();
+    let mut ordered: Vec<BatchStep> = Vec::new();
     let mut last: HashMap<KeyBytes, (usize, Option<Row>, Row)> = HashMap::new();
     let mut mergeable = true;
     let needs_key = |at, row: &Row| {
@@ -432,7 +432,7 @@ fn safe_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Vec<Step>, Failur
                 } else {
                     mergeable = false;
                     let (before, after) = (before.clone(), after.clone());
-                    ordered.push(Step::Update {
+                    ordered.push(BatchStep::Update {
                         at,
                         before,
                         after,
@@ -458,13 +458,13 @@ fn safe_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Vec<Step>, Failur
     }
     let mut steps = Vec::new();
     if !deletes.is_empty() {
-        steps.push(Step::Delete {
+        steps.push(BatchStep::Delete {
             rows: deletes,
             strict: false,
         });
     }
     if !replaces.is_empty() {
-        steps.push(Step::Replace(replaces));
+        steps.push(BatchStep::Replace(replaces));
     }
     Ok(steps)
 }

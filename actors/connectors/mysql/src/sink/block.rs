@@ -1,9 +1,9 @@
-//! A whole transaction as one compound statement of MariaDB.
+//! Sends a whole transaction to MariaDB as one compound statement.
 
 use oms_core::Failure;
 
 use super::{
-    packet::{Expect, Origin, RecordEncoder},
+    packet::{ExpectedOutcome, StatementOrigin, StatementQueue},
     session::Session,
     statement::Statement,
 };
@@ -11,20 +11,21 @@ use super::{
 /// Beyond this the round trip that a block saves is little beside its work.
 pub(crate) const MOST_BYTES: usize = 32 << 10;
 
-/// Statements between a beginning and a COMMIT, each followed by the test that a [`Packet`](super::packet::Packet) makes of its
-/// outcome. The server leaves the block at the first error, warning or unexpected count, with the transaction open.
+/// A transaction's statements up to its COMMIT, each followed by the outcome check that a
+/// [`StatementPacket`](super::packet::StatementPacket) would make. The server leaves the block at the first error,
+/// warning or unexpected count, with the transaction still open.
 #[derive(Debug)]
-pub(crate) struct Block {
+pub(crate) struct CompoundStatement {
     /// `None` once a statement cannot be part of a block.
     sql: Option<Vec<u8>>,
 }
 
-impl Block {
+impl CompoundStatement {
     /// Begins with the statement that must find the fence row.
     pub(crate) fn new(fence: &[u8]) -> Self {
         let mut sql = Vec::with_capacity(1 << 10);
         sql.extend_from_slice(b"BEGIN NOT ATOMIC START TRANSACTION;");
-        checked(&mut sql, fence, Expect::Rows(1));
+        checked(&mut sql, fence, ExpectedOutcome::Rows(1));
         Self { sql: Some(sql) }
     }
 
@@ -36,13 +37,13 @@ impl Block {
     }
 }
 
-fn checked(sql: &mut Vec<u8>, statement: &[u8], expect: Expect) {
+fn checked(sql: &mut Vec<u8>, statement: &[u8], expect: ExpectedOutcome) {
     sql.extend_from_slice(statement);
     sql.extend_from_slice(b";IF ");
     let rows = match expect {
-        Expect::Rows(rows) => Some(rows),
-        Expect::NoCollision => Some(0),
-        Expect::Any => None,
+        ExpectedOutcome::Rows(rows) => Some(rows),
+        ExpectedOutcome::NoCollision => Some(0),
+        ExpectedOutcome::Any => None,
     };
     if let Some(rows) = rows {
         sql.extend_from_slice(format!("ROW_COUNT()<>{rows} OR ").as_bytes());
@@ -50,13 +51,13 @@ fn checked(sql: &mut Vec<u8>, statement: &[u8], expect: Expect) {
     sql.extend_from_slice(b"@@warning_count THEN SIGNAL SQLSTATE '45000';END IF;");
 }
 
-impl RecordEncoder for Block {
+impl StatementQueue for CompoundStatement {
     async fn add(
         &mut self,
         _: &mut Session,
         statement: Statement,
-        expect: Expect,
-        _: Origin,
+        expect: ExpectedOutcome,
+        _: StatementOrigin,
     ) -> Result<(), Failure> {
         match &mut self.sql {
             Some(sql) if !statement.is_alone() => checked(sql, &statement.sql, expect),

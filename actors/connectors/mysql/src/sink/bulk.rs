@@ -1,25 +1,26 @@
-//! Rows as the parameters of one INSERT, which MariaDB executes for all of them at once (`COM_STMT_BULK_EXECUTE`, from 10.2).
+//! Inserts many rows as the parameters of one prepared INSERT (MariaDB's `COM_STMT_BULK_EXECUTE`, from 10.2).
 //!
-//! That spares the server the reading of a text, a quarter of its work for narrow rows. The statement is an ordinary INSERT in strict
-//! mode, so what is wrong with a row is an error, and counts that are not those of the rows say the rest. Both have
-//! the same consequence as with a text ([`super::load`]): all is undone, and the rows go as statements that tell what it was.
+//! This saves the server from parsing text, which is a quarter of its work for narrow rows. The statement is an
+//! ordinary INSERT in strict mode, so a bad row is an error, and any other problem shows as a count that differs from
+//! the number of rows. Both are handled as for LOAD DATA ([`super::load`]): the insert is rolled back, and the rows are
+//! sent again as ordinary statements, which report the cause.
 
 use oms_core::{CivilDateTime, ColumnType, Failure, Row, Value};
 
 use super::{
-    form::Plain,
+    form::ParameterFormat,
     load::LARGEST_ROW,
     plan::{ColumnPlan, TablePlan, TextPath},
     value,
 };
-use crate::wire::Parameters;
+use crate::wire::BulkParameters;
 
 /// Bytes of parameters that are sent together.
 const LARGEST_PART: usize = 1 << 20;
 /// Most parameters of a prepared statement.
 const MOST_COLUMNS: usize = 65_535;
 
-/// The statement that inserts a row, and how its values are given.
+/// The INSERT statement for bulk execution, and the encoding of its parameters.
 #[derive(Debug)]
 pub(crate) struct BulkInsert {
     pub(crate) sql: Vec<u8>,
@@ -88,7 +89,7 @@ impl BulkInsert {
         plan: &TablePlan,
         rows: &[Row],
         max_packet: usize,
-    ) -> Result<Option<Vec<Parameters>>, Failure> {
+    ) -> Result<Option<Vec<BulkParameters>>, Failure> {
         let most = LARGEST_PART.min(max_packet / 4);
         let (mut parts, mut part, mut text) = (Vec::new(), self.part(rows, most), Vec::new());
         for (at, row) in rows.iter().enumerate() {
@@ -112,9 +113,9 @@ impl BulkInsert {
     }
 
     /// An empty part, with room for what of these rows goes into it.
-    fn part(&self, rows: &[Row], most: usize) -> Parameters {
+    fn part(&self, rows: &[Row], most: usize) -> BulkParameters {
         let size: usize = rows.iter().map(Row::size).sum();
-        Parameters {
+        BulkParameters {
             types: self.kinds.iter().map(|kind| kind.code()).collect(),
             rows: Vec::with_capacity(size.min(most) + 1024),
             count: 0,
@@ -147,7 +148,7 @@ fn write(out: &mut Vec<u8>, kind: Kind, column: &ColumnPlan, value: Value<'_>, t
         (Kind::Text, value) => {
             text.clear();
             // `Ok(true)`: the value needs a session without strictness.
-            if value::write_as::<Plain>(text, column, value) != Ok(false) {
+            if value::write_as::<ParameterFormat>(text, column, value) != Ok(false) {
                 return false;
             }
             length(out, text.len());
@@ -189,14 +190,14 @@ fn length(out: &mut Vec<u8>, length: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::bytes_reader::Reader;
+    use crate::wire::bytes_reader::BytesReader;
 
     #[test]
     fn lengths_are_read_as_they_were_written() {
         for n in [0, 1, 250, 251, 252, 0xffff, 0x1_0000, 0xff_ffff, 0x100_0000] {
             let mut out = Vec::new();
             length(&mut out, n);
-            let mut r = Reader::new(&out);
+            let mut r = BytesReader::new(&out);
             assert_eq!(r.lenenc(), Ok(n as u64));
             assert!(r.is_empty(), "{n}");
         }

@@ -7,15 +7,15 @@ use oms_core::{ChunkReceipt, ChunkWriter, ErrorCode, ExistingRows, Failure, Row,
 
 use super::{
     claim::WriterRow,
-    collision::{self, FoundBy},
-    fence::{Fence, Holder},
+    collision::{self, LookupKeys},
+    fence::{ClaimHolder, Fence},
     invalid_dates, load,
-    plan::{Plans, TablePlan},
+    plan::{TablePlan, TablePlans},
     receipt,
     session::{Session, impossible},
     statement::{self, InsertKind, Statement},
 };
-use crate::wire::Parameters;
+use crate::wire::BulkParameters;
 
 /// The server does not take files from clients.
 const NOT_ALLOWED: [u16; 4] = [1148, 3948, 4166, 1235];
@@ -33,8 +33,8 @@ const REFUSED_FOR: u32 = 32;
 pub(crate) struct MysqlChunkWriter {
     session: Session,
     fence: Fence,
-    holder: Arc<Holder>,
-    plans: Arc<Plans>,
+    holder: Arc<ClaimHolder>,
+    plans: Arc<TablePlans>,
     current: Option<(u32, ExistingRows)>,
     void: bool,
     /// Batches that go as statements, because a text was not taken.
@@ -48,8 +48,8 @@ impl MysqlChunkWriter {
         session: Session,
         fence: Fence,
         row: WriterRow,
-        holder: Arc<Holder>,
-        plans: Arc<Plans>,
+        holder: Arc<ClaimHolder>,
+        plans: Arc<TablePlans>,
     ) -> Self {
         Self {
             session,
@@ -94,7 +94,7 @@ impl MysqlChunkWriter {
         &mut self,
         plan: &TablePlan,
         sql: &[u8],
-        parts: &[Parameters],
+        parts: &[BulkParameters],
     ) -> Result<bool, Failure> {
         self.session.run(load::SAVEPOINT).await?;
         for part in parts {
@@ -216,7 +216,7 @@ impl MysqlChunkWriter {
 
     /// Refuses rows whose keys the destination takes for those of other rows.
     async fn guard(&mut self, plan: &TablePlan, rows: &[Row]) -> Result<(), Failure> {
-        for (guard, key) in collision::guards(plan, rows.iter(), FoundBy::AnyKey)? {
+        for (guard, key) in collision::guards(plan, rows.iter(), LookupKeys::AnyKey)? {
             let found = self.session.run(&guard.sql).await;
             if found.map_err(|e| e.failure.context(&plan.name))?.affected > 0 {
                 return Err(collision::collided(&plan.name, &key.description));

@@ -1,4 +1,4 @@
-//! Taking over, and what the owner may do then.
+//! Claims the right to write for a component, fencing former owners, and provides the writers that use the claim.
 
 use std::{
     collections::BTreeSet,
@@ -7,23 +7,23 @@ use std::{
 
 use async_trait::async_trait;
 use oms_core::{
-    Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken, Definer, Failure,
-    LaneId, LaneState, RecordWriter, SinkOptions, TableName, codes,
+    Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken, DdlExecutor,
+    Failure, LaneId, LaneState, RecordWriter, SinkOptions, TableName, codes,
 };
 
 use super::{
     applier::MysqlApplier,
     chunk_writer::MysqlChunkWriter,
     definer::MysqlDefiner,
-    fence::{self, COMPONENT_ROW, FIRST_WRITER, Fence, Holder},
+    fence::{self, COMPONENT_ROW, ClaimHolder, FIRST_WRITER, Fence},
     journal::{self, Journal},
-    locker::Locker,
-    lookup_index::Indexer,
-    plan::Plans,
+    locker::LockAnnouncement,
+    lookup_index::LookupIndexer,
+    plan::TablePlans,
     receipt,
     record::MysqlRecordWriter,
-    resolver::{self, Resolver},
-    session::{Session, Shared, SqlError, impossible},
+    resolver::{self, ConflictResolver},
+    session::{Session, SinkContext, SqlError, impossible},
 };
 use crate::connection::ServerInfo;
 
@@ -40,22 +40,22 @@ const CLEAR_ROWS: u64 = 5_000;
 /// The right to write to a server, taken by [`take`].
 #[derive(Debug)]
 pub(crate) struct MysqlClaim {
-    shared: Arc<Shared>,
+    shared: Arc<SinkContext>,
     server: Arc<ServerInfo>,
-    holder: Arc<Holder>,
+    holder: Arc<ClaimHolder>,
     options: SinkOptions,
-    plans: Arc<Plans>,
+    plans: Arc<TablePlans>,
     writers: Arc<WriterRows>,
 }
 
 /// Takes over writing for a component.
 pub(crate) async fn take(
     mut session: Session,
-    shared: &Arc<Shared>,
+    shared: &Arc<SinkContext>,
     token: ClaimToken,
     options: SinkOptions,
 ) -> Result<MysqlClaim, Failure> {
-    let plans = Plans::new(&options.tables, &session.server, shared.dialect.as_ref())?;
+    let plans = TablePlans::new(&options.tables, &session.server, shared.dialect.as_ref())?;
     if let Some(rule) = &options.conflicts {
         resolver::check(&plans, rule)?;
     }
@@ -64,7 +64,7 @@ pub(crate) async fn take(
     }
     session.run(shared.dialect.lock_wait(PATIENCE).as_bytes()).await?;
     let component = fence::component_literal(&token.component);
-    let locker = Locker::announce(&mut session, &component, token.epoch).await?;
+    let locker = LockAnnouncement::announce(&mut session, &component, token.epoch).await?;
     let mut attempt = 1;
     let claim = loop {
         match raise(&mut session, &component, &token, options.lanes).await {
@@ -83,7 +83,7 @@ pub(crate) async fn take(
         }
     };
     locker.withdraw_all(&mut session).await?;
-    let holder = Holder {
+    let holder = ClaimHolder {
         component: token.component,
         epoch: token.epoch,
         claim: ClaimNumber(claim),
@@ -227,7 +227,7 @@ impl Claim for MysqlClaim {
     async fn initialize(&self, state: &LaneState) -> Result<(), Failure> {
         let mut session = self.session().await?;
         let component = self.holder.component_literal();
-        let locker = Locker::announce(&mut session, &component, self.holder.epoch).await?;
+        let locker = LockAnnouncement::announce(&mut session, &component, self.holder.epoch).await?;
         session.run(b"BEGIN").await?;
         if !self.states(&mut session, " FOR UPDATE").await?.is_empty() {
             session.run(b"ROLLBACK").await?;
@@ -268,7 +268,7 @@ impl Claim for MysqlClaim {
         let mut session = self.session().await?;
         let fence = Fence::open(&mut session, &self.holder, i64::from(lane.0)).await?;
         let rule = self.options.conflicts.clone();
-        let resolver = rule.map(|rule| Resolver::new(rule, self.holder.clone(), lane));
+        let resolver = rule.map(|rule| ConflictResolver::new(rule, self.holder.clone(), lane));
         let keeps = || Journal::new(&self.shared.meta, &self.holder.component);
         let journal = self.shared.journals.then(keeps);
         Ok(Box::new(MysqlApplier::new(
@@ -277,7 +277,7 @@ impl Claim for MysqlClaim {
             self.plans.clone(),
             resolver,
             journal,
-            Indexer::new(&self.shared, &self.server),
+            LookupIndexer::new(&self.shared, &self.server),
         )))
     }
 
@@ -293,7 +293,7 @@ impl Claim for MysqlClaim {
         )))
     }
 
-    async fn definer(&self, settings: &[&str]) -> Result<Box<dyn Definer>, Failure> {
+    async fn definer(&self, settings: &[&str]) -> Result<Box<dyn DdlExecutor>, Failure> {
         let session = self.session().await?;
         let row = WriterRows::take(&self.writers);
         let definer = MysqlDefiner::open(session, &self.holder, row, settings).await?;
@@ -361,7 +361,7 @@ impl WriterRows {
     }
 }
 
-/// The use of a row; given back when dropped.
+/// A reserved writer row of the fence table; released when dropped.
 #[derive(Debug)]
 pub(crate) struct WriterRow {
     rows: Arc<WriterRows>,

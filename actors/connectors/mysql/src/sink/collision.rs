@@ -1,17 +1,17 @@
-//! Keys that differ at the source and are equal under the destination's collation.
+//! Detects key collisions: keys that differ at the source but are equal under the destination's collation.
 //!
-//! An INSERT of such a key is refused, but a REPLACE or a DELETE would take the other row for its own. So where a unique key has a text
-//! column whose collations are not known to be equivalent, these statements are guarded by one that finds such rows.
+//! An INSERT of such a key fails, but a REPLACE or DELETE would silently affect the other row. So where a unique key
+//! has a text column whose collations are not known to be equivalent, a guard statement looks for such rows.
 
 use oms_core::{ColumnType, Failure, Key, Row, TablePair, codes};
 
 use super::{
-    batch::Step,
-    packet::{Expect, Origin, RecordEncoder},
+    batch::BatchStep,
+    packet::{ExpectedOutcome, StatementOrigin, StatementQueue},
     plan::{ColumnPlan, TablePlan},
     session::Session,
     statement::{self, Statement},
-    value::{self, Unfit},
+    value::{self, UnfitValue},
 };
 use crate::connection::{Flavor, ServerInfo};
 
@@ -164,7 +164,7 @@ impl CoarseKey {
 
 impl Part {
     /// Appends the indexed part of the column (`None`) or of a row's value.
-    fn indexed(&self, sql: &mut Vec<u8>, row: Option<&Row>) -> Result<(), Unfit> {
+    fn indexed(&self, sql: &mut Vec<u8>, row: Option<&Row>) -> Result<(), UnfitValue> {
         if self.prefix.is_some() {
             sql.extend_from_slice(b"LEFT(");
         }
@@ -180,7 +180,7 @@ impl Part {
 
     /// The same as bytes, without the case and the trailing spaces that the source's collation ignores: a value may change in these
     /// while rows are copied, and stay the same key.
-    fn folded(&self, sql: &mut Vec<u8>, collation: &str, row: Option<&Row>) -> Result<(), Unfit> {
+    fn folded(&self, sql: &mut Vec<u8>, collation: &str, row: Option<&Row>) -> Result<(), UnfitValue> {
         let mut string = Vec::new();
         self.indexed(&mut string, row)?;
         sql.extend(folded(&string, collation));
@@ -188,7 +188,7 @@ impl Part {
     }
 
     /// Appends the condition that the destination takes the column for the row's value.
-    fn equal(&self, sql: &mut Vec<u8>, row: &Row) -> Result<(), Unfit> {
+    fn equal(&self, sql: &mut Vec<u8>, row: &Row) -> Result<(), UnfitValue> {
         if let (Some(length), Some(_)) = (self.prefix, self.column.to.collation()) {
             // The index finds values by their beginning, and not by a function of them.
             sql.extend_from_slice(&self.column.name);
@@ -204,7 +204,7 @@ impl Part {
 }
 
 /// Appends the condition for rows that the destination takes for this one and the source does not.
-fn colliding(sql: &mut Vec<u8>, parts: &[Part], row: &Row) -> Result<(), Unfit> {
+fn colliding(sql: &mut Vec<u8>, parts: &[Part], row: &Row) -> Result<(), UnfitValue> {
     for part in parts {
         part.equal(sql, row)?;
         sql.extend_from_slice(b" AND ");
@@ -225,9 +225,9 @@ fn colliding(sql: &mut Vec<u8>, parts: &[Part], row: &Row) -> Result<(), Unfit> 
 /// Guards, each with its key.
 pub(crate) type Guards<'p> = Vec<(Statement, &'p CoarseKey)>;
 
-/// Which keys a statement finds rows by.
+/// The keys by which a statement finds rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FoundBy {
+pub(crate) enum LookupKeys {
     /// UPDATE and DELETE.
     RowKey,
     /// REPLACE.
@@ -242,13 +242,13 @@ pub(crate) enum FoundBy {
 pub(crate) fn guards<'p, 'r>(
     plan: &'p TablePlan,
     rows: impl Iterator<Item = &'r Row> + Clone,
-    by: FoundBy,
+    by: LookupKeys,
 ) -> Result<Guards<'p>, Failure> {
     let mut all = Vec::new();
     for key in plan
         .coarse_keys
         .iter()
-        .filter(|key| by == FoundBy::AnyKey || key.is_row_key)
+        .filter(|key| by == LookupKeys::AnyKey || key.is_row_key)
     {
         let (Some(parts), Some(any)) = (&key.parts, plan.columns.first()) else {
             continue;
@@ -298,18 +298,20 @@ pub(crate) fn guards<'p, 'r>(
 ///
 /// # Errors
 /// `OMS-DST-0008`.
-pub(crate) fn around<'p>(plan: &'p TablePlan, step: &Step) -> Result<(Guards<'p>, Guards<'p>), Failure> {
+pub(crate) fn around<'p>(plan: &'p TablePlan, step: &BatchStep) -> Result<(Guards<'p>, Guards<'p>), Failure> {
     let before = match step {
-        Step::Replace(rows) => {
-            let all = || guards(plan, rows.iter().map(|r| &r.1), FoundBy::AnyKey);
+        BatchStep::Replace(rows) => {
+            let all = || guards(plan, rows.iter().map(|r| &r.1), LookupKeys::AnyKey);
             return Ok((all()?, if rows.len() > 1 { all()? } else { Vec::new() }));
         }
-        Step::Delete { rows, strict: false } => guards(plan, rows.iter().map(|r| &r.1), FoundBy::RowKey)?,
-        Step::Update {
+        BatchStep::Delete { rows, strict: false } => {
+            guards(plan, rows.iter().map(|r| &r.1), LookupKeys::RowKey)?
+        }
+        BatchStep::Update {
             before,
             strict: false,
             ..
-        } => guards(plan, std::iter::once(before), FoundBy::RowKey)?,
+        } => guards(plan, std::iter::once(before), LookupKeys::RowKey)?,
         _ => Vec::new(),
     };
     Ok((before, Vec::new()))
@@ -318,18 +320,20 @@ pub(crate) fn around<'p>(plan: &'p TablePlan, step: &Step) -> Result<(Guards<'p>
 /// Adds guards to the statements of a transaction.
 pub(crate) async fn add(
     session: &mut Session,
-    packet: &mut impl RecordEncoder,
+    packet: &mut impl StatementQueue,
     plan: &TablePlan,
     guards: Guards<'_>,
 ) -> Result<(), Failure> {
     for (guard, key) in guards {
-        let origin = Origin {
+        let origin = StatementOrigin {
             what: "looking for colliding keys",
             table: format!("{}: {}", plan.name, key.description),
             first: 0,
             last: 0,
         };
-        packet.add(session, guard, Expect::NoCollision, origin).await?;
+        packet
+            .add(session, guard, ExpectedOutcome::NoCollision, origin)
+            .await?;
     }
     Ok(())
 }

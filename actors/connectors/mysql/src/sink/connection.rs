@@ -1,4 +1,4 @@
-//! Who speaks with the destination.
+//! The connection to the destination: either the driver or this crate's own protocol client.
 
 use std::{borrow::Cow, io};
 
@@ -9,7 +9,7 @@ use oms_core::Failure;
 
 use crate::{
     connection::{self, CONNECT_TIMEOUT, Endpoint, Flavor, Side},
-    wire::{Client, Outcome, Parameters},
+    wire::{BulkParameters, Client, StatementOutcome},
 };
 
 /// A connection with the settings of [`connection::connect`].
@@ -55,7 +55,7 @@ impl Connection {
         sql: &[u8],
         count: usize,
         file: Option<(Bytes, usize)>,
-        out: &mut Vec<Outcome>,
+        out: &mut Vec<StatementOutcome>,
     ) -> Result<(), Error> {
         let conn = match self {
             Self::Own(client) => return client.run(sql, file, out).await,
@@ -85,7 +85,7 @@ impl Connection {
     }
 
     /// Executes one statement with long values for its parameters.
-    pub(super) async fn execute(&mut self, sql: &[u8], values: &[Bytes]) -> Result<Outcome, Error> {
+    pub(super) async fn execute(&mut self, sql: &[u8], values: &[Bytes]) -> Result<StatementOutcome, Error> {
         let conn = match self {
             Self::Own(client) => return client.execute(sql, values).await,
             Self::Driver(conn) => conn,
@@ -93,7 +93,7 @@ impl Connection {
         let prepared = conn.prep(Cow::Borrowed(sql)).await?;
         let values: Vec<Value> = values.iter().map(|v| Value::Bytes(v.to_vec())).collect();
         let result = conn.exec_iter(&prepared, Params::Positional(values)).await?;
-        let outcome = Outcome {
+        let outcome = StatementOutcome {
             affected: result.affected_rows(),
             warnings: result.warnings(),
             info: result.info().into_owned(),
@@ -103,9 +103,13 @@ impl Connection {
     }
 
     /// Executes one statement for all of these rows, if [`Connection::inserts_in_bulk`]; otherwise for none, as the outcome tells.
-    pub(super) async fn execute_for(&mut self, sql: &[u8], rows: &Parameters) -> Result<Outcome, Error> {
+    pub(super) async fn execute_for(
+        &mut self,
+        sql: &[u8],
+        rows: &BulkParameters,
+    ) -> Result<StatementOutcome, Error> {
         match self {
-            Self::Driver(_) => Ok(Outcome::default()),
+            Self::Driver(_) => Ok(StatementOutcome::default()),
             Self::Own(client) => client.execute_for(sql, rows).await,
         }
     }
@@ -133,10 +137,15 @@ async fn open_own(endpoint: &Endpoint, flavor: Flavor) -> Result<Option<Client>,
     Ok(Some(client))
 }
 
-async fn drive(conn: &mut Conn, sql: &[u8], count: usize, out: &mut Vec<Outcome>) -> Result<(), Error> {
+async fn drive(
+    conn: &mut Conn,
+    sql: &[u8],
+    count: usize,
+    out: &mut Vec<StatementOutcome>,
+) -> Result<(), Error> {
     let mut result = conn.query_iter(sql).await?;
     for n in 1..=count {
-        out.push(Outcome {
+        out.push(StatementOutcome {
             affected: result.affected_rows(),
             warnings: result.warnings(),
             info: result.info().into_owned(),

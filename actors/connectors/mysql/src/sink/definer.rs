@@ -1,13 +1,13 @@
-//! DDL statements, kept from former owners.
+//! Executes DDL at the destination, fenced against former owners.
 
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_core::{Definer, Failure, codes};
+use oms_core::{DdlExecutor, Failure, codes};
 
 use super::{
     claim::WriterRow,
-    fence::{Fence, Holder, Opening},
+    fence::{ClaimHolder, Fence, TransactionPrelude},
     session::Session,
 };
 use crate::{catalog::TABLES_UNDER_TASKS, connection::Flavor};
@@ -22,14 +22,15 @@ const WAIT: u32 = 1;
 const LOOKS: u32 = 200;
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A session that holds the component's lock.
+/// A session that executes DDL while holding the component's named lock.
 ///
-/// DDL commits the transaction of its session before it runs, and the fence's row lock with it. What stays is
-/// a lock by name (`GET_LOCK`), which belongs to the session: it is taken before the claim is checked, and kept
-/// until the statement has ended or the server has ended the session.
+/// DDL implicitly commits the session's transaction before it runs, which releases the fence's row lock. A named lock
+/// (`GET_LOCK`) belongs to the session and survives that: it is taken before the claim is checked, and held until the
+/// statement has ended or the server has ended the session.
 ///
-/// Not on OceanBase: it keeps such locks for more than a minute after their session is gone (seen on seekdb 1.4.0), and a
-/// new owner would wait for nobody. There a statement carries the lock's name in a comment, by which the next owner finds it.
+/// OceanBase keeps such locks for more than a minute after their session is gone (seen on seekdb 1.4.0), so a new owner
+/// would wait needlessly. There a statement instead carries the lock's name in a comment, by which the next owner finds
+/// it.
 pub(super) struct MysqlDefiner {
     session: Session,
     fence: Fence,
@@ -40,7 +41,7 @@ pub(super) struct MysqlDefiner {
 impl MysqlDefiner {
     pub(super) async fn open(
         mut session: Session,
-        holder: &Arc<Holder>,
+        holder: &Arc<ClaimHolder>,
         row: WriterRow,
         settings: &[&str],
     ) -> Result<Self, Failure> {
@@ -112,7 +113,7 @@ fn lock_name(component: &str) -> String {
 
 /// Takes the lock. A session that holds it and does nothing is ended: its owner was stopped between taking the
 /// lock and sending the statement. One that executes a statement is waited for.
-async fn take(session: &mut Session, lock: &str, holder: &Holder) -> Result<(), Failure> {
+async fn take(session: &mut Session, lock: &str, holder: &ClaimHolder) -> Result<(), Failure> {
     for _ in 0..ATTEMPTS {
         let got: Vec<(Option<i64>,)> = session
             .rows(format!("SELECT GET_LOCK('{lock}', {WAIT})"))
@@ -151,7 +152,7 @@ fn still_executed() -> Failure {
 }
 
 #[async_trait]
-impl Definer for MysqlDefiner {
+impl DdlExecutor for MysqlDefiner {
     async fn execute(&mut self, statement: &str) -> Result<(), Failure> {
         let word = statement.split_whitespace().next().unwrap_or_default();
         let changes_rows = ["UPDATE", "DELETE", "INSERT", "REPLACE"]
@@ -166,7 +167,11 @@ impl Definer for MysqlDefiner {
             packet.extend_from_slice(format!("/* {} */ ", self.lock).as_bytes());
         }
         packet.extend_from_slice(statement.as_bytes());
-        match self.session.run_all(&packet, Opening::STATEMENTS + 1).await {
+        match self
+            .session
+            .run_all(&packet, TransactionPrelude::STATEMENTS + 1)
+            .await
+        {
             Ok(outcomes) => {
                 opening.verify(&outcomes)?;
                 // DDL has committed by itself; other statements leave the fence's transaction open.

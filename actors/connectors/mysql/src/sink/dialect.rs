@@ -1,10 +1,10 @@
-//! What differs between the servers that speak the protocol.
+//! The differences between destinations that speak the MySQL protocol.
 
 use oms_core::{ErrorCode, Failure, codes};
 
 use crate::connection::{Flavor, ServerInfo};
 
-/// The facts about a kind of destination that writing depends on. Pure.
+/// The limits, capabilities and SQL of one kind of destination, as far as writing depends on them. Pure.
 pub trait Dialect: Send + Sync + std::fmt::Debug {
     /// Refuses a server that is of another kind than this dialect is for.
     ///
@@ -12,45 +12,45 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
     /// `OMS-DST-0006` naming both.
     fn accept(&self, server: &ServerInfo) -> Result<(), Failure>;
 
-    /// Statements run on every new connection after the common session settings.
+    /// Returns the statements to run on every new connection, after the common session settings.
     fn session(&self, server: &SessionFacts) -> Vec<String>;
 
     /// The statement that shortens lock waits of a session to `seconds`.
     fn lock_wait(&self, seconds: u32) -> String;
 
-    /// The statement by which a session's next transactions may take as long as a streamed one needs, or no
-    /// longer than an ordinary one; `None` where the server does not end transactions by time. Sessions
-    /// begin with the ordinary bound.
+    /// Returns the statement that sets the time limit of the session's next transactions: long enough for a streamed
+    /// transaction, or the ordinary limit. `None` if the server has no such limit. Sessions start with the ordinary
+    /// limit.
     fn transaction_bound(&self, _streamed: bool) -> Option<String> {
         None
     }
 
-    /// The meaning of a server error, where it differs from the family's.
+    /// Returns the error code for a server error, if it differs from the MySQL family's usual mapping.
     fn meaning(&self, number: u16, message: &str) -> Option<ErrorCode>;
 
-    /// Most rows of one INSERT or REPLACE.
+    /// The maximum number of rows in one INSERT or REPLACE.
     fn rows_per_insert(&self) -> usize;
 
-    /// Length in bytes at which a statement takes no further row.
+    /// The length in bytes at which no further row is added to a statement.
     fn bytes_per_insert(&self) -> usize;
 
-    /// Most keys in the condition of one DELETE.
+    /// The maximum number of keys in the condition of one DELETE.
     fn keys_per_delete(&self) -> usize;
 
-    /// Most rows of one UPDATE that sets each row's values by its key. The server compares every row with half of the
-    /// keys on average.
+    /// The maximum number of rows in one UPDATE that sets each row's values by its key. On average the server compares
+    /// every row with half of the keys.
     fn rows_per_update(&self) -> usize {
         50
     }
 
-    /// For a server that keeps plans by the number and types of a statement's literals, and takes long to make one: how
-    /// many keys an UPDATE or DELETE of so many rows names, at least as many. The last one is named again then, which changes
-    /// nothing. `None`: shapes do not matter.
+    /// Returns how many keys an UPDATE or DELETE of this many rows must list, which is at least the number of rows. The
+    /// list is padded by repeating the last key, which has no effect. This is for servers that plan slowly and cache
+    /// plans by the number and types of literals. `None` if no padding is needed.
     fn keys_named(&self, _rows: usize) -> Option<usize> {
         None
     }
 
-    /// Most statements sent in one packet.
+    /// The maximum number of statements in one packet.
     fn statements_per_packet(&self) -> usize;
 
     /// Whether `(a, b) IN ((1, 2), …)` finds rows by index. Otherwise keys are listed as
@@ -60,24 +60,26 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
     /// Whether FLOAT and DOUBLE columns keep the sign of zero.
     fn keeps_negative_zero(&self, server: &ServerInfo) -> bool;
 
-    /// Longest value that is sent in one statement. A longer one, in a table with a key, is written by
-    /// its beginning and appended to within the same transaction. `None`: no such limit.
+    /// The maximum length of a value in one statement; `None` for no limit. In a table with a key, a longer value is
+    /// written as a prefix and then appended to within the same transaction.
     fn longest_literal(&self) -> Option<usize>;
 
-    /// Whether the message of an `INSERT … ON DUPLICATE KEY UPDATE` counts the rows that were there.
+    /// Whether the info message of an `INSERT … ON DUPLICATE KEY UPDATE` counts the rows that already existed.
     fn counts_duplicates(&self) -> bool;
 
-    /// Queries of what the memstore of each server holds, where it is flushed, and its limit; the first that the server knows counts.
+    /// Alternative queries for each server's memstore usage, flush threshold and limit. The first one that the server
+    /// supports is used.
     fn memstore_queries(&self) -> &[&str] {
         &[]
     }
 
-    /// Statements that list `Host` and `Port` of the replicas; the first that the server knows counts.
+    /// Alternative statements that list the replicas' `Host` and `Port`. The first one that the server supports is
+    /// used.
     fn replica_lists(&self) -> &[&str] {
         &[]
     }
 
-    /// Whether the server reads the text of LOAD DATA LOCAL INFILE faster than statements.
+    /// Whether the server reads a LOAD DATA LOCAL INFILE payload faster than statements.
     fn loads_text(&self) -> bool {
         false
     }
@@ -98,7 +100,7 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
     }
 }
 
-/// What the session settings of a dialect depend on.
+/// The server properties that a dialect's session settings depend on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SessionFacts {
     /// The server writes its own log as statements, and refuses READ COMMITTED for that reason.

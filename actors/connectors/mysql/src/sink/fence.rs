@@ -1,7 +1,7 @@
-//! The rows by which a former owner is kept from committing.
+//! Fencing: the rows that prevent a former owner from committing.
 //!
-//! The component's own row has lane -1 and the highest claim; each lane and each concurrent chunk
-//! writer has a row of its own, so that none waits for another.
+//! The component's own row has lane -1 and holds the highest claim. Each apply worker and each concurrent chunk writer
+//! has a separate row, so that none waits for another.
 
 use std::{
     collections::BTreeMap,
@@ -14,10 +14,10 @@ use oms_core::{
 };
 
 use super::{
-    block::Block,
+    block::CompoundStatement,
     literal,
-    locker::Locker,
-    session::{Outcome, Session, SqlError},
+    locker::LockAnnouncement,
+    session::{Session, SqlError, StatementOutcome},
 };
 
 /// Lane of the component's own row.
@@ -27,9 +27,9 @@ pub(crate) const FIRST_WRITER: i64 = 1_000_000;
 /// Too short for a backup and its restore. A lane that commits more often than this finds a restore in its own row.
 const BUSY: Duration = Duration::from_millis(50);
 
-/// Who holds the right to write.
+/// The component, epoch and claim that hold the right to write.
 #[derive(Debug)]
-pub(crate) struct Holder {
+pub(crate) struct ClaimHolder {
     pub(crate) component: ComponentId,
     pub(crate) epoch: Epoch,
     pub(crate) claim: ClaimNumber,
@@ -37,7 +37,7 @@ pub(crate) struct Holder {
     pub(crate) turns: Mutex<BTreeMap<i64, u64>>,
 }
 
-impl Holder {
+impl ClaimHolder {
     pub(crate) fn fenced(&self) -> Failure {
         let Self {
             component,
@@ -110,14 +110,15 @@ pub(crate) fn component_literal(component: &ComponentId) -> String {
 /// One row of the fence table, used by one connection.
 #[derive(Debug)]
 pub(crate) struct Fence {
-    holder: Arc<Holder>,
+    holder: Arc<ClaimHolder>,
     lane: i64,
     turn: u64,
     /// The row's turn is at least this, unless the destination was restored.
     committed: u64,
     /// When the row was last read or committed.
     used: Instant,
-    /// [`Holder::turns_beside`] as of the last commit that [`Fence::check_others`] preceded, and as of its last call.
+    /// [`ClaimHolder::turns_beside`] as of the last commit that [`Fence::check_others`] preceded, and as of its last
+    /// call.
     others: (u64, u64),
 }
 
@@ -128,7 +129,7 @@ impl Fence {
     /// `OMS-APPLY-0004`.
     pub(crate) async fn open(
         session: &mut Session,
-        holder: &Arc<Holder>,
+        holder: &Arc<ClaimHolder>,
         lane: i64,
     ) -> Result<Self, Failure> {
         let connection = session.mark().await?;
@@ -199,13 +200,13 @@ impl Fence {
         Ok(())
     }
 
-    /// What begins a transaction ahead of its first changes in one packet: [`Opening::STATEMENTS`] statements. Where the
-    /// row is no longer the holder's the last of them fails by itself (NULL for a NOT NULL column), so the server does not
-    /// come to the changes.
-    pub(crate) async fn opening(&mut self, session: &mut Session) -> Result<Opening, Failure> {
+    /// What begins a transaction ahead of its first changes in one packet: [`TransactionPrelude::STATEMENTS`] statements.
+    /// If the row is no longer the holder's, the last of them fails (NULL for a NOT NULL column), so the server does
+    /// not execute the changes.
+    pub(crate) async fn opening(&mut self, session: &mut Session) -> Result<TransactionPrelude, Failure> {
         self.check_others(session).await?;
         self.turn += 1;
-        let Holder { epoch, claim, .. } = *self.holder;
+        let ClaimHolder { epoch, claim, .. } = *self.holder;
         let sql = format!(
             "BEGIN;UPDATE {} SET turn=IF(epoch={epoch} AND claim={claim} AND turn>={},{},NULL) WHERE component={} AND lane={};",
             session.meta().fence(),
@@ -214,21 +215,25 @@ impl Fence {
             self.holder.component_literal(),
             self.lane
         );
-        Ok(Opening {
+        Ok(TransactionPrelude {
             sql: sql.into_bytes(),
             holder: self.holder.clone(),
         })
     }
 
     /// Begins a transaction that is sent as a whole: its first statement locks the row and writes the lane's state.
-    pub(crate) async fn block(&mut self, session: &mut Session, state: &LaneState) -> Result<Block, Failure> {
+    pub(crate) async fn block(
+        &mut self,
+        session: &mut Session,
+        state: &LaneState,
+    ) -> Result<CompoundStatement, Failure> {
         self.check_others(session).await?;
         self.turn += 1;
         let mut sql = format!("UPDATE {} SET turn={},state=", session.meta().fence(), self.turn).into_bytes();
         literal::text(&mut sql, &encode_state(state)?);
         sql.extend_from_slice(b" WHERE ");
         sql.extend_from_slice(self.row().as_bytes());
-        Ok(Block::new(&sql))
+        Ok(CompoundStatement::new(&sql))
     }
 
     /// Ends the transaction of a block that failed, and makes sure that nothing of it was committed: the error does not tell how
@@ -265,7 +270,7 @@ impl Fence {
         state: Option<&LaneState>,
         receipt: Option<&[u8]>,
     ) -> Result<(), Failure> {
-        let Holder { epoch, claim, .. } = *self.holder;
+        let ClaimHolder { epoch, claim, .. } = *self.holder;
         let mut sql = Vec::new();
         let mut statements = 2;
         if let Some(receipt) = receipt {
@@ -321,14 +326,14 @@ impl Fence {
     }
 }
 
-/// The beginning of a transaction that travels with its first changes.
+/// The statements that begin a transaction, sent in the same packet as its first changes.
 #[derive(Debug)]
-pub(crate) struct Opening {
+pub(crate) struct TransactionPrelude {
     sql: Vec<u8>,
-    holder: Arc<Holder>,
+    holder: Arc<ClaimHolder>,
 }
 
-impl Opening {
+impl TransactionPrelude {
     /// How many statements it is.
     pub(crate) const STATEMENTS: usize = 2;
 
@@ -341,7 +346,7 @@ impl Opening {
     ///
     /// # Errors
     /// `OMS-APPLY-0004`.
-    pub(crate) fn verify(&self, outcomes: &[Outcome]) -> Result<(), Failure> {
+    pub(crate) fn verify(&self, outcomes: &[StatementOutcome]) -> Result<(), Failure> {
         match outcomes.get(Self::STATEMENTS - 1) {
             Some(outcome) if outcome.affected == 1 => Ok(()),
             _ => Err(self.holder.fenced()),
@@ -356,10 +361,10 @@ impl Opening {
 
 /// Makes the row of a chunk writer that is used for the first time: under the lock of the component's own
 /// row, so that no claim can overlook it, and only if that still shows the holder's claim.
-async fn make_row(session: &mut Session, holder: &Holder, lane: i64) -> Result<(), Failure> {
+async fn make_row(session: &mut Session, holder: &ClaimHolder, lane: i64) -> Result<(), Failure> {
     let component = holder.component_literal();
     let table = session.meta().fence().to_owned();
-    let locker = Locker::announce(session, &component, holder.epoch).await?;
+    let locker = LockAnnouncement::announce(session, &component, holder.epoch).await?;
     session.run(b"BEGIN").await?;
     let held: Vec<(u8,)> = session
         .rows(format!(

@@ -1,9 +1,9 @@
-//! The forms in which values reach the server.
+//! The formats in which values are sent to the server: SQL literals, LOAD DATA fields and statement parameters.
 
 use super::literal;
 
-/// How a value is written that is known to fit.
-pub(crate) trait Form {
+/// An output format for values. The caller has already checked that the value fits its column.
+pub(crate) trait ValueFormat {
     /// Appends NULL.
     fn null(out: &mut Vec<u8>);
     /// Appends characters, in UTF-8.
@@ -20,11 +20,11 @@ pub(crate) trait Form {
     fn moment(out: &mut Vec<u8>, plain: impl FnOnce(&mut Vec<u8>));
 }
 
-/// As a literal of a statement.
+/// Formats a value as an SQL literal.
 #[derive(Debug)]
-pub(crate) enum Literal {}
+pub(crate) enum LiteralFormat {}
 
-impl Form for Literal {
+impl ValueFormat for LiteralFormat {
     fn null(out: &mut Vec<u8>) {
         out.extend_from_slice(b"NULL");
     }
@@ -59,9 +59,9 @@ impl Form for Literal {
 /// As a field of the text of `LOAD DATA … CHARACTER SET binary FIELDS TERMINATED BY '\t' ESCAPED BY '\\' LINES
 /// TERMINATED BY '\n'`. The server takes the bytes as they are: characters must be in the column's own set.
 #[derive(Debug)]
-pub(crate) enum Field {}
+pub(crate) enum LoadDataFormat {}
 
-impl Form for Field {
+impl ValueFormat for LoadDataFormat {
     fn null(out: &mut Vec<u8>) {
         out.extend_from_slice(b"\\N");
     }
@@ -92,12 +92,12 @@ impl Form for Field {
     /// BIT takes the bytes of a number; digits would be taken for such.
     fn bits(out: &mut Vec<u8>, value: u64) {
         let mut bytes = Vec::with_capacity(8);
-        Plain::bits(&mut bytes, value);
+        ParameterFormat::bits(&mut bytes, value);
         Self::text(out, &bytes);
     }
 
     fn set(out: &mut Vec<u8>, value: u64) {
-        Plain::set(out, value);
+        ParameterFormat::set(out, value);
     }
 
     fn moment(out: &mut Vec<u8>, plain: impl FnOnce(&mut Vec<u8>)) {
@@ -105,11 +105,12 @@ impl Form for Field {
     }
 }
 
-/// As the bytes of a parameter that is a string. The server takes it for UTF-8, so characters of another set have no such form.
+/// Formats a value as the bytes of a string parameter. The server reads them as UTF-8, so text in another character set
+/// cannot use this format.
 #[derive(Debug)]
-pub(crate) enum Plain {}
+pub(crate) enum ParameterFormat {}
 
-impl Form for Plain {
+impl ValueFormat for ParameterFormat {
     /// Whoever has NULL says so beside the bytes.
     fn null(_out: &mut Vec<u8>) {}
 
@@ -178,7 +179,7 @@ mod tests {
                 }
             }
             let mut out = Vec::new();
-            Field::text(&mut out, &value);
+            LoadDataFormat::text(&mut out, &value);
             prop_assert_eq!(read(&out), value);
         }
 
@@ -186,7 +187,7 @@ mod tests {
         fn bits_are_the_bytes_of_the_number(value in any::<u64>(), shift in 0u32..64) {
             let value = value >> shift;
             let mut out = Vec::new();
-            Field::bits(&mut out, value);
+            LoadDataFormat::bits(&mut out, value);
             let bytes = read(&out);
             prop_assert!(!bytes.is_empty() && bytes.len() <= 8);
             prop_assert_eq!(bytes.iter().fold(0u64, |n, b| n << 8 | u64::from(*b)), value);

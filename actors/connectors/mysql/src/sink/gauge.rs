@@ -1,4 +1,4 @@
-//! Asking a destination for its memstores, and its replicas for their lag.
+//! Measures a destination's memstore usage and the lag of its replicas.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -9,7 +9,7 @@ use mysql_async::{
 };
 use oms_core::{Failure, Memstore, PressureGauge, ReplicaLag, codes};
 
-use super::session::{Session, Shared};
+use super::session::{Session, SinkContext};
 
 /// A row for each channel of a replica: MariaDB, MySQL since 8.0.22, MySQL before.
 const CHANNELS: [&str; 3] = [
@@ -21,16 +21,16 @@ const CHANNELS: [&str; 3] = [
 /// Host and port.
 type Address = (String, u16);
 
-/// Keeps a connection to each server that it asks.
+/// Measures the load of a destination and its replicas. Keeps a connection to each server that it queries.
 #[derive(Debug)]
 pub(crate) struct MysqlGauge {
-    shared: Arc<Shared>,
+    shared: Arc<SinkContext>,
     /// One that is in use is not in here, so that it goes with an error or a call that is dropped.
     sessions: HashMap<Address, Session>,
 }
 
 impl MysqlGauge {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+    pub(crate) fn new(shared: Arc<SinkContext>) -> Self {
         Self {
             shared,
             sessions: HashMap::new(),

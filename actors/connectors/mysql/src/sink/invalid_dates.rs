@@ -1,4 +1,4 @@
-//! Dates that no calendar has, such as February 30.
+//! Guards against the silent conversion of invalid dates, such as February 30.
 //!
 //! OceanBase has two formats for DATE and DATETIME. The older counts days, and under `ALLOW_INVALID_DATES` stores February 30 as
 //! March 2 without a warning. A column keeps the format with which it was created, whatever the tenant's setting is now.
@@ -11,11 +11,11 @@ use super::{
     plan::{ColumnPlan, TablePlan},
     session::Session,
     statement::unfit_in,
-    value::Unfit,
+    value::UnfitValue,
 };
 use crate::connection::Flavor;
 
-const OLD_FORMAT: Unfit = Unfit(
+const OLD_FORMAT: UnfitValue = UnfitValue(
     "a date that does not exist, which this column cannot hold. From OceanBase 4.2.5 and 4.3.5.1 on, run ALTER SYSTEM SET \
      _enable_mysql_compatible_dates = true and MODIFY the column to its own type; otherwise correct the date at the source and \
      copy the table again",

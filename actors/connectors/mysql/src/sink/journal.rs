@@ -1,7 +1,8 @@
-//! Which rows a sink wrote, for whoever reads them where no log shows whose a change was.
+//! Journals the rows that a sink writes, for readers that have no log to show the origin of a change.
 //!
-//! Each transaction adds rows to the hidden journal. The server numbers their commit as that of the rows it wrote, which tells those;
-//! their keys are listed, too, because a row that is gone has no number, and one that somebody else has changed since has another. The arguments are in
+//! Each transaction adds rows to the hidden journal table. They get the same commit number as the rows that the
+//! transaction wrote, which identifies those rows. The keys are listed too, because a deleted row has no commit number,
+//! and a row that another writer has changed since has a different one. The reasoning is in
 //! `node/docs/design/reverse-and-loops.md` and `node/docs/design/conflicts.md`.
 
 use std::time::Duration;
@@ -14,8 +15,8 @@ use super::{
     fence::component_literal,
     literal,
     meta::MetaTables,
-    packet::{Expect, Origin},
-    plan::{Plans, TablePlan},
+    packet::{ExpectedOutcome, StatementOrigin},
+    plan::{TablePlan, TablePlans},
     statement::Statement,
 };
 
@@ -36,9 +37,9 @@ const ROW_BYTES: usize = 64 << 10;
 const REMOVED_EVERY: u64 = 256;
 const REMOVED_ROWS: u64 = 1_000;
 
-/// What a write made of a row.
+/// The effect of a write on a row's existence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum RowFate {
     /// It is there; it may not have been there before.
     Came,
     /// It was there and is.
@@ -57,10 +58,10 @@ pub struct WrittenKey {
     /// Their values, in that order.
     pub key: Row,
     /// What became of it.
-    pub fate: Fate,
+    pub fate: RowFate,
 }
 
-/// Notes what one lane writes.
+/// Journals the writes of one apply worker.
 #[derive(Debug)]
 pub(crate) struct Journal {
     table: String,
@@ -83,9 +84,9 @@ impl Journal {
     /// `OMS-APPLY-0007` for a key that an image lacks.
     pub(crate) fn note(
         &mut self,
-        plans: &Plans,
+        plans: &TablePlans,
         ops: &[RowOp],
-    ) -> Result<Vec<(Statement, Expect, Origin)>, Failure> {
+    ) -> Result<Vec<(Statement, ExpectedOutcome, StatementOrigin)>, Failure> {
         let mut all = Vec::new();
         let mut keys = Keys::default();
         for op in ops {
@@ -125,14 +126,14 @@ impl Journal {
             );
             all.push((
                 plain(old.into_bytes()),
-                Expect::Any,
+                ExpectedOutcome::Any,
                 origin("removing old entries"),
             ));
         }
         Ok(all)
     }
 
-    fn insert(&mut self, keys: &Keys) -> (Statement, Expect, Origin) {
+    fn insert(&mut self, keys: &Keys) -> (Statement, ExpectedOutcome, StatementOrigin) {
         self.item += 1;
         let mut sql = format!(
             "INSERT INTO {} (component, made, session, item, written) VALUES ({}, UNIX_TIMESTAMP(), CONNECTION_ID(), {}, ",
@@ -143,7 +144,11 @@ impl Journal {
         written.extend_from_slice(&keys.bytes);
         literal::hexadecimal(&mut sql, &written);
         sql.push(b')');
-        (plain(sql), Expect::Rows(1), origin("noting what is written"))
+        (
+            plain(sql),
+            ExpectedOutcome::Rows(1),
+            origin("noting what is written"),
+        )
     }
 }
 
@@ -156,8 +161,8 @@ fn plain(sql: Vec<u8>) -> Statement {
     }
 }
 
-fn origin(what: &'static str) -> Origin {
-    Origin {
+fn origin(what: &'static str) -> StatementOrigin {
+    StatementOrigin {
         what,
         table: "the journal".to_owned(),
         first: 0,
@@ -237,9 +242,9 @@ fn read(bytes: &mut Bytes) -> Option<Vec<WrittenKey>> {
                     columns,
                     key: Row::from_bytes(part(bytes)?).ok()?,
                     fate: match fate {
-                        CAME => Fate::Came,
-                        WENT => Fate::Went,
-                        _ => Fate::Stayed,
+                        CAME => RowFate::Came,
+                        WENT => RowFate::Went,
+                        _ => RowFate::Stayed,
                     },
                 });
             }
@@ -262,7 +267,7 @@ fn text(bytes: &mut Bytes) -> Option<String> {
 ///
 /// # Errors
 /// `OMS-APPLY-0014`, naming all of them.
-pub(crate) fn check(plans: &Plans) -> Result<(), Failure> {
+pub(crate) fn check(plans: &TablePlans) -> Result<(), Failure> {
     let problem = |plan: &TablePlan| {
         if plan.key.is_none() {
             return Some(format!(

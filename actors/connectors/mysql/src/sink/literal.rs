@@ -1,4 +1,4 @@
-//! Literals of the SQL text: exact, and safe for any content.
+//! Writes SQL literals that are exact and safe for any content.
 //!
 //! The sessions send utf8mb4, have no NO_BACKSLASH_ESCAPES and no ANSI_QUOTES.
 

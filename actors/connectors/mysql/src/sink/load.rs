@@ -1,18 +1,17 @@
-//! Rows as the text of LOAD DATA LOCAL INFILE, which servers of the MySQL family read faster than statements.
+//! Encodes rows as a LOAD DATA LOCAL INFILE payload, which MySQL-family servers read faster than statements.
 //!
-//! The server treats what is wrong in such a text as with IGNORE: values are adjusted and rows left out, and a count of
-//! warnings tells. So a text counts only if the server has stored every row of it without a warning
-//! ([`clean`]); otherwise it is undone and the same rows are sent as statements, which have errors. That, and that
-//! only columns are written this way whose text means one value and nothing else ([`statement`]), makes it as exact as
-//! the statements are.
+//! The server treats bad data in a payload as with IGNORE: it adjusts values, skips rows and reports a warning count.
+//! So a load is accepted only if the server stored every row without a warning ([`clean`]); otherwise it is rolled back
+//! and the same rows are sent as statements, which fail with errors. In addition, only columns whose text form is
+//! unambiguous are loaded ([`statement`]). Together these rules make a load as exact as statements.
 
 use bytes::Bytes;
 use oms_core::{Column, ColumnType, Failure, Row, TablePair};
 
 use super::{
-    form::Field,
+    form::LoadDataFormat,
     plan::{ColumnPlan, TablePlan, TextPath},
-    session::Outcome,
+    session::StatementOutcome,
     value,
 };
 
@@ -93,7 +92,7 @@ pub(crate) fn text(plan: &TablePlan, rows: &[Row]) -> Result<Option<Bytes>, Fail
             }
             // `true`: the value needs a session without strictness.
             if !matches!(
-                value::write_as::<Field>(&mut out, column, row.get(column.source)),
+                value::write_as::<LoadDataFormat>(&mut out, column, row.get(column.source)),
                 Ok(false)
             ) {
                 return Ok(None);
@@ -105,7 +104,7 @@ pub(crate) fn text(plan: &TablePlan, rows: &[Row]) -> Result<Option<Bytes>, Fail
 }
 
 /// Whether the server has stored that many rows as they were sent.
-pub(crate) fn clean(outcome: &Outcome, rows: usize) -> bool {
+pub(crate) fn clean(outcome: &StatementOutcome, rows: usize) -> bool {
     let count = |name: &str| -> Option<u64> {
         let (_, rest) = outcome.info.split_once(name)?;
         rest.split_whitespace().next()?.parse().ok()
@@ -122,7 +121,7 @@ mod tests {
 
     #[test]
     fn anything_but_success_is_seen() {
-        let outcome = |affected, warnings, info: &str| Outcome {
+        let outcome = |affected, warnings, info: &str| StatementOutcome {
             affected,
             warnings,
             info: info.into(),

@@ -1,7 +1,7 @@
-//! Sessions that lock the component's own row, and how they are ended when they stand still.
+//! Registers the sessions that lock the component's own fence row, so that they can be killed if they stall.
 //!
-//! Who waits for a lock cannot see who holds it. So whoever is about to lock the component's own row says
-//! so before, in a statement that commits by itself: with the number of its connection, and its epoch.
+//! A session that waits for a lock cannot see who holds it. So before locking that row, a session announces its
+//! connection id and epoch in an autocommitted statement.
 
 use oms_core::{Epoch, Failure};
 
@@ -13,14 +13,14 @@ use super::{
 /// The list of records in which sessions say that they will lock the component's own row.
 const LIST: &str = "'lockers'";
 
-/// A session that said so.
+/// A session's announcement that it will lock the component's own fence row.
 #[derive(Debug)]
-pub(crate) struct Locker {
+pub(crate) struct LockAnnouncement {
     component: String,
     connection: u64,
 }
 
-impl Locker {
+impl LockAnnouncement {
     /// Says that this session will lock the own row of the component (a literal).
     pub(crate) async fn announce(
         session: &mut Session,

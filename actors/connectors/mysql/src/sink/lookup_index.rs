@@ -1,7 +1,7 @@
-//! A temporary index by which the rows of a table without a key are found.
+//! A temporary index for finding rows in a table without a key.
 //!
-//! It is added when the first row of a table that is not small is updated or deleted, so tables that only grow get none. Only
-//! speed depends on it: where it cannot be added, rows are found by scans.
+//! It is added at the first update or delete in a table that is not small, so insert-only tables get none. It affects
+//! only speed: where it cannot be added, rows are found by table scans.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -18,8 +18,8 @@ use tokio::time::Instant;
 
 use super::{
     literal,
-    plan::{ColumnPlan, Plans, TablePlan},
-    session::{Session, Shared, SqlError},
+    plan::{ColumnPlan, TablePlan, TablePlans},
+    session::{Session, SinkContext, SqlError},
 };
 use crate::connection::{Flavor, ServerInfo};
 
@@ -48,10 +48,11 @@ const DUPLICATE_NAME: u16 = 1061;
 const KEY_TOO_LONG: u16 = 1071;
 const NO_SUCH_INDEX: u16 = 1091;
 
-/// When the index of a table may be tried again. Outlasts claims: the attempt may have cost a transaction.
-pub(crate) type Refusals = Arc<Mutex<HashMap<TableName, Instant>>>;
+/// The time at which adding each table's index may be retried. Outlives claims, because an attempt may have cost a
+/// transaction.
+pub(crate) type IndexRetryTimes = Arc<Mutex<HashMap<TableName, Instant>>>;
 
-/// What is known of one table's index.
+/// The known state of one table's lookup index.
 #[derive(Debug, Default)]
 pub(crate) struct LookupIndex {
     exists: AtomicBool,
@@ -85,16 +86,16 @@ struct Changes {
 
 /// Adds the indexes that one applier's changes need.
 #[derive(Debug)]
-pub(crate) struct Indexer {
-    shared: Arc<Shared>,
+pub(crate) struct LookupIndexer {
+    shared: Arc<SinkContext>,
     server: Arc<ServerInfo>,
     /// Rows that the open transaction has inserted, by table.
     inserted: HashMap<u32, u64>,
 }
 
-impl Indexer {
+impl LookupIndexer {
     /// `None`: the sink adds no indexes.
-    pub(crate) fn new(shared: &Arc<Shared>, server: &Arc<ServerInfo>) -> Option<Self> {
+    pub(crate) fn new(shared: &Arc<SinkContext>, server: &Arc<ServerInfo>) -> Option<Self> {
         shared.lookup_indexes.as_ref().map(|_| Self {
             shared: shared.clone(),
             server: server.clone(),
@@ -110,7 +111,7 @@ impl Indexer {
     /// read takes no DDL until it ends.
     pub(crate) async fn wanted<'p>(
         &mut self,
-        plans: &'p Plans,
+        plans: &'p TablePlans,
         ops: &[RowOp],
     ) -> Result<Vec<&'p TablePlan>, Failure> {
         let mut keyless: BTreeMap<u32, Changes> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! The hidden tables.
+//! The hidden metadata tables that the sink keeps at the destination.
 
 pub use oms_core::META_DATABASE;
 use oms_core::TableName;

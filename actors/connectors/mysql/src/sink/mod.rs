@@ -1,14 +1,13 @@
-//! Writing to servers of the MySQL family, fenced.
+//! Fenced writes to MySQL-family servers.
 //!
-//! A hidden database at the destination holds the fences and the receipts ([`MetaTables`]). A
-//! [`MysqlSink`] hands out claims; appliers and chunk writers write only through one. How that
-//! keeps effects exactly once is argued in `node/docs/design/fencing-and-exactly-once.md`.
+//! A hidden database at the destination holds the fences and the chunk checkpoints ([`MetaTables`]). A [`MysqlSink`]
+//! hands out claims; appliers and chunk writers write only through a claim. Why this gives exactly-once effects is
+//! explained in `node/docs/design/fencing-and-exactly-once.md`.
 //!
-//! Values travel as literals in multi-row statements of the text protocol, and in an import as the text of LOAD DATA
-//! or as parameters of one INSERT for many rows, where that is as exact. Every literal is exact:
-//! a value that the destination's column cannot hold as it is stops the writer with
-//! `OMS-DST-0008`; the strict SQL mode of the session is the second guard and the server's warnings
-//! the third.
+//! Values are sent as literals in multi-row statements of the text protocol. An import uses LOAD DATA or a bulk INSERT
+//! with parameters where that is equally exact. Every literal is exact: a value that the destination's column cannot
+//! hold unchanged stops the writer with `OMS-DST-0008`. The session's strict SQL mode is the second guard, and the
+//! server's warnings are the third.
 
 mod applier;
 mod batch;

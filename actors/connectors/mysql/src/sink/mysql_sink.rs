@@ -1,4 +1,4 @@
-//! The destination.
+//! The sink for destinations that speak the MySQL protocol.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use super::{
     literal, lookup_index,
     meta::MetaTables,
     record::MysqlRecordReader,
-    session::{Session, Shared},
+    session::{Session, SinkContext},
 };
 use crate::{
     catalog::Catalog,
@@ -30,7 +30,7 @@ const FORGET_ROWS: u64 = 1_000;
 /// A destination that speaks the MySQL protocol. Opens connections as they are needed and keeps none.
 #[derive(Debug)]
 pub struct MysqlSink {
-    shared: Arc<Shared>,
+    shared: Arc<SinkContext>,
 }
 
 impl MysqlSink {
@@ -42,7 +42,7 @@ impl MysqlSink {
     /// A server of another dialect, or with the hidden tables in another database.
     pub fn with_dialect(endpoint: Endpoint, dialect: Arc<dyn Dialect>, meta: MetaTables) -> Self {
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(SinkContext {
                 endpoint,
                 dialect,
                 meta,
@@ -59,7 +59,7 @@ impl MysqlSink {
     #[must_use]
     pub fn journaling(self) -> Self {
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(SinkContext {
                 journals: true,
                 ..(*self.shared).clone()
             }),
@@ -70,7 +70,7 @@ impl MysqlSink {
     #[must_use]
     pub fn with_lookup_indexes(self, wanted: bool) -> Self {
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(SinkContext {
                 lookup_indexes: wanted.then(Arc::default),
                 ..(*self.shared).clone()
             }),
@@ -81,7 +81,7 @@ impl MysqlSink {
     #[must_use]
     pub fn protecting_other_rows(self, wanted: bool) -> Self {
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(SinkContext {
                 protects_other_rows: wanted,
                 ..(*self.shared).clone()
             }),
@@ -92,7 +92,7 @@ impl MysqlSink {
     #[must_use]
     pub fn with_collator(self, collator: Option<Arc<dyn oms_core::Collator>>) -> Self {
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(SinkContext {
                 collator,
                 ..(*self.shared).clone()
             }),
@@ -276,7 +276,7 @@ impl Sink for MysqlSink {
     }
 
     fn keeps(&self, component: &ComponentId) -> String {
-        let Shared { endpoint, meta, .. } = &*self.shared;
+        let SinkContext { endpoint, meta, .. } = &*self.shared;
         format!(
             "the rows with component = '{component}' in {}, {}, {} and, if it is there, {} at {}:{}",
             meta.fence(),

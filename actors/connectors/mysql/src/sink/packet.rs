@@ -1,16 +1,16 @@
-//! Statements sent together, each with what must be true of its outcome.
+//! Sends several statements in one packet and checks each one's expected outcome.
 
 use oms_core::{Failure, codes};
 
 use super::{
-    fence::Opening,
-    session::{Outcome, Session, SqlError},
+    fence::TransactionPrelude,
+    session::{Session, SqlError, StatementOutcome},
     statement::Statement,
 };
 
-/// What must be true of a statement's outcome.
+/// The condition that a statement's outcome must meet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Expect {
+pub(crate) enum ExpectedOutcome {
     /// So many rows found.
     Rows(u64),
     /// No row found by a guard ([`super::collision::guards`]), whose origin names table and key.
@@ -21,14 +21,14 @@ pub(crate) enum Expect {
 
 /// A statement's place in the batch, for messages: table and changes.
 #[derive(Clone, Debug)]
-pub(crate) struct Origin {
+pub(crate) struct StatementOrigin {
     pub(crate) what: &'static str,
     pub(crate) table: String,
     pub(crate) first: usize,
     pub(crate) last: usize,
 }
 
-impl Origin {
+impl StatementOrigin {
     fn describe(&self) -> String {
         let Self {
             what,
@@ -44,15 +44,15 @@ impl Origin {
     }
 }
 
-/// Where the statements of a transaction go, in the order in which they are to be executed.
-pub(crate) trait RecordEncoder {
-    /// Takes the next one.
+/// Receives the statements of a transaction, in execution order.
+pub(crate) trait StatementQueue {
+    /// Adds the next statement, with the outcome that it must have.
     async fn add(
         &mut self,
         session: &mut Session,
         statement: Statement,
-        expect: Expect,
-        origin: Origin,
+        expect: ExpectedOutcome,
+        origin: StatementOrigin,
     ) -> Result<(), Failure>;
 }
 
@@ -63,24 +63,24 @@ const SAVEPOINT: &[u8] = b"SAVEPOINT omsnode_packet;";
 struct Item {
     /// Where the statement ends in the packet.
     end: usize,
-    expect: Expect,
-    origin: Origin,
+    expect: ExpectedOutcome,
+    origin: StatementOrigin,
 }
 
 /// Collects statements and sends them in packets of bounded size.
 #[derive(Debug)]
-pub(crate) struct Packet {
+pub(crate) struct StatementPacket {
     /// Sent ahead of the first statement.
-    opening: Option<Opening>,
+    opening: Option<TransactionPrelude>,
     sql: Vec<u8>,
     items: Vec<Item>,
     most_bytes: usize,
     most_statements: usize,
 }
 
-impl Packet {
+impl StatementPacket {
     /// A packet; with an opening its transaction has not begun yet.
-    pub(crate) fn new(session: &Session, opening: Option<Opening>) -> Self {
+    pub(crate) fn new(session: &Session, opening: Option<TransactionPrelude>) -> Self {
         Self {
             opening,
             sql: SAVEPOINT.to_vec(),
@@ -116,7 +116,7 @@ impl Packet {
             whole.pop();
             sql.clear();
         }
-        let ahead = Opening::STATEMENTS + usize::from(!items.is_empty());
+        let ahead = TransactionPrelude::STATEMENTS + usize::from(!items.is_empty());
         match session.run_all(&whole, ahead + items.len()).await {
             Ok(outcomes) => {
                 if let Err(fenced) = opening.verify(&outcomes) {
@@ -136,14 +136,14 @@ impl Packet {
     }
 }
 
-impl RecordEncoder for Packet {
+impl StatementQueue for StatementPacket {
     /// Sends what was collected when that is enough.
     async fn add(
         &mut self,
         session: &mut Session,
         statement: Statement,
-        expect: Expect,
-        origin: Origin,
+        expect: ExpectedOutcome,
+        origin: StatementOrigin,
     ) -> Result<(), Failure> {
         if statement.is_alone() || session.one_by_one && self.opening.is_some() {
             self.send(session).await?;
@@ -204,7 +204,7 @@ async fn explain_one(
 /// Checks the outcomes of items sent behind a savepoint.
 async fn judge(
     session: &mut Session,
-    outcomes: &[Outcome],
+    outcomes: &[StatementOutcome],
     sql: &[u8],
     items: &[Item],
 ) -> Result<(), Failure> {
@@ -239,20 +239,20 @@ async fn one_by_one(session: &mut Session, sql: &[u8], items: &[Item]) -> Result
     Ok(())
 }
 
-fn explain(error: SqlError, origin: &Origin) -> Failure {
+fn explain(error: SqlError, origin: &StatementOrigin) -> Failure {
     error.failure.context(origin.describe())
 }
 
-fn verify(affected: u64, expect: Expect, origin: &Origin) -> Result<(), Failure> {
+fn verify(affected: u64, expect: ExpectedOutcome, origin: &StatementOrigin) -> Result<(), Failure> {
     match expect {
-        Expect::Rows(wanted) if wanted != affected => Err(Failure::new(
+        ExpectedOutcome::Rows(wanted) if wanted != affected => Err(Failure::new(
             codes::apply::ROW_MISSING,
             format!(
                 "{}: {affected} rows found where {wanted} were expected",
                 origin.describe()
             ),
         )),
-        Expect::NoCollision if affected > 0 => {
+        ExpectedOutcome::NoCollision if affected > 0 => {
             Err(Failure::new(codes::import::KEYS_COLLIDE, origin.table.clone()))
         }
         _ => Ok(()),

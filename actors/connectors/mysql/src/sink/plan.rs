@@ -1,4 +1,4 @@
-//! What is known about writing a table before the first row: prepared once per claim.
+//! Per-table write plans, prepared once per claim before the first row is written.
 
 use std::sync::Arc;
 
@@ -81,7 +81,7 @@ pub(crate) struct ColumnPlan {
     pub(crate) uniform: bool,
 }
 
-/// How characters reach the server.
+/// The way a column's text is encoded for the server.
 #[derive(Debug)]
 pub(crate) enum TextPath {
     /// They are UTF-8.
@@ -407,12 +407,12 @@ fn member_numbers(from: &ColumnType, to: &ColumnType) -> Option<Vec<Option<u32>>
 
 /// The plans of a claim, by number of the table.
 #[derive(Debug)]
-pub(crate) struct Plans {
+pub(crate) struct TablePlans {
     tables: Vec<TablePlan>,
     pub(super) cascades: CascadePlan,
 }
 
-impl Plans {
+impl TablePlans {
     pub(crate) fn new(
         tables: &Arc<Vec<TablePair>>,
         server: &ServerInfo,

@@ -1,9 +1,9 @@
-//! Receipts of imported chunks.
+//! Reads and writes chunk checkpoints (receipts), which record the imported chunks.
 
 use bytes::Bytes;
 use oms_core::{ChunkRange, ChunkReceipt, Failure, Position, Row, TableName, codes};
 
-use super::{fence::Holder, literal, session::Session};
+use super::{fence::ClaimHolder, literal, session::Session};
 
 /// A row of the receipt table as it is read.
 type Stored = (u64, Option<Vec<u8>>, Option<Vec<u8>>, u64, u64, Option<Vec<u8>>);
@@ -15,7 +15,7 @@ fn text_literal(value: &str) -> Vec<u8> {
 }
 
 /// The condition on a table's receipts.
-pub(crate) fn of_table(holder: &Holder, table: &TableName) -> Vec<u8> {
+pub(crate) fn of_table(holder: &ClaimHolder, table: &TableName) -> Vec<u8> {
     let mut sql = format!("component={} AND source_database=", holder.component_literal()).into_bytes();
     sql.extend_from_slice(&text_literal(&table.database));
     sql.extend_from_slice(b" AND source_table=");
@@ -24,7 +24,7 @@ pub(crate) fn of_table(holder: &Holder, table: &TableName) -> Vec<u8> {
 }
 
 /// The statement that writes a receipt. A chunk written again replaces its own.
-pub(crate) fn write(session: &Session, holder: &Holder, receipt: &ChunkReceipt) -> Vec<u8> {
+pub(crate) fn write(session: &Session, holder: &ClaimHolder, receipt: &ChunkReceipt) -> Vec<u8> {
     let mut sql = format!(
         "REPLACE INTO {} (component, source_database, source_table, chunk, epoch, range_after, range_through, \
          row_total, byte_total, snapshot) VALUES ({},",
@@ -55,7 +55,7 @@ pub(crate) fn write(session: &Session, holder: &Holder, receipt: &ChunkReceipt) 
 /// The receipts of a table, by number.
 pub(crate) async fn read(
     session: &mut Session,
-    holder: &Holder,
+    holder: &ClaimHolder,
     table: &TableName,
 ) -> Result<Vec<ChunkReceipt>, Failure> {
     let sql = format!(

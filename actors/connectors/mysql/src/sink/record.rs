@@ -1,4 +1,4 @@
-//! Records of components.
+//! Reads and writes the records that components store in the destination's hidden database.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,9 +9,9 @@ use tokio::{sync::Mutex, time::Instant};
 
 use super::{
     claim::WriterRow,
-    fence::{Fence, Holder, component_literal},
+    fence::{ClaimHolder, Fence, component_literal},
     literal,
-    session::{Session, Shared},
+    session::{Session, SinkContext},
 };
 use crate::connection::ServerInfo;
 
@@ -34,13 +34,13 @@ fn text(value: &str) -> String {
 /// Reads the records of a component, on a connection that it keeps while it is used.
 #[derive(Debug)]
 pub(crate) struct MysqlRecordReader {
-    shared: Arc<Shared>,
+    shared: Arc<SinkContext>,
     component: ComponentId,
     open: Mutex<Option<(Session, Instant)>>,
 }
 
 impl MysqlRecordReader {
-    pub(crate) fn new(shared: Arc<Shared>, component: ComponentId) -> Self {
+    pub(crate) fn new(shared: Arc<SinkContext>, component: ComponentId) -> Self {
         Self {
             shared,
             component,
@@ -84,9 +84,9 @@ impl RecordReader for MysqlRecordReader {
 /// Writes the records of a component, on a connection that it keeps while it is used.
 #[derive(Debug)]
 pub(crate) struct MysqlRecordWriter {
-    shared: Arc<Shared>,
+    shared: Arc<SinkContext>,
     server: Arc<ServerInfo>,
-    holder: Arc<Holder>,
+    holder: Arc<ClaimHolder>,
     row: WriterRow,
     open: Mutex<Option<Open>>,
 }
@@ -100,9 +100,9 @@ struct Open {
 
 impl MysqlRecordWriter {
     pub(crate) fn new(
-        shared: Arc<Shared>,
+        shared: Arc<SinkContext>,
         server: Arc<ServerInfo>,
-        holder: Arc<Holder>,
+        holder: Arc<ClaimHolder>,
         row: WriterRow,
     ) -> Self {
         Self {

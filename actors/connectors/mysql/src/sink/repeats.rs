@@ -1,27 +1,27 @@
-//! Equal changes of equal rows of a table without a key, as one statement. Pure.
+//! Merges identical changes to identical rows of a table without a key into one statement. Pure.
 //!
-//! One by one, each would pass over the index entries of all those before it, which stay until the transaction commits.
+//! Executed one by one, each would scan past the index entries of all earlier ones, which remain until the commit.
 
 use std::collections::HashMap;
 
 use oms_core::Row;
 
-use super::{batch::Step, plan::TablePlan};
+use super::{batch::BatchStep, plan::TablePlan};
 
 /// The steps, each with the number of rows that it is for.
 ///
 /// A change joins an equal earlier one unless a row like the one it changes was made in between: it may be that row's.
-pub(super) fn counted(plan: &TablePlan, steps: Vec<Step>) -> Vec<(Step, u64)> {
+pub(super) fn counted(plan: &TablePlan, steps: Vec<BatchStep>) -> Vec<(BatchStep, u64)> {
     if plan.key.is_some() || plan.other_unique_keys || plan.keeps_order {
         return steps.into_iter().map(|step| (step, 1)).collect();
     }
-    let mut all: Vec<(Step, u64)> = Vec::with_capacity(steps.len());
+    let mut all: Vec<(BatchStep, u64)> = Vec::with_capacity(steps.len());
     // By the row before: the row after, and the place of the step.
     let mut open: HashMap<Row, (Option<Row>, usize)> = HashMap::new();
     for step in steps {
         let (before, after) = match &step {
-            Step::DeleteIdentical { before, .. } => (before, None),
-            Step::Update { before, after, .. } if !after.is_partial() => (before, Some(after.clone())),
+            BatchStep::DeleteIdentical { before, .. } => (before, None),
+            BatchStep::Update { before, after, .. } if !after.is_partial() => (before, Some(after.clone())),
             _ => {
                 open.clear();
                 all.push((step, 1));

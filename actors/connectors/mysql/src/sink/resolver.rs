@@ -1,4 +1,5 @@
-//! Conflicts: rows that others changed, too. Why both ends become equal is argued in `node/docs/design/conflicts.md`.
+//! Resolves conflicts: changes to rows that other writers have changed too. Why both ends converge is explained in
+//! `node/docs/design/conflicts.md`.
 
 use std::{
     cmp::Ordering,
@@ -7,16 +8,16 @@ use std::{
 };
 
 use oms_core::{
-    ApplyMode, CONFLICTS, ChangeKind, ColumnType, ConflictRule, Failure, LaneId, Row, RowConflict, RowMatch,
-    RowOp, Verdict, codes,
+    ApplyMode, CONFLICTS, ChangeKind, ColumnType, ConflictDecision, ConflictRule, Failure, LaneId, Row,
+    RowConflict, RowMatch, RowOp, codes,
 };
 
 use super::{
-    applier::{Matching, execute},
+    applier::{RowMatching, execute},
     batch,
-    fence::Holder,
+    fence::ClaimHolder,
     literal,
-    plan::{ColumnPlan, Plans, TablePlan},
+    plan::{ColumnPlan, TablePlan, TablePlans},
     session::{Session, impossible},
     statement::{self, InsertKind, Statement},
     value,
@@ -35,7 +36,7 @@ const UNDO: &[u8] = b"ROLLBACK TO SAVEPOINT omsnode_conflict";
 ///
 /// # Errors
 /// `OMS-APPLY-0014`, naming all of them.
-pub(crate) fn check(plans: &Plans, rule: &ConflictRule) -> Result<(), Failure> {
+pub(crate) fn check(plans: &TablePlans, rule: &ConflictRule) -> Result<(), Failure> {
     let problems: Vec<String> = plans.iter().filter_map(|plan| problem(plan, rule)).collect();
     if problems.is_empty() {
         return Ok(());
@@ -77,11 +78,11 @@ fn is_ordered(ty: &ColumnType) -> bool {
     )
 }
 
-/// Writes the changes of one lane where others may have changed the rows, too.
+/// Writes the changes of one apply worker where other writers may have changed the same rows.
 #[derive(Debug)]
-pub(crate) struct Resolver {
+pub(crate) struct ConflictResolver {
     rule: ConflictRule,
-    holder: Arc<Holder>,
+    holder: Arc<ClaimHolder>,
     lane: LaneId,
     /// The number of the last record, which only rises.
     last: u64,
@@ -91,8 +92,8 @@ pub(crate) struct Resolver {
 /// A row as it is at the destination, locked: compared with the change, and its columns with literals.
 type Present = (RowMatch, Vec<(String, String)>);
 
-impl Resolver {
-    pub(crate) fn new(rule: ConflictRule, holder: Arc<Holder>, lane: LaneId) -> Self {
+impl ConflictResolver {
+    pub(crate) fn new(rule: ConflictRule, holder: Arc<ClaimHolder>, lane: LaneId) -> Self {
         Self {
             rule,
             holder,
@@ -113,7 +114,7 @@ impl Resolver {
     pub(crate) async fn write(
         &mut self,
         session: &mut Session,
-        plans: &Plans,
+        plans: &TablePlans,
         ops: &[RowOp],
     ) -> Result<Option<Vec<RowOp>>, Failure> {
         let mut at = 0;
@@ -137,10 +138,10 @@ impl Resolver {
             }
             let is_safe = part.first().is_some_and(|op| op.mode == ApplyMode::Safe);
             let done = if is_safe {
-                execute(session, plans, part, None, Matching::Key).await
+                execute(session, plans, part, None, RowMatching::Key).await
             } else {
                 session.run(BEGIN).await?;
-                execute(session, plans, part, None, Matching::WholeRow).await
+                execute(session, plans, part, None, RowMatching::WholeRow).await
             };
             let Err(failure) = done else {
                 if let Some(written) = &mut written {
@@ -173,7 +174,7 @@ impl Resolver {
     async fn change(
         &mut self,
         session: &mut Session,
-        plans: &Plans,
+        plans: &TablePlans,
         op: &RowOp,
         later: &[RowOp],
         written: &mut Vec<RowOp>,
@@ -234,17 +235,17 @@ impl Resolver {
         let is_there = found.is_some();
         let judged = found.as_ref().map(|f| f.0);
         let source_won = match self.rule.judge(judged, before.is_some(), becomes.is_some()) {
-            Verdict::Agreed => return Ok(false),
+            ConflictDecision::Agreed => return Ok(false),
             // Nobody touched this row: whatever stands in the way is another one.
-            Verdict::Expected => {
+            ConflictDecision::Expected => {
                 return force(session, plan, is_there, key, after)
                     .await
                     .map(|()| true)
                     .map_err(|f| f.context("a conflict of another unique key, which no rule decides"));
             }
-            Verdict::SourceWins => true,
-            Verdict::DestinationWins => false,
-            Verdict::Undecided(why) => {
+            ConflictDecision::SourceWins => true,
+            ConflictDecision::DestinationWins => false,
+            ConflictDecision::Undecided(why) => {
                 let words = format!("{}: a row was changed at both ends; {why}", plan.name);
                 return Err(Failure::new(codes::apply::CONFLICT, words));
             }

@@ -9,20 +9,20 @@ use oms_core::{Collator, ErrorCode, Failure, codes};
 use super::{
     connection::Connection,
     dialect::{Dialect, SessionFacts},
-    lookup_index::Refusals,
+    lookup_index::IndexRetryTimes,
     meta::MetaTables,
     statement::Statement,
 };
 use crate::{
     connection::{self, Endpoint, ServerInfo, Side},
-    wire::Parameters,
+    wire::BulkParameters,
 };
 
-pub(crate) use crate::wire::Outcome;
+pub(crate) use crate::wire::StatementOutcome;
 
-/// What every session of a sink shares.
+/// The configuration and state that all sessions of a sink share.
 #[derive(Clone, Debug)]
-pub(crate) struct Shared {
+pub(crate) struct SinkContext {
     pub(crate) endpoint: Endpoint,
     pub(crate) dialect: Arc<dyn Dialect>,
     pub(crate) meta: MetaTables,
@@ -31,7 +31,7 @@ pub(crate) struct Shared {
     /// Whether safe mode must not delete a row with another key, as REPLACE does.
     pub(crate) protects_other_rows: bool,
     /// `Some`: lanes add indexes to tables without a key.
-    pub(crate) lookup_indexes: Option<Refusals>,
+    pub(crate) lookup_indexes: Option<IndexRetryTimes>,
     /// The source's collations.
     pub(crate) collator: Option<Arc<dyn Collator>>,
 }
@@ -78,7 +78,7 @@ const PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 #[derive(Debug)]
 pub(crate) struct Session {
     conn: Connection,
-    shared: Arc<Shared>,
+    shared: Arc<SinkContext>,
     pub(crate) server: Arc<ServerInfo>,
     max_packet: usize,
     /// Each statement alone, so that its warnings can be read.
@@ -91,7 +91,7 @@ pub(crate) struct Session {
 
 impl Session {
     /// Connects.
-    pub(crate) async fn open(shared: &Arc<Shared>) -> Result<Self, Failure> {
+    pub(crate) async fn open(shared: &Arc<SinkContext>) -> Result<Self, Failure> {
         let mut conn = connection::connect(&shared.endpoint, Side::Destination).await?;
         let probed = ServerInfo::probe(&mut conn, Side::Destination);
         let server = connection::unless_lost(&shared.endpoint, Side::Destination, probed).await?;
@@ -99,14 +99,17 @@ impl Session {
     }
 
     /// Connects to a server that was probed before.
-    pub(crate) async fn open_known(shared: &Arc<Shared>, server: &Arc<ServerInfo>) -> Result<Self, Failure> {
+    pub(crate) async fn open_known(
+        shared: &Arc<SinkContext>,
+        server: &Arc<ServerInfo>,
+    ) -> Result<Self, Failure> {
         let conn = Connection::open(&shared.endpoint).await?;
         Self::prepare(conn, shared, server.clone()).await
     }
 
     /// The same, to write many rows.
     pub(crate) async fn open_for_bulk(
-        shared: &Arc<Shared>,
+        shared: &Arc<SinkContext>,
         server: &Arc<ServerInfo>,
     ) -> Result<Self, Failure> {
         if !shared.dialect.executes_in_bulk(server) {
@@ -118,7 +121,7 @@ impl Session {
 
     async fn prepare(
         conn: Connection,
-        shared: &Arc<Shared>,
+        shared: &Arc<SinkContext>,
         server: Arc<ServerInfo>,
     ) -> Result<Self, Failure> {
         shared.dialect.accept(&server)?;
@@ -186,7 +189,7 @@ impl Session {
     }
 
     /// Executes one statement.
-    pub(crate) async fn run(&mut self, sql: &[u8]) -> Result<Outcome, SqlError> {
+    pub(crate) async fn run(&mut self, sql: &[u8]) -> Result<StatementOutcome, SqlError> {
         let mut outcomes = self.run_all(sql, 1).await?;
         Ok(outcomes.pop().unwrap_or_default())
     }
@@ -197,14 +200,18 @@ impl Session {
         sql: &[u8],
         count: usize,
         text: Bytes,
-    ) -> Result<Vec<Outcome>, SqlError> {
+    ) -> Result<Vec<StatementOutcome>, SqlError> {
         // A packet must not be longer than what the server accepts of one.
         let piece = PIECE.min(self.max_packet / 2).max(1);
         self.run_with(sql, count, Some((text, piece))).await
     }
 
     /// Executes `count` statements sent together. They end at the first that fails.
-    pub(crate) async fn run_all(&mut self, sql: &[u8], count: usize) -> Result<Vec<Outcome>, SqlError> {
+    pub(crate) async fn run_all(
+        &mut self,
+        sql: &[u8],
+        count: usize,
+    ) -> Result<Vec<StatementOutcome>, SqlError> {
         self.run_with(sql, count, None).await
     }
 
@@ -213,7 +220,7 @@ impl Session {
         sql: &[u8],
         count: usize,
         file: Option<(Bytes, usize)>,
-    ) -> Result<Vec<Outcome>, SqlError> {
+    ) -> Result<Vec<StatementOutcome>, SqlError> {
         if sql.len() + 64 > self.max_packet {
             return Err(self.too_long(sql.len()).await);
         }
@@ -238,13 +245,17 @@ impl Session {
     }
 
     /// Executes one statement for all of these rows, which a packet holds, if [`Session::in_bulk`].
-    pub(crate) async fn run_for(&mut self, sql: &[u8], rows: &Parameters) -> Result<Outcome, SqlError> {
+    pub(crate) async fn run_for(
+        &mut self,
+        sql: &[u8],
+        rows: &BulkParameters,
+    ) -> Result<StatementOutcome, SqlError> {
         let result = unless_lost(&self.shared.endpoint, self.conn.execute_for(sql, rows)).await?;
         result.map_err(|error| self.error(error, 0))
     }
 
     /// Executes one statement with its long values. They go in pieces of 16 MiB at most; the server puts them together.
-    async fn run_with_values(&mut self, sql: &[u8], values: &[Bytes]) -> Result<Outcome, SqlError> {
+    async fn run_with_values(&mut self, sql: &[u8], values: &[Bytes]) -> Result<StatementOutcome, SqlError> {
         let length = sql.len() + values.iter().map(Bytes::len).sum::<usize>();
         if length + 64 > self.max_packet {
             return Err(self.too_long(length).await);
@@ -253,7 +264,7 @@ impl Session {
         result.map_err(|error| self.error(error, 0))
     }
 
-    async fn run_statement(&mut self, statement: &Statement) -> Result<Outcome, SqlError> {
+    async fn run_statement(&mut self, statement: &Statement) -> Result<StatementOutcome, SqlError> {
         if statement.values.is_empty() {
             return self.run(&statement.sql).await;
         }
@@ -261,7 +272,7 @@ impl Session {
     }
 
     /// Executes one statement and what belongs behind it, and refuses altered values.
-    pub(crate) async fn run_alone(&mut self, statement: &Statement) -> Result<Outcome, SqlError> {
+    pub(crate) async fn run_alone(&mut self, statement: &Statement) -> Result<StatementOutcome, SqlError> {
         let outcome = if statement.relaxed {
             self.run_relaxed(statement).await?
         } else {
@@ -287,7 +298,7 @@ impl Session {
 
     /// Executes a statement that strict mode would refuse for the empty value of an ENUM. Any other
     /// adjustment is refused as in strict mode.
-    async fn run_relaxed(&mut self, statement: &Statement) -> Result<Outcome, SqlError> {
+    async fn run_relaxed(&mut self, statement: &Statement) -> Result<StatementOutcome, SqlError> {
         self.run(RELAXED.as_bytes()).await?;
         let outcome = self.run_statement(statement).await?;
         if outcome.warnings > 0 {
@@ -303,7 +314,7 @@ impl Session {
 
     /// Refuses the last statement's outcome if its warnings say that a value was altered. Must follow
     /// the statement at once.
-    pub(crate) async fn check_warnings(&mut self, last: &Outcome) -> Result<(), SqlError> {
+    pub(crate) async fn check_warnings(&mut self, last: &StatementOutcome) -> Result<(), SqlError> {
         if last.warnings == 0 {
             return Ok(());
         }

@@ -1,16 +1,16 @@
-//! Statements that write rows. Pure.
+//! Builds the statements that write rows. Pure.
 
 use bytes::Bytes;
 use oms_core::{ColumnType, Failure, Row, Value, codes};
 
 use super::{
-    batch::Change,
+    batch::RowUpdate,
     literal,
     plan::{ColumnPlan, TablePlan},
-    value::{self, Unfit},
+    value::{self, UnfitValue},
 };
 
-/// What an INSERT does about rows that are there.
+/// The way an INSERT treats existing rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InsertKind {
     /// Refused.
@@ -21,7 +21,7 @@ pub(crate) enum InsertKind {
     Keep,
 }
 
-/// A statement under construction and what has to be true of its outcome.
+/// A statement under construction, with its long values and follow-up statements.
 #[derive(Debug)]
 pub(crate) struct Statement {
     pub(crate) sql: Vec<u8>,
@@ -52,7 +52,7 @@ impl Statement {
     }
 }
 
-pub(crate) fn unfit(plan: &TablePlan, column: &ColumnPlan, reason: Unfit) -> Failure {
+pub(crate) fn unfit(plan: &TablePlan, column: &ColumnPlan, reason: UnfitValue) -> Failure {
     let code = if reason.0.starts_with("absent") {
         codes::apply::PARTIAL_IMAGE
     } else {
@@ -65,7 +65,7 @@ pub(crate) fn unfit(plan: &TablePlan, column: &ColumnPlan, reason: Unfit) -> Fai
 }
 
 /// [`unfit`], with the row's key as far as it consists of integers and UUIDs: errors are logged, and other keys may be personal.
-pub(super) fn unfit_in(plan: &TablePlan, row: &Row, column: &ColumnPlan, reason: Unfit) -> Failure {
+pub(super) fn unfit_in(plan: &TablePlan, row: &Row, column: &ColumnPlan, reason: UnfitValue) -> Failure {
     let failure = unfit(plan, column, reason);
     let is_uuid = |text: &[u8]| text.len() == 36 && text.iter().all(|b| b.is_ascii_hexdigit() || *b == b'-');
     let key: Vec<String> = plan
@@ -460,7 +460,7 @@ fn set(
 const MOST_BYTES_TOGETHER: usize = 2_048;
 
 /// Notes which columns an update changes, as indexes into the plan's.
-pub(crate) fn changed_columns(plan: &TablePlan, change: &Change, out: &mut Vec<usize>) {
+pub(crate) fn changed_columns(plan: &TablePlan, change: &RowUpdate, out: &mut Vec<usize>) {
     out.clear();
     for (at, column) in plan.columns.iter().enumerate() {
         let new = change.after.cell(column.source);
@@ -471,7 +471,7 @@ pub(crate) fn changed_columns(plan: &TablePlan, change: &Change, out: &mut Vec<u
 }
 
 /// Whether an update of these columns may be put into [`update_together`].
-pub(crate) fn fits_together(plan: &TablePlan, columns: &[usize], change: &Change) -> bool {
+pub(crate) fn fits_together(plan: &TablePlan, columns: &[usize], change: &RowUpdate) -> bool {
     let mut bytes = 0;
     let uniform = columns.iter().all(|at| {
         plan.columns.get(*at).is_some_and(|column| {
@@ -492,7 +492,7 @@ pub(crate) fn fits_together(plan: &TablePlan, columns: &[usize], change: &Change
 pub(crate) fn update_together<'c>(
     plan: &TablePlan,
     columns: &[usize],
-    changes: impl Iterator<Item = &'c Change> + Clone,
+    changes: impl Iterator<Item = &'c RowUpdate> + Clone,
     row_constructors: bool,
     same_shape: bool,
 ) -> Result<Option<Statement>, Failure> {

@@ -1,45 +1,47 @@
-//! Values as literals of a destination column: exactly, or not at all.
+//! Encodes a value for a destination column, and refuses it if the column cannot hold it exactly.
 
 use std::borrow::Cow;
 
 use oms_core::{CivilDate, CivilDateTime, ColumnType, Value, json};
 
 use super::{
-    form::{Form, Literal},
+    form::{LiteralFormat, ValueFormat},
     literal,
     plan::{ColumnPlan, TextPath},
 };
 use crate::connection::{Flavor, ServerInfo};
 
-/// Why a value cannot be written. Never holds the value.
+/// The reason why a value cannot be written. Never contains the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Unfit(pub(crate) &'static str);
+pub(crate) struct UnfitValue(pub(crate) &'static str);
 
-const KIND: Unfit = Unfit("values of the source column's type have no exact form in the destination's type");
-const RANGE: Unfit = Unfit("out of the range of the destination's type");
-const DIGITS: Unfit = Unfit("more digits than the destination's type holds");
-const LONG: Unfit = Unfit("longer than the destination's type allows");
-const SPECIAL: Unfit =
-    Unfit("NaN, an infinity, or beyond the digits, years or dimensions that the destination has");
-const MEMBER: Unfit = Unfit("not a member of the destination's ENUM or SET");
-const CHARACTER: Unfit = Unfit("bytes that are no characters of the source column's character set");
-const PADDING: Unfit = Unfit("the destination's fixed length would change trailing spaces or zeros");
+const KIND: UnfitValue =
+    UnfitValue("values of the source column's type have no exact form in the destination's type");
+const RANGE: UnfitValue = UnfitValue("out of the range of the destination's type");
+const DIGITS: UnfitValue = UnfitValue("more digits than the destination's type holds");
+const LONG: UnfitValue = UnfitValue("longer than the destination's type allows");
+const SPECIAL: UnfitValue =
+    UnfitValue("NaN, an infinity, or beyond the digits, years or dimensions that the destination has");
+const MEMBER: UnfitValue = UnfitValue("not a member of the destination's ENUM or SET");
+const CHARACTER: UnfitValue = UnfitValue("bytes that are no characters of the source column's character set");
+const PADDING: UnfitValue =
+    UnfitValue("the destination's fixed length would change trailing spaces or zeros");
 
 /// Appends the literal of a value. Returns whether strict mode would refuse it although it is exact
 /// (the empty value 0 of an ENUM).
-pub(crate) fn write(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -> Result<bool, Unfit> {
-    write_as::<Literal>(out, column, value)
+pub(crate) fn write(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -> Result<bool, UnfitValue> {
+    write_as::<LiteralFormat>(out, column, value)
 }
 
 /// Appends a value in either form. As [`write`] otherwise; after an error something may have been appended.
-pub(crate) fn write_as<F: Form>(
+pub(crate) fn write_as<F: ValueFormat>(
     out: &mut Vec<u8>,
     column: &ColumnPlan,
     value: Value<'_>,
-) -> Result<bool, Unfit> {
+) -> Result<bool, UnfitValue> {
     match (value, &column.to) {
         (Value::Null, _) => F::null(out),
-        (Value::Absent, _) => return Err(Unfit("absent in the row image")),
+        (Value::Absent, _) => return Err(UnfitValue("absent in the row image")),
         (Value::Int(v), to) => integer::<F>(out, i128::from(v), to)?,
         (Value::UInt(v), to) => integer::<F>(out, i128::from(v), to)?,
         (Value::Bit(v), to @ (ColumnType::Bit { .. } | ColumnType::Integer { .. })) => {
@@ -125,8 +127,8 @@ pub(crate) fn parses_doubles_exactly(server: &ServerInfo) -> bool {
 
 /// Appends a document for a JSON column: its text, or an expression where the server would lose digits or types of that. Tables with
 /// JSON columns are written by statements only.
-fn document<F: Form>(out: &mut Vec<u8>, column: &ColumnPlan, text: &str, plain_text: bool) {
-    let parsing = json::Parsing {
+fn document<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, text: &str, plain_text: bool) {
+    let parsing = json::JsonParseContext {
         plain_text,
         exact_doubles: column.exact_json_doubles,
     };
@@ -146,7 +148,7 @@ const LONG_FROM: usize = 1 << 20;
 
 /// The bytes of a long value that can be given beside the statement and mean there what their literal would mean;
 /// characters are UTF-8. `None`: it is not long, or has another form.
-pub(crate) fn long<'v>(column: &ColumnPlan, value: Value<'v>) -> Result<Option<&'v [u8]>, Unfit> {
+pub(crate) fn long<'v>(column: &ColumnPlan, value: Value<'v>) -> Result<Option<&'v [u8]>, UnfitValue> {
     match (value, &column.to) {
         (Value::Bytes(v), ColumnType::Blob { tier }) if v.len() >= LONG_FROM => {
             fits_tier(v.len(), *tier)?;
@@ -170,7 +172,7 @@ pub(crate) fn write_beginning(
     column: &ColumnPlan,
     value: Value<'_>,
     longest: Option<usize>,
-) -> Result<(bool, Vec<Vec<u8>>), Unfit> {
+) -> Result<(bool, Vec<Vec<u8>>), UnfitValue> {
     let bytes: Cow<'_, [u8]> = match (value, &column.to, longest) {
         (Value::Bytes(v), ColumnType::Blob { tier }, Some(most)) if v.len() > most => {
             fits_tier(v.len(), *tier)?;
@@ -209,7 +211,7 @@ pub(crate) fn write_beginning(
     Ok((false, pieces))
 }
 
-fn integer<F: Form>(out: &mut Vec<u8>, value: i128, to: &ColumnType) -> Result<(), Unfit> {
+fn integer<F: ValueFormat>(out: &mut Vec<u8>, value: i128, to: &ColumnType) -> Result<(), UnfitValue> {
     let (low, high) = match to {
         ColumnType::Integer { bytes, unsigned } => {
             let bits = u32::from(*bytes).min(8) * 8;
@@ -247,9 +249,9 @@ fn integer<F: Form>(out: &mut Vec<u8>, value: i128, to: &ColumnType) -> Result<(
     Ok(())
 }
 
-fn float(out: &mut Vec<u8>, value: f64, to: &ColumnType, negative_zero: bool) -> Result<(), Unfit> {
+fn float(out: &mut Vec<u8>, value: f64, to: &ColumnType, negative_zero: bool) -> Result<(), UnfitValue> {
     if !value.is_finite() {
-        return Err(Unfit("NaN and infinities have no literal"));
+        return Err(UnfitValue("NaN and infinities have no literal"));
     }
     match to {
         ColumnType::Double => {}
@@ -258,7 +260,9 @@ fn float(out: &mut Vec<u8>, value: f64, to: &ColumnType, negative_zero: bool) ->
         _ => return Err(KIND),
     }
     if value == 0.0 && value.is_sign_negative() && !negative_zero {
-        return Err(Unfit("the destination does not keep the sign of negative zero"));
+        return Err(UnfitValue(
+            "the destination does not keep the sign of negative zero",
+        ));
     }
     match to {
         ColumnType::Float => literal::single(out, value as f32),
@@ -267,12 +271,18 @@ fn float(out: &mut Vec<u8>, value: f64, to: &ColumnType, negative_zero: bool) ->
     Ok(())
 }
 
-fn decimal(out: &mut Vec<u8>, value: &str, precision: u8, scale: u8, unsigned: bool) -> Result<(), Unfit> {
+fn decimal(
+    out: &mut Vec<u8>,
+    value: &str,
+    precision: u8,
+    scale: u8,
+    unsigned: bool,
+) -> Result<(), UnfitValue> {
     let digits = value.strip_prefix('-').unwrap_or(value);
     let (whole, behind) = digits.split_once('.').unwrap_or((digits, ""));
     let numeric = |t: &str| t.bytes().all(|b| b.is_ascii_digit());
     if whole.is_empty() || !numeric(whole) || !numeric(behind) {
-        return Err(Unfit("not a decimal number"));
+        return Err(UnfitValue("not a decimal number"));
     }
     let significant = whole.trim_start_matches('0');
     if significant.len() > usize::from(precision.saturating_sub(scale)) {
@@ -289,7 +299,7 @@ fn decimal(out: &mut Vec<u8>, value: &str, precision: u8, scale: u8, unsigned: b
     Ok(())
 }
 
-fn checked_date(date: CivilDate) -> Result<CivilDate, Unfit> {
+fn checked_date(date: CivilDate) -> Result<CivilDate, UnfitValue> {
     if date.year <= 9_999 && date.month <= 12 && date.day <= 31 {
         Ok(date)
     } else {
@@ -298,7 +308,7 @@ fn checked_date(date: CivilDate) -> Result<CivilDate, Unfit> {
 }
 
 /// A date with a time of day that a column with so many digits of a second holds.
-pub(crate) fn checked_date_time(value: CivilDateTime, digits: u8) -> Result<CivilDateTime, Unfit> {
+pub(crate) fn checked_date_time(value: CivilDateTime, digits: u8) -> Result<CivilDateTime, UnfitValue> {
     checked_date(value.date)?;
     if value.hour > 23 || value.minute > 59 || value.second > 59 {
         return Err(RANGE);
@@ -309,7 +319,7 @@ pub(crate) fn checked_date_time(value: CivilDateTime, digits: u8) -> Result<Civi
     Ok(value)
 }
 
-fn fits_tier(length: usize, tier: u8) -> Result<(), Unfit> {
+fn fits_tier(length: usize, tier: u8) -> Result<(), UnfitValue> {
     let most = (1u64 << (u32::from(tier).clamp(1, 4) * 8)) - 1;
     if length as u64 <= most { Ok(()) } else { Err(LONG) }
 }
@@ -318,7 +328,7 @@ fn is_utf8(charset: &str) -> bool {
     charset.starts_with("utf8")
 }
 
-fn text<F: Form>(out: &mut Vec<u8>, column: &ColumnPlan, value: &[u8]) -> Result<(), Unfit> {
+fn text<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: &[u8]) -> Result<(), UnfitValue> {
     match &column.to {
         ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. } => {}
         ColumnType::Uuid | ColumnType::Inet4 | ColumnType::Inet6 => {}
@@ -359,7 +369,7 @@ fn text<F: Form>(out: &mut Vec<u8>, column: &ColumnPlan, value: &[u8]) -> Result
     Ok(())
 }
 
-fn as_utf8(column: &ColumnPlan, value: &[u8]) -> Result<String, Unfit> {
+fn as_utf8(column: &ColumnPlan, value: &[u8]) -> Result<String, UnfitValue> {
     let decoder = match &column.text {
         TextPath::Decode(decoder) => Some(decoder.clone()),
         TextPath::Introducer(charset, _) => oms_charset::Decoder::find(charset),
@@ -370,7 +380,7 @@ fn as_utf8(column: &ColumnPlan, value: &[u8]) -> Result<String, Unfit> {
 
 /// Strict mode refuses text that is too long, except where only spaces would be cut, which it cuts
 /// silently. So only trailing spaces need care here.
-fn check_length(column: &ColumnPlan, value: &[u8]) -> Result<(), Unfit> {
+fn check_length(column: &ColumnPlan, value: &[u8]) -> Result<(), UnfitValue> {
     let wide = matches!(&column.text, TextPath::Introducer(name, _) if matches!(name.as_str(), "ucs2" | "utf16" | "utf16le" | "utf32"))
         || matches!(&column.text, TextPath::Decode(d) if !d.is_ascii_compatible());
     let spaces_at_end = if wide {
@@ -411,7 +421,7 @@ fn check_length(column: &ColumnPlan, value: &[u8]) -> Result<(), Unfit> {
     }
 }
 
-fn binary<F: Form>(out: &mut Vec<u8>, value: &[u8], to: &ColumnType) -> Result<(), Unfit> {
+fn binary<F: ValueFormat>(out: &mut Vec<u8>, value: &[u8], to: &ColumnType) -> Result<(), UnfitValue> {
     match to {
         ColumnType::Binary { length } => {
             if value.len() > *length as usize {
@@ -430,7 +440,7 @@ fn binary<F: Form>(out: &mut Vec<u8>, value: &[u8], to: &ColumnType) -> Result<(
     Ok(())
 }
 
-fn member<F: Form>(out: &mut Vec<u8>, column: &ColumnPlan, value: u16) -> Result<bool, Unfit> {
+fn member<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: u16) -> Result<bool, UnfitValue> {
     if let Some(numbers) = &column.members {
         if value == 0 {
             out.push(b'0');
@@ -454,18 +464,18 @@ fn member<F: Form>(out: &mut Vec<u8>, column: &ColumnPlan, value: u16) -> Result
     }
 }
 
-fn enum_label(column: &ColumnPlan, value: u16) -> Result<&str, Unfit> {
+fn enum_label(column: &ColumnPlan, value: u16) -> Result<&str, UnfitValue> {
     match &column.from {
         ColumnType::Enum { members, .. } if value > 0 => members
             .get(usize::from(value) - 1)
             .map(String::as_str)
             .ok_or(MEMBER),
-        ColumnType::Enum { .. } => Err(Unfit("the empty ENUM value has no label")),
+        ColumnType::Enum { .. } => Err(UnfitValue("the empty ENUM value has no label")),
         _ => Err(KIND),
     }
 }
 
-fn members<F: Form>(out: &mut Vec<u8>, column: &ColumnPlan, value: u64) -> Result<(), Unfit> {
+fn members<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: u64) -> Result<(), UnfitValue> {
     let chosen = (0..64u32).filter(|bit| value >> bit & 1 == 1);
     if let Some(numbers) = &column.members {
         let mut bits = 0u64;
@@ -498,7 +508,7 @@ fn members<F: Form>(out: &mut Vec<u8>, column: &ColumnPlan, value: u64) -> Resul
 }
 
 /// Appends a condition that holds for a key column of exactly this value, usable by an index.
-pub(crate) fn equals(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -> Result<(), Unfit> {
+pub(crate) fn equals(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -> Result<(), UnfitValue> {
     out.extend_from_slice(&column.name);
     out.push(b'=');
     key_literal(out, column, value)
@@ -506,7 +516,11 @@ pub(crate) fn equals(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -
 
 /// Appends a value as key columns are compared with it. ENUM and SET by label: by number MySQL
 /// would not use the index.
-pub(crate) fn key_literal(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -> Result<(), Unfit> {
+pub(crate) fn key_literal(
+    out: &mut Vec<u8>,
+    column: &ColumnPlan,
+    value: Value<'_>,
+) -> Result<(), UnfitValue> {
     let labels = match (&column.to, value) {
         _ if column.key_by_number => None,
         (ColumnType::Enum { .. }, Value::Enum(0)) => Some(String::new()),
@@ -529,7 +543,7 @@ pub(crate) fn key_literal(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'
 }
 
 /// Appends a value as the server compares a column with it: a FLOAT column is widened, so the literal is too.
-fn compared(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -> Result<(), Unfit> {
+fn compared(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -> Result<(), UnfitValue> {
     let start = out.len();
     write(out, column, value)?;
     let wide = match (&column.to, value) {
@@ -544,7 +558,7 @@ fn compared(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -> Result<
 
 /// Appends a condition that holds for exactly this value and nothing that merely compares as equal:
 /// other case, accents or trailing spaces, the other zero, another form of a JSON document.
-pub(crate) fn identical(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -> Result<(), Unfit> {
+pub(crate) fn identical(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -> Result<(), UnfitValue> {
     let name = &column.name;
     if value.is_null() {
         out.extend_from_slice(name);

@@ -5,22 +5,26 @@
 use std::collections::BTreeSet;
 
 use mysql_async::{Conn, Row, prelude::Queryable};
-use oms_core::{BinlogPosition, Failure, GtidState, Position, Proof};
+use oms_core::{BinlogPosition, ContinuityProof, Failure, GtidState, Position};
 
 use super::{
     consistent::{at_source, unknown},
     engine_list,
-    gap::Gap,
-    rounds::Rounds,
+    gap::LogGapReader,
+    rounds::PollSchedule,
 };
 use crate::connection::ServerInfo;
 
 /// Begins a snapshot whose position can be told.
-pub(super) async fn begin(conn: &mut Conn, info: &ServerInfo, gap: &Gap<'_>) -> Result<Position, Failure> {
+pub(super) async fn begin(
+    conn: &mut Conn,
+    info: &ServerInfo,
+    gap: &LogGapReader<'_>,
+) -> Result<Position, Failure> {
     let Some(statement) = look_statement(conn).await? else {
         return engine_list::begin(conn, info, gap).await;
     };
-    let mut rounds = Rounds::begin(conn.id());
+    let mut rounds = PollSchedule::begin(conn.id());
     while let Some(looks) = rounds.next() {
         let mut last = None;
         for n in 0..looks {
@@ -66,7 +70,7 @@ impl LogPlace {
             file: self.file.clone(),
             offset: self.offset,
             gtid: GtidState::None,
-            proof: Proof::default(),
+            proof: ContinuityProof::default(),
         })
     }
 }

@@ -7,14 +7,18 @@ use oms_core::{Failure, Gtid, GtidState, MysqlGtidSet, Position};
 
 use super::{
     consistent::{at_source, run, unknown},
-    gap::{Gap, Membership},
-    rounds::Rounds,
+    gap::{LogGapReader, SnapshotMembership},
+    rounds::PollSchedule,
 };
 use crate::{binlog, connection::ServerInfo};
 
 /// Begins a snapshot whose position can be told.
-pub(super) async fn begin(conn: &mut Conn, info: &ServerInfo, gap: &Gap<'_>) -> Result<Position, Failure> {
-    let mut rounds = Rounds::begin(conn.id());
+pub(super) async fn begin(
+    conn: &mut Conn,
+    info: &ServerInfo,
+    gap: &LogGapReader<'_>,
+) -> Result<Position, Failure> {
+    let mut rounds = PollSchedule::begin(conn.id());
     while let Some(looks) = rounds.next() {
         let low = binlog::current_position(conn, info).await?;
         let in_log = executed(&low)?.clone();
@@ -40,7 +44,7 @@ pub(super) async fn begin(conn: &mut Conn, info: &ServerInfo, gap: &Gap<'_>) -> 
 async fn place(
     conn: &mut Conn,
     info: &ServerInfo,
-    gap: &Gap<'_>,
+    gap: &LogGapReader<'_>,
     low: &Position,
     in_log: &MysqlGtidSet,
     look: &Look,
@@ -116,17 +120,17 @@ impl Look {
         self.unsure.is_empty()
     }
 
-    fn membership(&self, id: Option<&Gtid>) -> Membership {
+    fn membership(&self, id: Option<&Gtid>) -> SnapshotMembership {
         let Some(Gtid::Mysql { server, tag, number }) = id else {
-            return Membership::Unsure;
+            return SnapshotMembership::Unsure;
         };
         let holds = |set: &MysqlGtidSet| set.contains(&server.to_string(), tag, *number);
         if holds(&self.before) {
-            Membership::In
+            SnapshotMembership::In
         } else if holds(&self.known) {
-            Membership::Unsure
+            SnapshotMembership::Unsure
         } else {
-            Membership::Out
+            SnapshotMembership::Out
         }
     }
 }
@@ -179,10 +183,10 @@ mod tests {
             let (server, tag) = (A.parse().unwrap(), "".into());
             look.membership(Some(&Gtid::Mysql { server, tag, number }))
         };
-        assert_eq!([of(1), of(3)], [Membership::In; 2]);
-        assert_eq!([of(4), of(5), of(6)], [Membership::Unsure; 3]);
-        assert_eq!(of(7), Membership::Out);
-        assert_eq!(look.membership(None), Membership::Unsure);
+        assert_eq!([of(1), of(3)], [SnapshotMembership::In; 2]);
+        assert_eq!([of(4), of(5), of(6)], [SnapshotMembership::Unsure; 3]);
+        assert_eq!(of(7), SnapshotMembership::Out);
+        assert_eq!(look.membership(None), SnapshotMembership::Unsure);
         assert!(!look.is_settled() && look.is_continuous);
         assert!(Look::new(&set("1-4"), &set(""), &set(""), &set("1-4")).is_settled());
         // RESET BINARY LOGS AND GTIDS in between.

@@ -1,4 +1,4 @@
-//! From the binary protocol's values to canonical ones.
+//! Converts values of the binary protocol to canonical values.
 
 use mysql_async::Value as Wire;
 use oms_core::{CivilDate, CivilDateTime, Column, ColumnType, Duration, RowBuilder, Value};

@@ -1,4 +1,4 @@
-//! Conditions as SQL.
+//! Renders row filter conditions as SQL.
 
 use oms_core::{ConditionValue, RowCondition, RowOperator};
 

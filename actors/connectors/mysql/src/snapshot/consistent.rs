@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use mysql_async::{Conn, prelude::Queryable};
 use oms_core::{
-    BinlogPosition, Engine, Failure, GtidState, MariaDbGtidPosition, Position, Proof, Source, TableMap,
-    TableName, TableSchema, codes,
+    BinlogPosition, ContinuityProof, Failure, GtidState, MariaDbGtidPosition, Position, Source,
+    StorageEngineClass, TableMap, TableName, TableSchema, codes,
 };
 
-use super::{by_engine, by_gtid, gap::Gap};
+use super::{by_engine, by_gtid, gap::LogGapReader};
 use crate::connection::{Flavor, ServerInfo, Side, failure};
 
 /// Begins the snapshot on the connection and returns its position. `may_lock`: tables without transactions may be locked.
@@ -27,7 +27,7 @@ pub(super) async fn begin(
     let schemas = source.load_tables(tables).await?;
     let foreign: Vec<String> = schemas
         .iter()
-        .filter(|t| Engine::of(&t.engine) != Engine::Transactional)
+        .filter(|t| StorageEngineClass::of(&t.engine) != StorageEngineClass::Transactional)
         .map(|t| format!("{} ({})", t.name, t.engine))
         .collect();
     if !foreign.is_empty() && may_lock {
@@ -59,9 +59,9 @@ pub(super) async fn run(conn: &mut Conn, statement: &str) -> Result<(), Failure>
     conn.query_drop(statement).await.map_err(at_source)
 }
 
-fn gap(source: &dyn Source, schemas: Vec<TableSchema>) -> Gap<'_> {
+fn gap(source: &dyn Source, schemas: Vec<TableSchema>) -> LogGapReader<'_> {
     let tables = TableMap::new(schemas.into_iter().map(Arc::new).collect());
-    Gap::new(source, Arc::new(tables))
+    LogGapReader::new(source, Arc::new(tables))
 }
 
 fn binlog(position: Position) -> Result<BinlogPosition, Failure> {
@@ -103,7 +103,7 @@ async fn mariadb_position(conn: &mut Conn, server: String) -> Result<Position, F
         file,
         offset,
         gtid: GtidState::MariaDb(gtid),
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     }))
 }
 

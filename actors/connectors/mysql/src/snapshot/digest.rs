@@ -1,8 +1,8 @@
-//! Digests that the server computes.
+//! Chunk checksums that the server computes.
 //!
-//! Every row becomes one text from which its values can be told again (see [`row_text`]), the text becomes its
-//! SHA-256, the concatenation of a chunk's SHA-256 becomes one SHA-256. The functions used are those that all
-//! servers have: MySQL 9.6 dropped MD5 and SHA1, and MariaDB's BIT_XOR knows 64 bits only.
+//! Each row is encoded as one unambiguous string (see [`row_text`]) and hashed with SHA-256. A chunk's checksum is the
+//! SHA-256 of its concatenated row hashes. Only functions that all servers have are used: MySQL 9.6 dropped MD5 and
+//! SHA1, and MariaDB's BIT_XOR has only 64 bits.
 
 use mysql_async::{Conn, Error, from_row_opt, prelude::Queryable};
 use oms_core::{
@@ -84,10 +84,10 @@ fn parts(table: &TableSchema, columns: &[DigestColumn]) -> Option<Vec<Part>> {
     columns.iter().map(part).collect()
 }
 
-/// What a chunk is digested by: a statement that gives the number of its rows as `n` and the concatenation of their SHA-256
-/// as `g`.
+/// The queries for a chunk's checksum. They return its row count as `n` and its concatenated row hashes (SHA-256) as
+/// `g`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ChunkRows {
+pub(super) struct ChunkHashQueries {
     /// In whatever order the server reads them.
     statement: String,
     /// In key order for certain, which takes a sort.
@@ -99,7 +99,7 @@ pub(super) struct ChunkRows {
     again: String,
 }
 
-impl ChunkRows {
+impl ChunkHashQueries {
     /// `None` when a column is not there.
     pub(super) fn new(
         table: &TableSchema,
@@ -199,8 +199,8 @@ pub(super) async fn ask(conn: &mut Conn, sql: String) -> Result<Option<ChunkDige
 /// Asks for the digest of each row. `last`: what was asked for before on this connection. `None`: some row is not in it.
 pub(super) async fn ask_each(
     conn: &mut Conn,
-    rows: &ChunkRows,
-    last: Option<&ChunkRows>,
+    rows: &ChunkHashQueries,
+    last: Option<&ChunkHashQueries>,
 ) -> Result<Option<Vec<RowDigest>>, Error> {
     let mut found: Option<(Option<u64>, Option<Vec<u8>>)> = None;
     for sql in rows.each(last) {
@@ -337,7 +337,8 @@ mod tests {
             row_text(&parts(&table, &columns[2..4]).unwrap()),
             "CONCAT_WS(CAST(',' AS BINARY), HEX(POINT(`d`, 0)), ISNULL(`v`), `v`)"
         );
-        let of = |flavor| ChunkRows::new(&table, &ChunkRange::default(), &columns[..1], flavor).unwrap();
+        let of =
+            |flavor| ChunkHashQueries::new(&table, &ChunkRange::default(), &columns[..1], flavor).unwrap();
         let (kept, asked_again) = (of(Flavor::MariaDb).unwrap(), of(Flavor::OceanBase).unwrap());
         assert_eq!(
             kept.together(),
@@ -346,7 +347,7 @@ mod tests {
              (`PRIMARY`) INTO @omsnode_count, @omsnode_rows; SELECT @omsnode_count, LENGTH(@omsnode_rows), \
              SHA2(@omsnode_rows, 256)"
         );
-        let each = |rows: &ChunkRows, last| rows.each(last).collect::<Vec<_>>();
+        let each = |rows: &ChunkHashQueries, last| rows.each(last).collect::<Vec<_>>();
         assert!(
             each(&kept, Some(&kept))[0]
                 .starts_with("SELECT LENGTH(@omsnode_rows) DIV 64, @omsnode_rows FROM")
@@ -356,7 +357,7 @@ mod tests {
         assert!(each(&asked_again, Some(&asked_again))[0].contains(ordered));
         let mut other = table.clone();
         other.keys[0].primary = false;
-        let rows = ChunkRows::new(&other, &ChunkRange::default(), &columns[..1], Flavor::MariaDb);
+        let rows = ChunkHashQueries::new(&other, &ChunkRange::default(), &columns[..1], Flavor::MariaDb);
         let rows = rows.unwrap().unwrap();
         assert!(each(&rows, Some(&rows))[0].contains(ordered));
         let missing = DigestColumn {

@@ -13,8 +13,8 @@ use oms_core::{Failure, Position};
 
 use super::{
     consistent::{at_source, run, unknown},
-    gap::Gap,
-    rounds::{Rounds, random_byte},
+    gap::LogGapReader,
+    rounds::{PollSchedule, random_byte},
 };
 use crate::{binlog, connection::ServerInfo};
 
@@ -26,8 +26,12 @@ const PAUSE: Duration = Duration::from_millis(120);
 const LONGEST_PAUSE: Duration = Duration::from_secs(3);
 
 /// Begins a snapshot whose position can be told.
-pub(super) async fn begin(conn: &mut Conn, info: &ServerInfo, gap: &Gap<'_>) -> Result<Position, Failure> {
-    let mut rounds = Rounds::begin(conn.id());
+pub(super) async fn begin(
+    conn: &mut Conn,
+    info: &ServerInfo,
+    gap: &LogGapReader<'_>,
+) -> Result<Position, Failure> {
+    let mut rounds = PollSchedule::begin(conn.id());
     while rounds.next().is_some() {
         let low = binlog::current_position(conn, info).await?;
         wait_for_engine(conn).await?;

@@ -1,4 +1,4 @@
-//! The log around a snapshot.
+//! Scans the binary log between the positions read before and after a snapshot, to find the snapshot's position.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,20 +11,20 @@ const HEAD: u64 = 4;
 
 /// Whether a transaction is in a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Membership {
+pub(super) enum SnapshotMembership {
     In,
     Out,
     Unsure,
 }
 
-/// Reads the log between two positions for transactions that concern some tables.
+/// Scans the log between two positions for transactions that touch the given tables.
 #[derive(Debug)]
-pub(super) struct Gap<'s> {
+pub(super) struct LogGapReader<'s> {
     source: &'s dyn Source,
     tables: Arc<TableMap>,
 }
 
-impl<'s> Gap<'s> {
+impl<'s> LogGapReader<'s> {
     pub(super) fn new(source: &'s dyn Source, tables: Arc<TableMap>) -> Self {
         Self { source, tables }
     }
@@ -39,7 +39,7 @@ impl<'s> Gap<'s> {
         if low == high {
             return Ok(Some(high.clone()));
         }
-        self.cut(low, high, |_| Membership::Unsure).await
+        self.cut(low, high, |_| SnapshotMembership::Unsure).await
     }
 
     /// The position, between `low` and `high`, of a snapshot for these tables: behind every
@@ -54,7 +54,7 @@ impl<'s> Gap<'s> {
         &self,
         low: &Position,
         high: &Position,
-        member: impl Fn(Option<&Gtid>) -> Membership,
+        member: impl Fn(Option<&Gtid>) -> SnapshotMembership,
     ) -> Result<Option<Position>, Failure> {
         let read = async {
             let mut decoder = self.source.decoder(Arc::clone(&self.tables), low)?;
@@ -109,7 +109,7 @@ struct Cut<'m, M> {
     concerned: bool,
 }
 
-impl<'m, M: Fn(Option<&Gtid>) -> Membership> Cut<'m, M> {
+impl<'m, M: Fn(Option<&Gtid>) -> SnapshotMembership> Cut<'m, M> {
     fn new(low: Position, member: &'m M) -> Self {
         Self {
             reached: low.clone(),
@@ -135,8 +135,8 @@ impl<'m, M: Fn(Option<&Gtid>) -> Membership> Cut<'m, M> {
                     // A capture that starts by GTID may repeat transactions before `low`.
                     let late = position > self.low;
                     match (self.member)(self.id.as_ref()) {
-                        Membership::In if self.end.is_none() => {}
-                        Membership::Out if late => {
+                        SnapshotMembership::In if self.end.is_none() => {}
+                        SnapshotMembership::Out if late => {
                             if self.end.is_none() {
                                 self.end = Some(self.reached.clone());
                             }
@@ -180,7 +180,7 @@ mod tests {
             file: "b.000001".into(),
             offset,
             gtid: GtidState::None,
-            proof: oms_core::Proof::default(),
+            proof: oms_core::ContinuityProof::default(),
         })
     }
 
@@ -205,9 +205,9 @@ mod tests {
     /// belong.
     fn cut(log: &[(&str, u64, bool)]) -> Option<Position> {
         let member = |id: Option<&Gtid>| match name(id) {
-            "in" => Membership::In,
-            "out" => Membership::Out,
-            _ => Membership::Unsure,
+            "in" => SnapshotMembership::In,
+            "out" => SnapshotMembership::Out,
+            _ => SnapshotMembership::Unsure,
         };
         let mut cut = Cut::new(at(100), &member);
         for (id, end, concerned) in log {
@@ -267,15 +267,15 @@ mod tests {
                         .parse()
                         .unwrap(),
                 ),
-                proof: oms_core::Proof::default(),
+                proof: oms_core::ContinuityProof::default(),
             })
         };
         // The end of the log already counts 8 and 9, which were being committed.
         let member = |id: Option<&Gtid>| {
             if name(id) == "out" {
-                Membership::Out
+                SnapshotMembership::Out
             } else {
-                Membership::In
+                SnapshotMembership::In
             }
         };
         let mut cut = Cut::new(at(100, "1-7"), &member);
@@ -311,7 +311,7 @@ mod tests {
 
     #[test]
     fn definitions_that_change_are_refused() {
-        let member = |_: Option<&Gtid>| Membership::In;
+        let member = |_: Option<&Gtid>| SnapshotMembership::In;
         let ddl = |offset| {
             LogEvent::Ddl(Box::new(LoggedDdl {
                 database: String::new(),

@@ -1,4 +1,4 @@
-//! Rows of statements that others write: where more than one image of a row comes at once.
+//! Helpers for callers' own queries that return several images of a row in one result row.
 
 use mysql_async::Conn;
 use oms_core::{Column, Failure, Row, RowBuilder, codes};

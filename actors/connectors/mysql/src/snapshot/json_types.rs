@@ -1,19 +1,20 @@
-//! The SQL types of values inside JSON documents, which their text does not tell ([`oms_core::json`]).
+//! Recovers the SQL types of values inside JSON documents, which their text does not show ([`oms_core::json`]).
 //!
-//! Only documents with a value that could be of such a type are asked about, on a connection of its own, because the reader's is in the
-//! middle of a result. A document that has changed meanwhile keeps the types that its digits show; the log brings it again.
+//! Only documents with a value that could have such a type are queried. This uses a second connection, because the
+//! reader's is in the middle of a result set. A document that has changed meanwhile keeps the types that its digits
+//! imply; the log delivers it again.
 
 use std::collections::{BTreeSet, HashMap};
 
 use mysql_async::{Conn, Value as Wire, prelude::Queryable};
 use oms_core::{
     Column, ColumnType, Failure, Row, RowBuilder, TableName, TableSchema, Value, codes,
-    json::{self, Candidate},
+    json::{self, JsonTypeCandidate},
 };
 
 use super::{
     reader::{build, prepare},
-    statement::{self, View},
+    statement::{self, QueryContext},
 };
 use crate::{
     catalog::quoted,
@@ -32,7 +33,7 @@ const TYPED: &str = "('DECIMAL', 'DATE', 'TIME', 'DATETIME', 'TIMESTAMP', 'BLOB'
 /// A document of a batch with its values in question.
 struct Document {
     row: usize,
-    candidates: Vec<Candidate>,
+    candidates: Vec<JsonTypeCandidate>,
     /// Offsets of those that are known to be typed.
     typed: BTreeSet<usize>,
 }
@@ -59,9 +60,9 @@ struct Scanned {
     paths: HashMap<String, bool>,
 }
 
-/// Marks the typed values in the rows of one reader.
+/// Marks the JSON values that have SQL types in the rows of one reader.
 #[derive(Debug)]
-pub(super) struct JsonTypes {
+pub(super) struct JsonTypeResolver {
     endpoint: Endpoint,
     side: Side,
     conn: Option<Conn>,
@@ -70,7 +71,7 @@ pub(super) struct JsonTypes {
     scanned: Option<(TableName, HashMap<usize, Scanned>)>,
 }
 
-impl JsonTypes {
+impl JsonTypeResolver {
     /// Connects when there is something to ask.
     pub(super) fn new(endpoint: Endpoint, side: Side) -> Self {
         Self {
@@ -86,7 +87,7 @@ impl JsonTypes {
     pub(super) async fn mark(
         &mut self,
         table: &TableSchema,
-        view: View,
+        view: QueryContext,
         rows: &mut [Row],
     ) -> Result<(), Failure> {
         for (at, column) in table.columns.iter().enumerate() {
@@ -124,7 +125,7 @@ impl JsonTypes {
     async fn ask_rows(
         &mut self,
         table: &TableSchema,
-        view: View,
+        view: QueryContext,
         (at, column): (usize, &Column),
         rows: &[Row],
         documents: &mut [Document],
@@ -179,7 +180,7 @@ impl JsonTypes {
     async fn ask_table(
         &mut self,
         table: &TableSchema,
-        view: View,
+        view: QueryContext,
         (at, column): (usize, &Column),
         documents: &mut [Document],
     ) -> Result<(), Failure> {

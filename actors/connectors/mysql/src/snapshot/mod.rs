@@ -1,4 +1,4 @@
-//! Reading rows by queries.
+//! Reads table rows with queries: chunks, consistent snapshots and checksums.
 
 mod by_engine;
 mod by_gtid;

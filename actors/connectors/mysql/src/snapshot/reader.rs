@@ -16,9 +16,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{
     cell, consistent, digest,
-    json_types::JsonTypes,
+    json_types::JsonTypeResolver,
     sql_condition,
-    statement::{self, KeyEnd, View},
+    statement::{self, KeyEnd, QueryContext},
 };
 use crate::{
     connection::{Endpoint, Flavor, Side, connect, failure},
@@ -50,7 +50,7 @@ pub struct MysqlSnapshotReader {
     /// Whether the connection's server digests as it should; `None`: not tried yet.
     digests: Option<bool>,
     /// What was digested last on the connection.
-    digested: Option<digest::ChunkRows>,
+    digested: Option<digest::ChunkHashQueries>,
     /// Conditions of the rows that are wanted, as SQL.
     only: BTreeMap<TableName, String>,
     /// The moment whose rows are read, where it is not now.
@@ -58,7 +58,7 @@ pub struct MysqlSnapshotReader {
     /// The `tidb_snapshot` that the connection has.
     session_as_of: Option<u64>,
     /// Where the types in JSON documents are wanted.
-    json_types: Option<Box<JsonTypes>>,
+    json_types: Option<Box<JsonTypeResolver>>,
     /// Where the server is one: it admits each connection.
     standby: Option<Arc<Standby>>,
 }
@@ -143,8 +143,8 @@ impl MysqlSnapshotReader {
         self.may_lock = allowed;
     }
 
-    fn view(&self) -> View {
-        View {
+    fn view(&self) -> QueryContext {
+        QueryContext {
             flavor: self.flavor,
             as_of: self.as_of.filter(|_| self.flavor != Flavor::TiDb),
         }
@@ -631,7 +631,7 @@ impl SnapshotReader for MysqlSnapshotReader {
         if !self.can_digest().await? {
             return Ok(None);
         }
-        let Some(rows) = digest::ChunkRows::new(table, range, columns, self.flavor)? else {
+        let Some(rows) = digest::ChunkHashQueries::new(table, range, columns, self.flavor)? else {
             return Ok(None);
         };
         // A dropped call may have changed what the connection keeps.
@@ -650,7 +650,7 @@ impl SnapshotReader for MysqlSnapshotReader {
         if !self.can_digest().await? {
             return Ok(None);
         }
-        let Some(rows) = digest::ChunkRows::new(table, range, columns, self.flavor)? else {
+        let Some(rows) = digest::ChunkHashQueries::new(table, range, columns, self.flavor)? else {
             return Ok(None);
         };
         let last = self.digested.clone();
@@ -759,7 +759,7 @@ impl SnapshotReader for MysqlSnapshotReader {
     }
 
     fn mark_json_types(&mut self) {
-        self.json_types = Some(Box::new(JsonTypes::new(self.endpoint.clone(), self.side)));
+        self.json_types = Some(Box::new(JsonTypeResolver::new(self.endpoint.clone(), self.side)));
     }
 
     async fn count(&mut self, table: &TableSchema) -> Result<u64, Failure> {

@@ -1,4 +1,4 @@
-//! How often a server is looked at while it is not at rest.
+//! The polling schedule used while waiting for a server to be quiescent.
 
 use std::time::{Duration, Instant};
 
@@ -9,19 +9,18 @@ const LOOKS: u32 = 250;
 /// Longest pause between two looks of a round.
 const LONGEST_PAUSE: Duration = Duration::from_millis(4);
 
-/// Rounds of cheap looks at a server, until one of them shows it at rest or the time is over.
+/// Schedules cycles of cheap polls of a server, until one finds it quiescent or the time limit is reached.
 ///
-/// Between two looks there is a random pause, so that they fall on any moment of a regular load. The
-/// first round is a single look: on a server where other tables are busy, the log shows that it is
-/// good enough.
+/// Polls are separated by random pauses, so that they hit every phase of a periodic load. The first cycle is a single
+/// poll: if only other tables are busy, the log shows that this poll is sufficient.
 #[derive(Debug)]
-pub(super) struct Rounds {
+pub(super) struct PollSchedule {
     started: Instant,
     rounds: u32,
     state: u64,
 }
 
-impl Rounds {
+impl PollSchedule {
     /// Begins now. Different connections pause differently.
     pub(super) fn begin(connection: u32) -> Self {
         Self {
@@ -40,7 +39,7 @@ impl Rounds {
         Some(if self.rounds == 1 { 1 } else { LOOKS })
     }
 
-    /// What to say when [`Rounds::next`] gave `None`.
+    /// What to say when [`PollSchedule::next`] gave `None`.
     pub(super) fn failure_text(&self) -> String {
         format!(
             "within {} s, every snapshot met a transaction on these tables that was being committed; pause their \
@@ -73,7 +72,7 @@ mod tests {
 
     #[test]
     fn the_first_round_is_one_look_and_pauses_are_spread() {
-        let mut rounds = Rounds::begin(7);
+        let mut rounds = PollSchedule::begin(7);
         assert_eq!(
             [rounds.next(), rounds.next(), rounds.next()],
             [Some(1), Some(LOOKS), Some(LOOKS)]

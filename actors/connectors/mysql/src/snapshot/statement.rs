@@ -1,4 +1,4 @@
-//! The SELECT statements.
+//! Builds the snapshot reader's SELECT statements.
 
 use oms_core::{ChunkRange, Column, ColumnType, Failure, KeyOrder, Row, TableSchema, Value, codes};
 
@@ -6,23 +6,23 @@ use super::literal;
 use crate::catalog::quoted;
 use crate::connection::Flavor;
 
-/// How a server is asked.
+/// The server flavor and snapshot SCN for which a query is built.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct View {
+pub(super) struct QueryContext {
     /// What it is.
     pub(super) flavor: Flavor,
     /// The system change number at which OceanBase is asked for rows; `None`: as they are now.
     pub(super) as_of: Option<u64>,
 }
 
-impl From<Flavor> for View {
+impl From<Flavor> for QueryContext {
     fn from(flavor: Flavor) -> Self {
         Self { flavor, as_of: None }
     }
 }
 
 /// The table in a FROM clause.
-pub(super) fn place(table: &TableSchema, view: View) -> String {
+pub(super) fn place(table: &TableSchema, view: QueryContext) -> String {
     match view.as_of {
         Some(scn) => format!("{} AS OF SNAPSHOT {scn}", table.name),
         None => table.name.to_string(),
@@ -32,7 +32,7 @@ pub(super) fn place(table: &TableSchema, view: View) -> String {
 /// The beginning of a statement that reads the table. OceanBase is told what to read when it is asked for a moment: by
 /// itself it may take any index, and one that was made behind the moment is refused with error 1412. Where rows lie in a heap, the
 /// index of the primary key has the name of its first column.
-pub(super) fn select(table: &TableSchema, view: View) -> String {
+pub(super) fn select(table: &TableSchema, view: QueryContext) -> String {
     if view.as_of.is_none() {
         return "SELECT".to_owned();
     }
@@ -216,7 +216,7 @@ pub(super) const LARGE: u64 = 1 << 20;
 pub(super) fn chunk_of_small(
     table: &TableSchema,
     range: &ChunkRange,
-    view: impl Into<View>,
+    view: impl Into<QueryContext>,
     only: Option<&str>,
 ) -> Result<Option<String>, Failure> {
     let view = view.into();
@@ -259,7 +259,7 @@ pub(super) fn chunk(
     table: &TableSchema,
     range: &ChunkRange,
     order: KeyOrder,
-    view: impl Into<View>,
+    view: impl Into<QueryContext>,
     only: Option<&str>,
 ) -> Result<String, Failure> {
     let view = view.into();
@@ -288,7 +288,7 @@ pub(super) fn aggregate(
     table: &TableSchema,
     range: &ChunkRange,
     aggregates: &str,
-    view: impl Into<View>,
+    view: impl Into<QueryContext>,
 ) -> Result<String, Failure> {
     let view = view.into();
     let key = key(table)?;
@@ -301,7 +301,7 @@ pub(super) fn aggregate(
 pub(super) fn key_at(
     table: &TableSchema,
     end: KeyEnd,
-    view: impl Into<View>,
+    view: impl Into<QueryContext>,
 ) -> Result<(String, Vec<&Column>), Failure> {
     let view = view.into();
     let key = key(table)?;
@@ -337,7 +337,7 @@ pub(super) enum KeyEnd {
 pub(super) fn estimate(
     table: &TableSchema,
     range: &ChunkRange,
-    view: impl Into<View>,
+    view: impl Into<QueryContext>,
 ) -> Result<Option<String>, Failure> {
     let view = view.into();
     let form = match view.flavor {
@@ -353,9 +353,9 @@ pub(super) fn estimate(
     Ok(Some(format!("EXPLAIN{form} SELECT COUNT(*) FROM {name}{within}")))
 }
 
-/// How a key near a guess is asked for.
+/// The queries that find the keys nearest to a guessed key.
 #[derive(Debug)]
-pub(super) struct Near<'t> {
+pub(super) struct NearestKeyQueries<'t> {
     /// For the least key not less than the guess, and for the greatest one less than it.
     pub(super) statements: [String; 2],
     /// What they select.
@@ -368,8 +368,8 @@ pub(super) fn key_near<'t>(
     after: &Row,
     before: &Row,
     guess: &Row,
-    view: impl Into<View>,
-) -> Result<Near<'t>, Failure> {
+    view: impl Into<QueryContext>,
+) -> Result<NearestKeyQueries<'t>, Failure> {
     let view = view.into();
     let key = key(table)?;
     // A guess may be the beginning of a key.
@@ -396,7 +396,7 @@ pub(super) fn key_near<'t>(
     };
     let up = statement(beyond(&beginning, guess, '>', true)?, "");
     let down = statement(beyond(&beginning, guess, '<', false)?, " DESC");
-    Ok(Near {
+    Ok(NearestKeyQueries {
         statements: [up, down],
         columns: key.columns,
     })
@@ -407,7 +407,7 @@ pub(super) fn keys_behind<'t>(
     table: &'t TableSchema,
     after: Option<&Row>,
     rows: u64,
-    view: impl Into<View>,
+    view: impl Into<QueryContext>,
 ) -> Result<(String, Vec<&'t Column>), Failure> {
     let key = key(table)?;
     let mut sql = behind(table, &key, after, "", view.into())?;
@@ -421,7 +421,7 @@ pub(super) fn key_behind<'t>(
     after: Option<&Row>,
     rows: u64,
     expression: &str,
-    view: impl Into<View>,
+    view: impl Into<QueryContext>,
 ) -> Result<(String, Vec<&'t Column>), Failure> {
     let key = key(table)?;
     let mut sql = behind(table, &key, after, &format!(", {expression}"), view.into())?;
@@ -435,7 +435,7 @@ fn behind(
     key: &KeyColumns<'_>,
     after: Option<&Row>,
     more: &str,
-    view: View,
+    view: QueryContext,
 ) -> Result<String, Failure> {
     let mut sql = format!(
         "{} {}{more} FROM {}{}",
@@ -453,7 +453,7 @@ fn behind(
 }
 
 /// Statements that read the rows with these keys.
-pub(super) fn keys(table: &TableSchema, wanted: &[Row], view: View) -> Result<Vec<String>, Failure> {
+pub(super) fn keys(table: &TableSchema, wanted: &[Row], view: QueryContext) -> Result<Vec<String>, Failure> {
     keys_with(table, wanted, view, &all_columns(table))
 }
 
@@ -461,7 +461,7 @@ pub(super) fn keys(table: &TableSchema, wanted: &[Row], view: View) -> Result<Ve
 pub(super) fn keys_with(
     table: &TableSchema,
     wanted: &[Row],
-    view: View,
+    view: QueryContext,
     list: &str,
 ) -> Result<Vec<String>, Failure> {
     let key = key(table)?;
@@ -524,7 +524,7 @@ pub(super) fn keys_with(
 }
 
 /// All rows that are wanted.
-pub(super) fn all(table: &TableSchema, only: Option<&str>, view: View) -> String {
+pub(super) fn all(table: &TableSchema, only: Option<&str>, view: QueryContext) -> String {
     let only = only
         .map(|condition| format!(" WHERE {condition}"))
         .unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Proving who we are, by the methods servers ask for.
+//! Computes the responses for the authentication plugins that servers request.
 
 use std::io;
 
@@ -9,9 +9,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::packet::PacketStream;
 
-/// A method of MySQL and MariaDB servers.
+/// An authentication plugin of MySQL or MariaDB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Method {
+pub(crate) enum AuthMethod {
     NativePassword,
     CachingSha2,
     ClearPassword,
@@ -19,7 +19,7 @@ pub(crate) enum Method {
     Parsec,
 }
 
-impl Method {
+impl AuthMethod {
     pub(crate) fn of(name: &[u8]) -> Option<Self> {
         match name {
             b"mysql_native_password" => Some(Self::NativePassword),

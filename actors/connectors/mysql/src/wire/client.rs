@@ -8,9 +8,9 @@ use mysql_common::{io::ParseBuf, proto::MyDeserialize, row::new_row};
 use oms_core::Failure;
 
 use super::{
-    bytes_reader::{Reader, Short},
+    bytes_reader::{BytesReader, UnexpectedEnd},
     encryption::Stream,
-    login::{self, Abilities},
+    login::{self, ClientCapabilities},
     packet::PacketStream,
 };
 use crate::connection::Endpoint;
@@ -40,18 +40,18 @@ const LONGEST_ANSWER: usize = 64 << 20;
 /// Parts in which long values are sent.
 const PIECE: usize = 1 << 20;
 
-/// What a server said of one statement.
+/// The server's response to one statement.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Outcome {
+pub(crate) struct StatementOutcome {
     /// Rows found (not: changed) by it.
     pub(crate) affected: u64,
     pub(crate) warnings: u16,
     pub(crate) info: String,
 }
 
-/// Rows for a prepared statement, as the protocol has them.
+/// Parameter rows for a prepared statement, in wire format.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Parameters {
+pub(crate) struct BulkParameters {
     /// Type and flags of each parameter.
     pub(crate) types: Vec<[u8; 2]>,
     /// Per row and parameter an indicator, and its value where there is one.
@@ -60,10 +60,10 @@ pub(crate) struct Parameters {
     pub(crate) count: u64,
 }
 
-/// A connection that executes statements one exchange after the other.
+/// A connection that executes statements, one round trip at a time.
 ///
-/// Errors are those of the driver. After an I/O error, or when a future was dropped, the connection stands within an answer
-/// and must be dropped, too; then its transaction is rolled back.
+/// It returns the driver's error type. After an I/O error, or when a future was dropped, the connection is in the
+/// middle of a response and must be dropped too, which rolls back its transaction.
 #[derive(Debug)]
 pub(crate) struct Client {
     packets: PacketStream<Stream>,
@@ -85,7 +85,7 @@ impl Drop for Client {
 /// An answer that is no row.
 enum Answer {
     Done {
-        outcome: Outcome,
+        outcome: StatementOutcome,
         more: bool,
     },
     /// The server wants a file.
@@ -103,7 +103,7 @@ impl Client {
         endpoint: &Endpoint,
         within: Duration,
     ) -> Result<Option<Self>, Failure> {
-        let wanted = Abilities {
+        let wanted = ClientCapabilities {
             flags: FOUND_ROWS | LOCAL_FILES | MULTI_STATEMENTS | MULTI_RESULTS,
             mariadb: BULK,
         };
@@ -124,7 +124,7 @@ impl Client {
         &mut self,
         sql: &[u8],
         file: Option<(Bytes, usize)>,
-        out: &mut Vec<Outcome>,
+        out: &mut Vec<StatementOutcome>,
     ) -> Result<(), Error> {
         self.command(&[COM_QUERY], sql).await?;
         loop {
@@ -143,7 +143,7 @@ impl Client {
                     continue;
                 }
                 Answer::Rows(columns) => {
-                    out.push(Outcome::default());
+                    out.push(StatementOutcome::default());
                     self.result(columns).await?.1
                 }
             };
@@ -165,7 +165,7 @@ impl Client {
     }
 
     /// Executes one statement with long values for its parameters.
-    pub(crate) async fn execute(&mut self, sql: &[u8], values: &[Bytes]) -> Result<Outcome, Error> {
+    pub(crate) async fn execute(&mut self, sql: &[u8], values: &[Bytes]) -> Result<StatementOutcome, Error> {
         let id = self.prepare(sql).await?;
         for (at, value) in (0u16..).zip(values) {
             for piece in value.chunks(PIECE) {
@@ -191,7 +191,11 @@ impl Client {
     }
 
     /// Executes one statement for all of these rows, which a packet of the server holds. It is kept prepared for the next.
-    pub(crate) async fn execute_for(&mut self, sql: &[u8], rows: &Parameters) -> Result<Outcome, Error> {
+    pub(crate) async fn execute_for(
+        &mut self,
+        sql: &[u8],
+        rows: &BulkParameters,
+    ) -> Result<StatementOutcome, Error> {
         let id = match &self.prepared {
             Some((known, id)) if known == sql => *id,
             _ => {
@@ -219,7 +223,7 @@ impl Client {
     async fn prepare(&mut self, sql: &[u8]) -> Result<u32, Error> {
         self.command(&[COM_STMT_PREPARE], sql).await?;
         let packet = self.read().await?;
-        let mut r = Reader::new(packet.get(1..).unwrap_or_default());
+        let mut r = BytesReader::new(packet.get(1..).unwrap_or_default());
         let (id, columns, parameters) = (r.u32(), r.u16(), r.u16());
         let (Ok(id), Ok(columns), Ok(parameters)) = (id, columns, parameters) else {
             return Err(garbled());
@@ -242,7 +246,7 @@ impl Client {
         Ok(())
     }
 
-    async fn done(&mut self) -> Result<Outcome, Error> {
+    async fn done(&mut self) -> Result<StatementOutcome, Error> {
         match self.answer().await? {
             Answer::Done { outcome, .. } => Ok(outcome),
             _ => Err(garbled()),
@@ -264,7 +268,7 @@ impl Client {
 
     async fn answer(&mut self) -> Result<Answer, Error> {
         let packet = self.read().await?;
-        let mut r = Reader::new(&packet);
+        let mut r = BytesReader::new(&packet);
         match packet.first() {
             Some(0x00) => {
                 let (outcome, more) = done(r).map_err(|_| garbled())?;
@@ -293,7 +297,7 @@ impl Client {
                 self.resting = !more;
                 return Ok((rows, more));
             };
-            let mut r = Reader::new(&packet);
+            let mut r = BytesReader::new(&packet);
             let mut values = Vec::with_capacity(described.len());
             for _ in described.iter() {
                 if r.rest().first() == Some(&0xfb) {
@@ -318,7 +322,7 @@ impl Client {
 }
 
 /// What a server said of a statement, and whether another answer follows.
-fn done(mut r: Reader<'_>) -> Result<(Outcome, bool), Short> {
+fn done(mut r: BytesReader<'_>) -> Result<(StatementOutcome, bool), UnexpectedEnd> {
     r.u8()?;
     let affected = r.lenenc()?;
     r.lenenc()?;
@@ -326,7 +330,7 @@ fn done(mut r: Reader<'_>) -> Result<(Outcome, bool), Short> {
     let warnings = r.u16()?;
     // Behind its length.
     let info = r.lenenc_bytes().unwrap_or_default();
-    let outcome = Outcome {
+    let outcome = StatementOutcome {
         affected,
         warnings,
         info: String::from_utf8_lossy(info).into_owned(),

@@ -1,4 +1,4 @@
-//! Opening a connection of our own and logging in.
+//! Opens a connection without the driver and logs in.
 
 use std::{io, time::Duration};
 
@@ -7,8 +7,8 @@ use mysql_async::{Error, IoError, ServerError};
 use oms_core::{Failure, codes};
 use tokio::net::TcpStream;
 
-use super::{auth::Method, bytes_reader::Reader, encryption::Stream, packet::PacketStream};
-use crate::connection::{Endpoint, Meaning, Side, TlsMode, failure, io_meaning};
+use super::{auth::AuthMethod, bytes_reader::BytesReader, encryption::Stream, packet::PacketStream};
+use crate::connection::{Endpoint, ErrorClass, Side, TlsMode, failure, io_meaning};
 
 const LONG_PASSWORD: u32 = 1;
 const PROTOCOL_41: u32 = 1 << 9;
@@ -22,9 +22,9 @@ const COM_QUIT: u8 = 0x01;
 /// utf8mb4_general_ci, which every server since 5.5 has.
 const COLLATION: u8 = 45;
 
-/// What a connection is to do beside asking and reading answers.
+/// The capability flags that a connection requests beyond basic queries.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Abilities {
+pub(crate) struct ClientCapabilities {
     /// By the protocol's flags.
     pub(crate) flags: u32,
     /// By MariaDB's own, which stand beyond those.
@@ -42,7 +42,7 @@ struct Greeting {
 
 impl Greeting {
     fn parse(packet: &[u8]) -> Option<Self> {
-        let mut r = Reader::new(packet);
+        let mut r = BytesReader::new(packet);
         if r.u8().ok()? != 10 {
             return None;
         }
@@ -90,7 +90,7 @@ pub(crate) fn refusal(packet: &[u8]) -> Failure {
 
 /// The content of an error packet.
 pub(crate) fn server_error(packet: &[u8]) -> ServerError {
-    let mut r = Reader::new(packet.get(1..).unwrap_or_default());
+    let mut r = BytesReader::new(packet.get(1..).unwrap_or_default());
     let code = r.u16().unwrap_or_default();
     let mut message = r.rest();
     let mut state = "HY000".to_owned();
@@ -120,8 +120,8 @@ pub(crate) async fn open(
     endpoint: &Endpoint,
     limit: usize,
     within: Duration,
-    wanted: Abilities,
-) -> Result<(PacketStream<Stream>, Abilities), Failure> {
+    wanted: ClientCapabilities,
+) -> Result<(PacketStream<Stream>, ClientCapabilities), Failure> {
     let place = format!("{}:{}", endpoint.host, endpoint.port);
     match tokio::time::timeout(within, log_in(endpoint, limit, wanted)).await {
         Ok(Ok((packets, able, _))) => Ok((packets, able)),
@@ -135,7 +135,7 @@ pub(crate) async fn open(
 
 /// Whether the account logs in, and by a signature.
 pub(crate) async fn succeeds_by_signature(endpoint: &Endpoint) -> bool {
-    let Ok((mut packets, _, method)) = log_in(endpoint, 1 << 16, Abilities::default()).await else {
+    let Ok((mut packets, _, method)) = log_in(endpoint, 1 << 16, ClientCapabilities::default()).await else {
         return false;
     };
     // What was asked is known; how the farewell ends changes nothing.
@@ -145,15 +145,15 @@ pub(crate) async fn succeeds_by_signature(endpoint: &Endpoint) -> bool {
 
 /// Logs in and out on a connection whose greeting is still unread. Servers block hosts that abort many handshakes.
 pub(crate) async fn log_in_and_out(tcp: TcpStream, endpoint: &Endpoint) -> Result<(), Failure> {
-    let (mut packets, ..) = handshake(tcp, endpoint, 1 << 16, Abilities::default()).await?;
+    let (mut packets, ..) = handshake(tcp, endpoint, 1 << 16, ClientCapabilities::default()).await?;
     packets.command(&[COM_QUIT]).await.map_err(broken)
 }
 
 async fn log_in(
     endpoint: &Endpoint,
     limit: usize,
-    wanted: Abilities,
-) -> Result<(PacketStream<Stream>, Abilities, Method), Failure> {
+    wanted: ClientCapabilities,
+) -> Result<(PacketStream<Stream>, ClientCapabilities, AuthMethod), Failure> {
     let tcp = TcpStream::connect((endpoint.host.as_str(), endpoint.port))
         .await
         .map_err(broken)?;
@@ -164,8 +164,8 @@ async fn handshake(
     tcp: TcpStream,
     endpoint: &Endpoint,
     limit: usize,
-    wanted: Abilities,
-) -> Result<(PacketStream<Stream>, Abilities, Method), Failure> {
+    wanted: ClientCapabilities,
+) -> Result<(PacketStream<Stream>, ClientCapabilities, AuthMethod), Failure> {
     tcp.set_nodelay(true).map_err(broken)?;
     let keepalive = socket2::TcpKeepalive::new()
         .with_time(Duration::from_secs(30))
@@ -184,7 +184,7 @@ async fn handshake(
             "the first packet is not a MySQL greeting",
         ));
     };
-    let able = Abilities {
+    let able = ClientCapabilities {
         flags: wanted.flags & greeting.capabilities,
         mariadb: wanted.mariadb & greeting.mariadb,
     };
@@ -219,7 +219,7 @@ async fn handshake(
         let (stream, sequence) = packets.into_inner();
         let stream = stream.encrypt(endpoint).await.map_err(|e| {
             let code = match io_meaning(&e) {
-                Meaning::CertificateRefused => codes::src::CERTIFICATE_REFUSED,
+                ErrorClass::CertificateRefused => codes::src::CERTIFICATE_REFUSED,
                 _ => codes::src::TLS_REQUIRED,
             };
             Failure::new(code, format!("TLS could not be established: {e}"))
@@ -227,8 +227,8 @@ async fn handshake(
         packets = PacketStream::new(stream, limit).with_sequence(sequence);
     }
     // A greeting has no room for the nonce of a signature: the server then asks again.
-    let method = Method::of(&greeting.method).filter(|method| !method.signs());
-    let method = method.unwrap_or(Method::NativePassword);
+    let method = AuthMethod::of(&greeting.method).filter(|method| !method.signs());
+    let method = method.unwrap_or(AuthMethod::NativePassword);
     let method = authenticate(endpoint, &mut packets, head, greeting, method, encrypted).await?;
     Ok((packets, able, method))
 }
@@ -238,9 +238,9 @@ async fn authenticate(
     packets: &mut PacketStream<Stream>,
     mut response: Vec<u8>,
     greeting: Greeting,
-    mut method: Method,
+    mut method: AuthMethod,
     encrypted: bool,
-) -> Result<Method, Failure> {
+) -> Result<AuthMethod, Failure> {
     let password = endpoint.password.expose();
     let mut nonce = greeting.nonce;
     let answer = method.answer(&nonce, password, encrypted)?;
@@ -258,9 +258,9 @@ async fn authenticate(
             Some(0x00) => return Ok(method),
             Some(0xff) => return Err(refusal(&packet)),
             Some(0xfe) => {
-                let mut r = Reader::new(packet.get(1..).unwrap_or_default());
+                let mut r = BytesReader::new(packet.get(1..).unwrap_or_default());
                 let name = r.until_zero().unwrap_or(b"mysql_old_password");
-                method = Method::of(name).ok_or_else(|| {
+                method = AuthMethod::of(name).ok_or_else(|| {
                     Failure::new(
                         codes::src::ACCESS_DENIED,
                         format!(
@@ -277,7 +277,7 @@ async fn authenticate(
                 packets.write(&answer).await.map_err(broken)?;
             }
             // The first servers with parsec send its salt without the marker.
-            Some(&first) if first == 0x01 || method == Method::Parsec => {
+            Some(&first) if first == 0x01 || method == AuthMethod::Parsec => {
                 let data: Bytes = packet.slice(usize::from(first == 0x01)..);
                 method
                     .more(&data, &nonce, password, encrypted, packets)
@@ -312,9 +312,14 @@ mod tests {
     }
 
     async fn log_in_as(endpoint: &Endpoint) -> Result<(), Failure> {
-        open(endpoint, 1 << 20, Duration::from_secs(20), Abilities::default())
-            .await
-            .map(drop)
+        open(
+            endpoint,
+            1 << 20,
+            Duration::from_secs(20),
+            ClientCapabilities::default(),
+        )
+        .await
+        .map(drop)
     }
 
     /// A server that does not remember the password asks for all of it: encrypted with its key, or
@@ -371,14 +376,24 @@ mod tests {
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
         };
-        let silent = open(&endpoint, 100, Duration::from_millis(50), Abilities::default())
-            .await
-            .unwrap_err();
+        let silent = open(
+            &endpoint,
+            100,
+            Duration::from_millis(50),
+            ClientCapabilities::default(),
+        )
+        .await
+        .unwrap_err();
         assert_eq!(silent.code(), codes::src::UNREACHABLE);
         drop(listener);
-        let nobody = open(&endpoint, 100, Duration::from_secs(5), Abilities::default())
-            .await
-            .unwrap_err();
+        let nobody = open(
+            &endpoint,
+            100,
+            Duration::from_secs(5),
+            ClientCapabilities::default(),
+        )
+        .await
+        .unwrap_err();
         assert_eq!(nobody.code(), codes::src::UNREACHABLE);
         assert!(Greeting::parse(&[9, 0]).is_none());
         assert!(Greeting::parse(b"\x0a5.6\0\x01\0\0\0abc").is_none());

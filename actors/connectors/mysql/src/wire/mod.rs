@@ -1,5 +1,5 @@
-//! The client protocol itself, where the driver has no way to do what is wanted, or a slow one: following the binary log, and
-//! writing many rows.
+//! An implementation of the MySQL client protocol for tasks that the driver cannot do, or does slowly: reading the
+//! binary log and writing many rows.
 
 pub(crate) mod bytes_reader;
 pub(crate) mod encryption;
@@ -9,5 +9,5 @@ pub(crate) mod packet;
 mod auth;
 mod client;
 
-pub(crate) use client::{Client, Outcome, Parameters};
+pub(crate) use client::{BulkParameters, Client, StatementOutcome};
 pub use encryption::tls_configuration;

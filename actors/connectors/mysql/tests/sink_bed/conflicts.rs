@@ -7,7 +7,7 @@ use super::{sink_bed::Bed, values};
 use oms_core::{
     CONFLICTS, ChangeKind, Claim, ClaimToken, ComponentId, ConflictRule, Epoch, Failure, Row, RowBuilder,
     RowConflict, RowOp, SinkOptions, TableName, TablePair, Value, codes,
-    testing::{TableShape, sink::SinkBed as _},
+    testing::{TableShape, sink::SinkFixture as _},
 };
 use values::{apply, change, common};
 

@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use async_trait::async_trait;
-use oms_core::{Sink, testing::sink::Freezer};
+use oms_core::{Sink, testing::sink::FreezableClient};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{
@@ -96,7 +96,7 @@ async fn requests(gate: &Gate, mut from: OwnedReadHalf, mut to: OwnedWriteHalf) 
 }
 
 #[async_trait]
-impl Freezer for ProxyFreezer {
+impl FreezableClient for ProxyFreezer {
     fn sink(&self) -> Arc<dyn Sink> {
         self.sink.clone()
     }

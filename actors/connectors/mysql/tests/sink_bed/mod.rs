@@ -9,7 +9,7 @@ use oms_core::{
     Row, Sink, TableName,
     testing::{
         TableShape,
-        sink::{Freezer, SinkBed},
+        sink::{FreezableClient, SinkFixture},
     },
 };
 use oms_mysql::connection::{Endpoint, Secret, TlsMode};
@@ -70,7 +70,7 @@ impl Bed {
 }
 
 #[async_trait]
-impl SinkBed for Bed {
+impl SinkFixture for Bed {
     fn sink(&self) -> Arc<dyn Sink> {
         self.sink.clone()
     }
@@ -106,7 +106,7 @@ impl SinkBed for Bed {
         rows
     }
 
-    async fn freezer(&self) -> Box<dyn Freezer> {
+    async fn freezer(&self) -> Box<dyn FreezableClient> {
         let sink = |port| {
             (self.make)(Endpoint {
                 port,

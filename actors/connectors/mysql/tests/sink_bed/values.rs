@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use oms_core::{
-    ApplyMode, ChunkRange, ChunkReceipt, CivilDate, CivilDateTime, Claim, ClaimToken, Duration, Epoch,
-    ExistingRows, Failure, LaneId, LaneState, Proof, Row, RowBuilder, RowOp, SinkOptions, TableName,
-    TablePair, TableSchema, Value, Watermark, testing::TableShape, testing::numbered_position,
-    testing::sink::SinkBed,
+    ApplyMode, ChunkRange, ChunkReceipt, CivilDate, CivilDateTime, Claim, ClaimToken, ContinuityProof,
+    Duration, Epoch, ExistingRows, Failure, LaneId, LaneState, Row, RowBuilder, RowOp, SinkOptions,
+    TableName, TablePair, TableSchema, Value, Watermark, testing::TableShape, testing::numbered_position,
+    testing::sink::SinkFixture,
 };
 
 use super::Bed;
@@ -297,7 +297,7 @@ pub(crate) async fn apply(claim: &dyn Claim, ops: &[RowOp]) -> Result<(), Failur
         .commit(&LaneState {
             watermark,
             above: Default::default(),
-            newest: Proof::default(),
+            newest: ContinuityProof::default(),
         })
         .await
 }

@@ -1,4 +1,4 @@
-//! Following the log of the Binlog Service.
+//! Captures changes from the Binlog Service.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use tokio::{
 
 use super::{
     marker,
-    stream::{Item, Stream},
+    stream::{DumpItem, DumpStream},
 };
 
 /// Between two heartbeats, written or given.
@@ -21,12 +21,12 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// After a heartbeat that could not be written.
 const RETRY: Duration = Duration::from_secs(10);
 
-/// A running capture.
+/// A running capture from the Binlog Service.
 ///
-/// That the service has nothing to send does not mean that the tenant has nothing. So heartbeats have the time of the last
-/// transaction, and one is written every second: the lag includes that of the service.
+/// An idle service does not imply an idle tenant. So heartbeats carry the time of the last transaction, and one is
+/// written every second: the reported lag includes that of the service.
 pub(super) struct ServiceCapture {
-    stream: Stream,
+    stream: DumpStream,
     /// Position and time of the last transaction.
     last: Option<(Position, i64)>,
     next_heartbeat: Instant,
@@ -35,7 +35,7 @@ pub(super) struct ServiceCapture {
 }
 
 impl ServiceCapture {
-    pub(super) fn new(stream: Stream, endpoint: Endpoint) -> Self {
+    pub(super) fn new(stream: DumpStream, endpoint: Endpoint) -> Self {
         let mut writer = JoinSet::new();
         writer.spawn(async move {
             loop {
@@ -68,14 +68,16 @@ impl Capture for ServiceCapture {
         loop {
             match (self.stream.next().await?, &self.last) {
                 // The start of a file is no sign of the source's time.
-                (Item::Record(record), _) if record.flags.has(RecordFlags::CONTEXT) => {}
-                (Item::Record(record), _) => {
+                (DumpItem::Record(record), _) if record.flags.has(RecordFlags::CONTEXT) => {}
+                (DumpItem::Record(record), _) => {
                     if let Some(position) = &record.position {
                         self.last = Some((position.clone(), record.source_time_us));
                     }
                     return Ok(record);
                 }
-                (Item::Idle, Some((position, source_time_us))) if Instant::now() >= self.next_heartbeat => {
+                (DumpItem::Idle, Some((position, source_time_us)))
+                    if Instant::now() >= self.next_heartbeat =>
+                {
                     self.next_heartbeat = Instant::now() + INTERVAL;
                     return Ok(CapturedRecord {
                         flags: RecordFlags::HEARTBEAT,
@@ -84,7 +86,7 @@ impl Capture for ServiceCapture {
                         payload: Bytes::new(),
                     });
                 }
-                (Item::Idle, _) => {}
+                (DumpItem::Idle, _) => {}
             }
         }
     }

@@ -1,11 +1,12 @@
-//! From the records of the Binlog Service to changes.
+//! Decodes Binlog Service records into log events.
 
 use oms_core::{CapturedRecord, DdlContext, Failure, LogDecoder, LogEvent};
 use oms_mysql::binlog::BinlogDecoder;
 
 use crate::tenant::unknown_session;
 
-/// MySQL's decoder, but for the session of a statement: the service writes the same made-up one for all.
+/// MySQL's binlog decoder, except that it discards a DDL statement's session settings: the service writes the same
+/// placeholder settings for all statements.
 pub(super) struct ServiceDecoder(pub(super) BinlogDecoder);
 
 impl LogDecoder for ServiceDecoder {

@@ -1,4 +1,4 @@
-//! Marker rows, which tell where in the service's log a moment of the tenant is.
+//! Writes marker rows to find the Binlog Service position that matches a point in the tenant's history.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::{
     service,
-    stream::{Item, Stream},
+    stream::{DumpItem, DumpStream},
 };
 use crate::tenant::{close, open};
 
@@ -67,7 +67,7 @@ struct Marker {
     name: String,
     /// The commit SCN of its insert.
     scn: u64,
-    stream: Stream,
+    stream: DumpStream,
 }
 
 impl Marker {
@@ -87,7 +87,7 @@ impl Marker {
         let scn = scn.map_err(at_table)?.ok_or_else(gone)?;
         conn.query_drop(format!("DELETE {row}")).await.map_err(at_table)?;
         close(conn).await;
-        let stream = Stream::near(endpoint, &before).await?;
+        let stream = DumpStream::near(endpoint, &before).await?;
         Ok(Self { name, scn, stream })
     }
 
@@ -96,7 +96,7 @@ impl Marker {
         let name = memchr::memmem::Finder::new(self.name.as_bytes());
         let mut is_found = false;
         loop {
-            let Item::Record(record) = self.stream.next().await? else {
+            let DumpItem::Record(record) = self.stream.next().await? else {
                 continue;
             };
             is_found |= name.find(&record.payload).is_some();
@@ -108,10 +108,10 @@ impl Marker {
 
     /// After [`Marker::position`]: whether the next transaction was committed in a later microsecond. There is one: the delete.
     async fn is_last_of_its_time(&mut self) -> Result<bool, Failure> {
-        let time = |stream: &Stream| stream.transaction().map(|t| t.commit_time);
+        let time = |stream: &DumpStream| stream.transaction().map(|t| t.commit_time);
         let own = time(&self.stream);
         loop {
-            if let Item::Record(record) = self.stream.next().await?
+            if let DumpItem::Record(record) = self.stream.next().await?
                 && record.flags.has(RecordFlags::TXN_FIRST)
             {
                 return Ok(time(&self.stream) != own);

@@ -22,10 +22,10 @@ use oms_mysql::{
     connection::{Endpoint, Flavor, Side},
     snapshot::MysqlSnapshotReader,
 };
-use stream::Stream;
+use stream::DumpStream;
 
 use crate::{
-    reader::{OceanBaseReader, Snapshots},
+    reader::{OceanBaseReader, SnapshotProvider},
     tenant::{close, open},
 };
 
@@ -41,7 +41,7 @@ pub(crate) struct BinlogSource {
 }
 
 #[async_trait]
-impl Snapshots for BinlogSource {
+impl SnapshotProvider for BinlogSource {
     async fn take(&self) -> Result<(Position, Option<u64>), Failure> {
         let (position, scn) = Box::pin(marker::snapshot(&self.endpoint)).await?;
         Ok((position, Some(scn)))
@@ -85,7 +85,7 @@ impl Source for BinlogSource {
 
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
         self.check_position(from).await?;
-        let stream = Box::pin(Stream::after(&self.endpoint, from)).await?;
+        let stream = Box::pin(DumpStream::after(&self.endpoint, from)).await?;
         Ok(Box::new(ServiceCapture::new(stream, self.endpoint.clone())))
     }
 

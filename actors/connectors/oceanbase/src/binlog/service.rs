@@ -1,9 +1,9 @@
-//! The statements that ODP passes on to the Binlog Service. It passes on these and few others: the tenant answers the rest.
+//! Statements that ODP forwards to the Binlog Service. It forwards these and few others: the tenant answers the rest.
 
 use std::time::Duration;
 
 use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
-use oms_core::{BinlogPosition, Failure, GtidState, Position, Proof, codes};
+use oms_core::{BinlogPosition, ContinuityProof, Failure, GtidState, Position, codes};
 use oms_mysql::connection::{ServerInfo, Side, failure};
 
 /// ODP knows of a service and cannot reach it, or the service has no log of this tenant.
@@ -58,7 +58,7 @@ pub(crate) async fn converted(conn: &mut Conn, info: &ServerInfo) -> Result<Binl
         // A new file is listed as empty.
         offset: offset.max(4),
         gtid: GtidState::None,
-        proof: Proof::default(),
+        proof: ContinuityProof::default(),
     })
 }
 

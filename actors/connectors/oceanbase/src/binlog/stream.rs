@@ -1,4 +1,4 @@
-//! One dump of the Binlog Service.
+//! Reads one binlog dump from the Binlog Service.
 
 use std::{
     collections::VecDeque,
@@ -12,7 +12,7 @@ use oms_core::{
     BinlogPosition, CapturedRecord, Failure, GtidState, MysqlGtidSet, Position, RecordFlags, codes,
 };
 use oms_mysql::{
-    binlog::{CaptureOptions, Dump, DumpPacket, LogFollower},
+    binlog::{BinlogDump, CaptureOptions, DumpPacket, LogFollower},
     connection::{Endpoint, Flavor, Side, failure},
 };
 use uuid::Uuid;
@@ -29,9 +29,9 @@ const CANNOT_READ: u16 = 1236;
 /// The service sends a heartbeat every second.
 const SILENCE: Duration = Duration::from_secs(30);
 
-/// A transaction, as its GTID event names it.
+/// A transaction, as its GTID event identifies it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Transaction {
+pub(super) struct GtidTransaction {
     tenant: Uuid,
     /// The service numbers a tenant's transactions from 1, without gaps.
     number: u64,
@@ -39,7 +39,7 @@ pub(super) struct Transaction {
     pub(super) commit_time: [u8; 16],
 }
 
-impl Transaction {
+impl GtidTransaction {
     fn of(event: &[u8]) -> Option<Self> {
         let (tenant, rest) = event.get(HEADER + 1..)?.split_first_chunk::<16>()?;
         let (number, rest) = rest.split_first_chunk::<8>()?;
@@ -51,29 +51,30 @@ impl Transaction {
     }
 }
 
-/// What a dump gives.
+/// The next result of a binlog dump.
 #[derive(Debug)]
-pub(super) enum Item {
+pub(super) enum DumpItem {
     Record(CapturedRecord),
     /// The service has sent all that it has converted, and no transaction is open.
     Idle,
 }
 
-/// The records of a dump. A position has file and offset, by which it is asked for, and the GTIDs, by which it is known again.
+/// The records of a binlog dump. A position has a file and offset, by which it is requested, and the GTIDs, by which it
+/// is verified.
 ///
-/// A dump by GTID could not be trusted: a log that is created again has the same UUID, and numbers that mean other transactions.
+/// A dump by GTID could not be trusted: a recreated log has the same UUID, and its numbers mean other transactions.
 #[derive(Debug)]
-pub(super) struct Stream {
-    dump: Dump,
+pub(super) struct DumpStream {
+    dump: BinlogDump,
     follower: LogFollower,
     ready: VecDeque<CapturedRecord>,
     /// The last transaction that has ended; `None` before the first of a dump that may have begun within one.
     ended: Option<(Uuid, u64)>,
     /// The last one that has begun.
-    begun: Option<Transaction>,
+    begun: Option<GtidTransaction>,
 }
 
-impl Stream {
+impl DumpStream {
     /// Starts behind a position that a stream has given.
     pub(super) async fn after(endpoint: &Endpoint, position: &Position) -> Result<Self, Failure> {
         let known = match position {
@@ -100,7 +101,7 @@ impl Stream {
             server_id: RandomState::new().hash_one(()) as u32 | 1,
             ..CaptureOptions::default()
         };
-        let dump = Dump::start(endpoint, Flavor::OceanBase, &options, &from).await;
+        let dump = BinlogDump::start(endpoint, Flavor::OceanBase, &options, &from).await;
         Ok(Self {
             dump: dump.map_err(service::explained)?,
             follower: LogFollower::new(from),
@@ -111,20 +112,20 @@ impl Stream {
     }
 
     /// The transaction of the last record.
-    pub(super) fn transaction(&self) -> Option<Transaction> {
+    pub(super) fn transaction(&self) -> Option<GtidTransaction> {
         self.begun
     }
 
     /// Waits for what comes next. Cancel safe.
-    pub(super) async fn next(&mut self) -> Result<Item, Failure> {
+    pub(super) async fn next(&mut self) -> Result<DumpItem, Failure> {
         loop {
             if let Some(record) = self.ready.pop_front() {
-                return self.numbered(record).map(Item::Record);
+                return self.numbered(record).map(DumpItem::Record);
             }
             let event = self.event().await?;
             match event.get(4).copied().unwrap_or_default() {
                 // It names its file by a path on the service's machine, and tells no time.
-                HEARTBEAT if self.follower.is_between_transactions() => return Ok(Item::Idle),
+                HEARTBEAT if self.follower.is_between_transactions() => return Ok(DumpItem::Idle),
                 HEARTBEAT => continue,
                 GTID | ROTATE | FORMAT_DESCRIPTION => {}
                 _ if self.ended.is_none() && self.begun.is_none() => continue,
@@ -149,8 +150,8 @@ impl Stream {
     /// Checks that a transaction is the next one, and gives its position the GTIDs.
     fn numbered(&mut self, mut record: CapturedRecord) -> Result<CapturedRecord, Failure> {
         if record.flags.has(RecordFlags::TXN_FIRST) {
-            let named = Transaction::of(&record.payload).filter(|_| record.payload.get(4) == Some(&GTID));
-            let follows = |next: &Transaction| {
+            let named = GtidTransaction::of(&record.payload).filter(|_| record.payload.get(4) == Some(&GTID));
+            let follows = |next: &GtidTransaction| {
                 let last = (next.tenant, next.number.wrapping_sub(1));
                 self.ended.is_none_or(|ended| ended == last)
             };
@@ -168,7 +169,7 @@ impl Stream {
         Ok(record)
     }
 
-    fn another_log(&self, found: Option<Transaction>) -> Failure {
+    fn another_log(&self, found: Option<GtidTransaction>) -> Failure {
         let name = |(tenant, number): (Uuid, u64)| format!("{tenant}:{number}");
         let words = format!(
             "in {} transaction {} is followed by {}: the Binlog Service has another log than before, because it was created \

@@ -1,7 +1,7 @@
-//! What capture from the Binlog Service needs.
+//! Prechecks for capture from the Binlog Service.
 
 use oms_core::{
-    Column, ColumnType, Failure, Generated, META_DATABASE, PrecheckItem, PrecheckPlan, PrecheckStatus,
+    Column, ColumnType, Failure, GeneratedKind, META_DATABASE, PrecheckItem, PrecheckPlan, PrecheckStatus,
     TableSchema, codes, listed,
 };
 use oms_mysql::connection::Endpoint;
@@ -98,7 +98,7 @@ fn unlogged(column: &Column) -> Option<&'static str> {
         }
         _ => 0,
     };
-    if column.generated == Some(Generated::Virtual) {
+    if column.generated == Some(GeneratedKind::Virtual) {
         Some("virtual")
     } else if column.invisible {
         Some("invisible")

@@ -1,4 +1,4 @@
-//! Whether the changes of a tenant can be captured. What a release lacks or an account may not read is tried, not told by a version.
+//! Prechecks for change capture from a tenant. Features and privileges are probed, not inferred from the version.
 
 pub(crate) mod binlog;
 pub(crate) mod polling;

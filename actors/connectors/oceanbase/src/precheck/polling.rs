@@ -1,4 +1,4 @@
-//! What polling needs.
+//! Prechecks for capture by polling.
 
 use mysql_async::{Conn, Error, prelude::Queryable as _};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, codes};

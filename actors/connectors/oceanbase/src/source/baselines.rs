@@ -1,8 +1,8 @@
-//! What the other end of a link has of a row that both ends write.
+//! Finds the peer's version of a row that both ends of a bidirectional link write.
 //!
-//! Between the two moments of a round the other direction may have written a row that was changed here behind it. The other end
-//! then has what it wrote, not what the row was at the first moment; so the change is told against that. The argument is in
-//! `node/docs/design/conflicts.md`.
+//! Between the two SCNs of a polling cycle, the opposite direction may have written a row that was then changed
+//! locally. The peer then has the row that it wrote, not the row as of the first SCN, so the change is expressed
+//! against that baseline. The design is in `node/docs/design/conflicts.md`.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -13,10 +13,10 @@ use oms_core::{Failure, Row, SnapshotReader as _, TableSchema};
 use oms_mysql::snapshot::MysqlSnapshotReader;
 
 use super::{
-    batch::Change,
-    own_writes::{LastWrite, TableEchoes, canonical, key_only},
+    batch::DiffChange,
+    own_writes::{LastWrite, ReplicatedTableWrites, canonical, key_only},
     scn,
-    statement::Between,
+    statement::ScnInterval,
 };
 
 /// Keys that one statement looks for.
@@ -25,20 +25,20 @@ pub(super) const KEYS: usize = 500;
 /// Bytes of rows that are read at a time.
 const BATCH_BYTES: usize = 8 << 20;
 
-/// Those of one table in one round.
+/// Looks up the peer's versions of one table's rows in one polling cycle.
 #[derive(Debug)]
-pub(super) struct Baselines<'r> {
+pub(super) struct PeerBaselines<'r> {
     reader: &'r mut MysqlSnapshotReader,
-    echoes: TableEchoes<'r>,
+    echoes: ReplicatedTableWrites<'r>,
     table: Arc<TableSchema>,
     /// Where the columns of the key are.
     places: Vec<usize>,
 }
 
-impl<'r> Baselines<'r> {
+impl<'r> PeerBaselines<'r> {
     pub(super) fn new(
         reader: &'r mut MysqlSnapshotReader,
-        echoes: TableEchoes<'r>,
+        echoes: ReplicatedTableWrites<'r>,
         table: &Arc<TableSchema>,
     ) -> Result<Self, Failure> {
         Ok(Self {
@@ -89,7 +89,10 @@ impl<'r> Baselines<'r> {
     }
 
     /// Parts changes: of rows that the other direction did not write, and of those that both wrote.
-    pub(super) fn parted(&self, changes: Vec<(Change, bool)>) -> (Vec<(Change, bool)>, Vec<Change>) {
+    pub(super) fn parted(
+        &self,
+        changes: Vec<(DiffChange, bool)>,
+    ) -> (Vec<(DiffChange, bool)>, Vec<DiffChange>) {
         let (mut same, mut of_both) = (Vec::new(), Vec::new());
         for (change, moved) in changes {
             match self.echoes.last(&self.canonical(change.row())) {
@@ -101,7 +104,7 @@ impl<'r> Baselines<'r> {
     }
 
     /// Tells changes of rows against what the other end has of them. What it has already is left out.
-    pub(super) async fn told(&mut self, changes: Vec<Change>) -> Result<Vec<Change>, Failure> {
+    pub(super) async fn told(&mut self, changes: Vec<DiffChange>) -> Result<Vec<DiffChange>, Failure> {
         let lasts: Vec<Option<(Vec<u8>, &LastWrite)>> = changes
             .iter()
             .map(|change| {
@@ -128,7 +131,7 @@ impl<'r> Baselines<'r> {
     /// come and gone between the two moments, so that no comparison shows it.
     pub(super) async fn come_and_gone(
         &mut self,
-        between: Between,
+        between: ScnInterval,
     ) -> Result<Vec<(Row, &'r LastWrite)>, Failure> {
         let mut missing: BTreeMap<Vec<u8>, (Row, &LastWrite)> = BTreeMap::new();
         for last in self.echoes.came() {
@@ -147,13 +150,13 @@ impl<'r> Baselines<'r> {
     }
 
     /// Tells of such rows that they are gone, with what they were.
-    pub(super) async fn gone(&mut self, keys: &[(Row, &'r LastWrite)]) -> Result<Vec<Change>, Failure> {
+    pub(super) async fn gone(&mut self, keys: &[(Row, &'r LastWrite)]) -> Result<Vec<DiffChange>, Failure> {
         let mut left = self.left(keys.iter().map(|(_, last)| *last)).await?;
         let each = keys.iter().map(|(key, _)| {
             let key = key_only(&self.table, key)?;
             let row = left.remove(&self.canonical(&key));
             // Where the server itself deleted it at once nothing else is known of it.
-            Ok(Change::Delete(row.unwrap_or(key)))
+            Ok(DiffChange::Delete(row.unwrap_or(key)))
         });
         each.collect()
     }

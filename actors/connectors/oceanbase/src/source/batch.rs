@@ -1,8 +1,8 @@
-//! Changes as bytes of the change log. Pure.
+//! The change-log encoding of row changes. No I/O.
 //!
-//! A batch holds changes of one table: a version byte, the table's name, the digest of its columns and then the changes,
-//! each a tag and its rows. Numbers are little endian; rows are as [`Row`] defines them. The end of a round is a batch
-//! of the version byte alone.
+//! A batch holds changes of one table: a version byte, the table's name, the checksum of its columns and then the
+//! changes, each a tag and its rows. Numbers are little endian; rows are as [`Row`] defines them. The end of a polling
+//! cycle is a batch of the version byte alone.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use oms_core::{Row, TableName, TableSchema};
@@ -14,7 +14,7 @@ const DELETE: u8 = 3;
 
 /// A change of one row.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Change {
+pub(super) enum DiffChange {
     /// It is new.
     Insert(Row),
     /// It stays.
@@ -23,7 +23,7 @@ pub(super) enum Change {
     Delete(Row),
 }
 
-impl Change {
+impl DiffChange {
     /// Bytes of its rows.
     pub(super) fn size(&self) -> usize {
         match self {
@@ -82,18 +82,18 @@ impl BatchWriter {
         Self { bytes }
     }
 
-    pub(super) fn push(&mut self, change: &Change) {
+    pub(super) fn push(&mut self, change: &DiffChange) {
         match change {
-            Change::Insert(after) => {
+            DiffChange::Insert(after) => {
                 self.bytes.put_u8(INSERT);
                 put_row(&mut self.bytes, after);
             }
-            Change::Update { before, after } => {
+            DiffChange::Update { before, after } => {
                 self.bytes.put_u8(UPDATE);
                 put_row(&mut self.bytes, before);
                 put_row(&mut self.bytes, after);
             }
-            Change::Delete(before) => {
+            DiffChange::Delete(before) => {
                 self.bytes.put_u8(DELETE);
                 put_row(&mut self.bytes, before);
             }
@@ -135,9 +135,9 @@ pub(super) struct BatchReader {
     rest: Bytes,
 }
 
-/// Why bytes are not a batch.
+/// Why bytes cannot be decoded as a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NotABatch {
+pub(super) enum BatchDecodeError {
     /// Written by a version that this one does not know.
     Version(u8),
     /// Torn, or something else.
@@ -145,58 +145,58 @@ pub(super) enum NotABatch {
 }
 
 impl BatchReader {
-    pub(super) fn new(mut bytes: Bytes) -> Result<Self, NotABatch> {
+    pub(super) fn new(mut bytes: Bytes) -> Result<Self, BatchDecodeError> {
         match bytes.try_get_u8() {
             Ok(VERSION) => {}
-            Ok(other) => return Err(NotABatch::Version(other)),
-            Err(_) => return Err(NotABatch::Malformed),
+            Ok(other) => return Err(BatchDecodeError::Version(other)),
+            Err(_) => return Err(BatchDecodeError::Malformed),
         }
         let table = if bytes.is_empty() {
             None
         } else {
             let database = text(&mut bytes)?;
             let table = text(&mut bytes)?;
-            let digest = bytes.try_get_u64_le().map_err(|_| NotABatch::Malformed)?;
+            let digest = bytes.try_get_u64_le().map_err(|_| BatchDecodeError::Malformed)?;
             Some((TableName::new(database, table), digest))
         };
         Ok(Self { table, rest: bytes })
     }
 
     /// The next change; `None` at the end.
-    pub(super) fn next(&mut self) -> Result<Option<Change>, NotABatch> {
+    pub(super) fn next(&mut self) -> Result<Option<DiffChange>, BatchDecodeError> {
         let Ok(tag) = self.rest.try_get_u8() else {
             return Ok(None);
         };
         Ok(Some(match tag {
-            INSERT => Change::Insert(row(&mut self.rest)?),
-            UPDATE => Change::Update {
+            INSERT => DiffChange::Insert(row(&mut self.rest)?),
+            UPDATE => DiffChange::Update {
                 before: row(&mut self.rest)?,
                 after: row(&mut self.rest)?,
             },
-            DELETE => Change::Delete(row(&mut self.rest)?),
-            _ => return Err(NotABatch::Malformed),
+            DELETE => DiffChange::Delete(row(&mut self.rest)?),
+            _ => return Err(BatchDecodeError::Malformed),
         }))
     }
 }
 
-fn take(bytes: &mut Bytes, length: usize) -> Result<Bytes, NotABatch> {
+fn take(bytes: &mut Bytes, length: usize) -> Result<Bytes, BatchDecodeError> {
     if length <= bytes.len() {
         Ok(bytes.split_to(length))
     } else {
-        Err(NotABatch::Malformed)
+        Err(BatchDecodeError::Malformed)
     }
 }
 
-fn text(bytes: &mut Bytes) -> Result<String, NotABatch> {
-    let length = bytes.try_get_u16_le().map_err(|_| NotABatch::Malformed)?;
+fn text(bytes: &mut Bytes) -> Result<String, BatchDecodeError> {
+    let length = bytes.try_get_u16_le().map_err(|_| BatchDecodeError::Malformed)?;
     let taken = take(bytes, usize::from(length))?;
-    String::from_utf8(taken.to_vec()).map_err(|_| NotABatch::Malformed)
+    String::from_utf8(taken.to_vec()).map_err(|_| BatchDecodeError::Malformed)
 }
 
-fn row(bytes: &mut Bytes) -> Result<Row, NotABatch> {
-    let length = bytes.try_get_u32_le().map_err(|_| NotABatch::Malformed)?;
+fn row(bytes: &mut Bytes) -> Result<Row, BatchDecodeError> {
+    let length = bytes.try_get_u32_le().map_err(|_| BatchDecodeError::Malformed)?;
     let taken = take(bytes, length as usize)?;
-    Row::from_bytes(taken).map_err(|_| NotABatch::Malformed)
+    Row::from_bytes(taken).map_err(|_| BatchDecodeError::Malformed)
 }
 
 #[cfg(test)]
@@ -213,18 +213,18 @@ mod tests {
     fn batches_come_back_whole_and_no_torn_one_does() {
         let table = TableShape::Keyless.schema(TableName::new("d", "tä"));
         let changes = [
-            Change::Insert(row(1, "a")),
-            Change::Update {
+            DiffChange::Insert(row(1, "a")),
+            DiffChange::Update {
                 before: row(2, ""),
                 after: row(2, "b"),
             },
-            Change::Delete(row(3, "c")),
+            DiffChange::Delete(row(3, "c")),
         ];
         let mut writer = BatchWriter::new(&table);
         let head = writer.len();
         changes.iter().for_each(|c| writer.push(c));
         let bytes = writer.finish();
-        let read = |bytes: Bytes| -> Result<Vec<Change>, NotABatch> {
+        let read = |bytes: Bytes| -> Result<Vec<DiffChange>, BatchDecodeError> {
             let mut reader = BatchReader::new(bytes)?;
             let mut all = Vec::new();
             while let Some(change) = reader.next()? {
@@ -242,40 +242,40 @@ mod tests {
                     length == 1 || length >= head && changes.starts_with(&some),
                     "{length}"
                 ),
-                Err(e) => assert_eq!(e, NotABatch::Malformed),
+                Err(e) => assert_eq!(e, BatchDecodeError::Malformed),
             }
         }
         assert!(BatchReader::new(end()).unwrap().table.is_none());
         assert_eq!(
             BatchReader::new(Bytes::from_static(&[9])).unwrap_err(),
-            NotABatch::Version(9)
+            BatchDecodeError::Version(9)
         );
     }
 
     #[test]
     fn changes_are_told_against_what_somebody_has() {
         let [old, new, other] = ["old", "new", "other"].map(|text| row(1, text));
-        let update = Change::Update {
+        let update = DiffChange::Update {
             before: old.clone(),
             after: new.clone(),
         };
-        let against_other = Change::Update {
+        let against_other = DiffChange::Update {
             before: other.clone(),
             after: new.clone(),
         };
         assert_eq!(update.clone().against(Some(other.clone())), Some(against_other));
         assert_eq!(update.clone().against(Some(new.clone())), None);
-        assert_eq!(update.against(None), Some(Change::Insert(new.clone())));
-        let insert = Change::Insert(new.clone());
-        let over_old = Change::Update {
+        assert_eq!(update.against(None), Some(DiffChange::Insert(new.clone())));
+        let insert = DiffChange::Insert(new.clone());
+        let over_old = DiffChange::Update {
             before: old.clone(),
             after: new,
         };
         assert_eq!(insert.against(Some(old.clone())), Some(over_old));
-        let delete = Change::Delete(old);
+        let delete = DiffChange::Delete(old);
         assert_eq!(
             delete.clone().against(Some(other.clone())),
-            Some(Change::Delete(other))
+            Some(DiffChange::Delete(other))
         );
         assert_eq!(delete.against(None), None);
     }

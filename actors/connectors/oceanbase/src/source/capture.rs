@@ -1,4 +1,4 @@
-//! Following a source in rounds.
+//! Captures changes by running polling cycles in a background task.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -12,8 +12,8 @@ use tokio::{
 };
 
 use super::{
-    round::Break,
-    rounds::{Made, Rounds},
+    round::PollAbort,
+    rounds::{PollOutcome, SnapshotPoller},
 };
 
 /// Records that may wait to be taken; each has about 256 KiB.
@@ -26,14 +26,14 @@ const LONGEST: Duration = Duration::from_secs(60);
 const STANDSTILL: Duration = Duration::from_secs(600);
 /// A pause takes so many times as long as the round before it: rounds take at most a third of one connection's time.
 const PAUSE: u32 = 2;
-/// Runs rounds in a task of its own, so that a dropped wait interrupts none.
+/// Runs polling cycles in a task of its own, so that cancelling a read interrupts none.
 #[derive(Debug)]
-pub(super) struct RoundCapture {
+pub(super) struct PollingCapture {
     records: mpsc::Receiver<Result<CapturedRecord, Failure>>,
     running: JoinHandle<()>,
 }
 
-impl RoundCapture {
+impl PollingCapture {
     /// Begins behind a position that was checked.
     pub(super) fn start(
         endpoint: Endpoint,
@@ -43,7 +43,7 @@ impl RoundCapture {
         let (sender, records) = mpsc::channel(WAITING);
         let running = tokio::spawn(async move {
             let Err(end) = follow(&endpoint, (&tables, own.as_ref()), from, &sender).await;
-            if let Break::Failed(failure) = end {
+            if let PollAbort::Failed(failure) = end {
                 // Whoever no longer takes records does not want to know why they end.
                 let _ = sender.send(Err(failure)).await;
             }
@@ -52,14 +52,14 @@ impl RoundCapture {
     }
 }
 
-impl Drop for RoundCapture {
+impl Drop for PollingCapture {
     fn drop(&mut self) {
         self.running.abort();
     }
 }
 
 #[async_trait]
-impl Capture for RoundCapture {
+impl Capture for PollingCapture {
     async fn next(&mut self) -> Result<CapturedRecord, Failure> {
         match self.records.recv().await {
             Some(record) => record,
@@ -78,22 +78,22 @@ async fn follow(
     followed: (&CapturedTables, Option<&ProjectId>),
     from: ScnPosition,
     records: &mpsc::Sender<Result<CapturedRecord, Failure>>,
-) -> Result<Infallible, Break> {
-    let mut rounds = Rounds::open(endpoint, followed, from, records).await?;
+) -> Result<Infallible, PollAbort> {
+    let mut rounds = SnapshotPoller::open(endpoint, followed, from, records).await?;
     let mut last = Instant::now();
     loop {
         let begun = Instant::now();
         let pause = match rounds.next().await? {
-            Made::Round => {
+            PollOutcome::Round => {
                 last = Instant::now();
                 (begun.elapsed() * PAUSE).clamp(SHORTEST, LONGEST)
             }
-            Made::Nothing if last.elapsed() > STANDSTILL => {
+            PollOutcome::Nothing if last.elapsed() > STANDSTILL => {
                 let words = "no polling cycle was finished for ten minutes: tables are redefined all the time, or the server's dictionary \
                              and its definitions differ";
                 return Err(Failure::new(codes::src::TRANSIENT, words).into());
             }
-            Made::Nothing => SHORTEST,
+            PollOutcome::Nothing => SHORTEST,
         };
         sleep(pause).await;
     }

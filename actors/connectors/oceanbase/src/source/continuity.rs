@@ -1,5 +1,5 @@
-//! Checks that a tenant's past is still the one that was polled. SCNs are times, so a restored tenant answers for the SCNs that it
-//! has lost, with older rows.
+//! Checks that a tenant's history is still the one that was polled. SCNs are timestamps, so a restored tenant answers
+//! queries at the SCNs that it has lost, with older rows.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! From batches to events.
+//! Decodes the batches of polling cycles into log events.
 
 use std::sync::Arc;
 
@@ -7,26 +7,26 @@ use oms_core::{
 };
 
 use super::{
-    batch::{BatchReader, Change, NotABatch, columns_digest},
-    definition::Definition,
+    batch::{BatchDecodeError, BatchReader, DiffChange, columns_digest},
+    definition::DdlPayload,
 };
 use crate::tenant::unknown_session;
 
-/// Decodes the records of rounds: a round is a transaction.
+/// Decodes the records of polling cycles; each cycle is one transaction.
 #[derive(Debug)]
-pub(super) struct RoundDecoder {
+pub(super) struct PollingDecoder {
     tables: Arc<TableMap>,
     digests: Vec<u64>,
 }
 
-impl RoundDecoder {
+impl PollingDecoder {
     pub(super) fn new(tables: Arc<TableMap>) -> Self {
         let digests = tables.iter().map(|t| columns_digest(t)).collect();
         Self { tables, digests }
     }
 }
 
-impl LogDecoder for RoundDecoder {
+impl LogDecoder for PollingDecoder {
     fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
         let flags = record.flags;
         let position = || {
@@ -50,9 +50,9 @@ impl LogDecoder for RoundDecoder {
             out.push(LogEvent::Abort);
             return Ok(());
         }
-        if let Some(definition) = Definition::decode(&record.payload) {
+        if let Some(definition) = DdlPayload::decode(&record.payload) {
             let words = |e: serde_json::Error| format!("a DDL statement: {e}");
-            let Definition { database, statement } =
+            let DdlPayload { database, statement } =
                 definition.map_err(|e| Failure::new(codes::src::CORRUPT_EVENT, words(e)))?;
             out.push(LogEvent::Ddl(Box::new(LoggedDdl {
                 database,
@@ -77,7 +77,7 @@ impl LogDecoder for RoundDecoder {
     }
 }
 
-impl RoundDecoder {
+impl PollingDecoder {
     fn rows(&self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
         let mut batch = BatchReader::new(record.payload.clone()).map_err(unreadable)?;
         let Some((name, digest)) = batch.table.take() else {
@@ -93,9 +93,9 @@ impl RoundDecoder {
         }
         while let Some(change) = batch.next().map_err(unreadable)? {
             let (before, after) = match change {
-                Change::Insert(after) => (None, Some(after)),
-                Change::Update { before, after } => (Some(before), Some(after)),
-                Change::Delete(before) => (Some(before), None),
+                DiffChange::Insert(after) => (None, Some(after)),
+                DiffChange::Update { before, after } => (Some(before), Some(after)),
+                DiffChange::Delete(before) => (Some(before), None),
             };
             out.push(LogEvent::Row(RowChange {
                 table,
@@ -108,13 +108,13 @@ impl RoundDecoder {
     }
 }
 
-fn unreadable(why: NotABatch) -> Failure {
+fn unreadable(why: BatchDecodeError) -> Failure {
     match why {
-        NotABatch::Version(version) => Failure::new(
+        BatchDecodeError::Version(version) => Failure::new(
             codes::src::UNKNOWN_EVENT,
             format!("a batch of changes of version {version}"),
         ),
-        NotABatch::Malformed => Failure::new(codes::src::CORRUPT_EVENT, "a batch of changes"),
+        BatchDecodeError::Malformed => Failure::new(codes::src::CORRUPT_EVENT, "a batch of changes"),
     }
 }
 
@@ -135,7 +135,7 @@ mod tests {
                     scn: 5_000,
                     shape: "x".into(),
                     defined: None,
-                    proof: oms_core::Proof::default(),
+                    proof: oms_core::ContinuityProof::default(),
                 })
             }),
             payload,
@@ -149,14 +149,14 @@ mod tests {
     fn inserted(table: &TableSchema) -> (Row, bytes::Bytes) {
         let row = TableShape::row(1, None, Some("x"));
         let mut writer = BatchWriter::new(table);
-        writer.push(&Change::Insert(row.clone()));
+        writer.push(&DiffChange::Insert(row.clone()));
         (row, writer.finish())
     }
 
     #[test]
     fn a_round_is_a_transaction() {
         let (row, bytes) = inserted(&table());
-        let mut decoder = RoundDecoder::new(Arc::new(TableMap::new(vec![table()])));
+        let mut decoder = PollingDecoder::new(Arc::new(TableMap::new(vec![table()])));
         let mut out = Vec::new();
         decoder
             .decode(&record(RecordFlags::TXN_FIRST, bytes.clone()), &mut out)
@@ -177,7 +177,7 @@ mod tests {
             (0, None, Some(&row))
         );
         // Tables beside those that are asked for give no rows.
-        let mut none = RoundDecoder::new(Arc::new(TableMap::new(vec![])));
+        let mut none = PollingDecoder::new(Arc::new(TableMap::new(vec![])));
         let mut out = Vec::new();
         none.decode(&record(RecordFlags::TXN_FIRST, bytes), &mut out)
             .unwrap();
@@ -186,8 +186,8 @@ mod tests {
 
     #[test]
     fn statements_stand_alone() {
-        let mut decoder = RoundDecoder::new(Arc::new(TableMap::new(vec![table()])));
-        let definition = Definition {
+        let mut decoder = PollingDecoder::new(Arc::new(TableMap::new(vec![table()])));
+        let definition = DdlPayload {
             database: "d".into(),
             statement: "ALTER TABLE t ADD 'ä' INT".into(),
         };
@@ -216,7 +216,7 @@ mod tests {
         let mut changed = TableSchema::clone(&table());
         changed.columns[0].name = "renamed".into();
         let (_, bytes) = inserted(&changed);
-        let mut decoder = RoundDecoder::new(Arc::new(TableMap::new(vec![table()])));
+        let mut decoder = PollingDecoder::new(Arc::new(TableMap::new(vec![table()])));
         let mut refused = |payload| {
             let record = record(RecordFlags::TXN_FIRST, payload);
             decoder.decode(&record, &mut Vec::new()).unwrap_err().code()

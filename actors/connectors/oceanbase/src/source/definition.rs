@@ -1,4 +1,4 @@
-//! DDL as bytes of the change log. Pure.
+//! The change-log encoding of DDL statements. No I/O.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,15 +6,15 @@ use serde::{Deserialize, Serialize};
 /// What such a record begins with, where batches of changes have their version.
 const STATEMENT: u8 = 2;
 
-/// A DDL statement.
+/// A DDL statement as the change log stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Definition {
+pub(super) struct DdlPayload {
     /// Its default database; empty: none is needed, or it is not known.
     pub(super) database: String,
     pub(super) statement: String,
 }
 
-impl Definition {
+impl DdlPayload {
     pub(super) fn encode(&self) -> Bytes {
         let mut bytes = vec![STATEMENT];
         // Plain texts cannot fail.

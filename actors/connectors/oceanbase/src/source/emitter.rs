@@ -1,32 +1,32 @@
-//! Gives the changes of one table in a round, each told against what the other end has of the row.
+//! Emits one table's changes in a polling cycle, each expressed against the peer's version of the row.
 
 use super::{
-    baselines::{Baselines, KEYS},
-    batch::Change,
-    record_encoder::{Gone, RecordEncoder},
-    round::Break,
-    statement::{Between, Scope},
+    baselines::{KEYS, PeerBaselines},
+    batch::DiffChange,
+    record_encoder::{ReceiverGone, RecordEncoder},
+    round::PollAbort,
+    statement::{DiffScope, ScnInterval},
 };
 
 /// Bytes of changes that wait until what the other end has of their rows is asked for.
 const WAITING_BYTES: usize = 4 << 20;
 
-/// Gives changes. Only where another direction writes, too, some of them wait for a moment.
+/// Emits row changes. Some are buffered briefly, but only where the opposite direction also writes.
 #[derive(Debug)]
-pub(super) struct Emitter<'g, 's> {
-    scope: &'g Scope,
+pub(super) struct ChangeEmitter<'g, 's> {
+    scope: &'g DiffScope,
     record_encoder: &'g mut RecordEncoder<'s>,
     /// `None`: the other end has what the rows were at the beginning.
-    baselines: Option<Baselines<'g>>,
-    waiting: Vec<Change>,
+    baselines: Option<PeerBaselines<'g>>,
+    waiting: Vec<DiffChange>,
     waiting_bytes: usize,
 }
 
-impl<'g, 's> Emitter<'g, 's> {
+impl<'g, 's> ChangeEmitter<'g, 's> {
     pub(super) fn new(
-        scope: &'g Scope,
+        scope: &'g DiffScope,
         record_encoder: &'g mut RecordEncoder<'s>,
-        baselines: Option<Baselines<'g>>,
+        baselines: Option<PeerBaselines<'g>>,
     ) -> Self {
         Self {
             scope,
@@ -37,12 +37,12 @@ impl<'g, 's> Emitter<'g, 's> {
         }
     }
 
-    async fn push(&mut self, change: &Change) -> Result<(), Gone> {
+    async fn push(&mut self, change: &DiffChange) -> Result<(), ReceiverGone> {
         self.record_encoder.push(&self.scope.table, change).await
     }
 
     /// Gives as deleted what came by the other direction and went by somebody else between the two moments.
-    pub(super) async fn give_come_and_gone(&mut self, between: Between) -> Result<(), Break> {
+    pub(super) async fn give_come_and_gone(&mut self, between: ScnInterval) -> Result<(), PollAbort> {
         let Some(baselines) = &mut self.baselines else {
             return Ok(());
         };
@@ -55,11 +55,12 @@ impl<'g, 's> Emitter<'g, 's> {
         Ok(())
     }
 
-    /// Gives a change, when [`Emitter::flush`] is called at the latest. `moved`: the row was given as deleted before, so it comes as a new one.
-    pub(super) async fn give(&mut self, change: Change, moved: bool) -> Result<(), Break> {
+    /// Gives a change, when [`ChangeEmitter::flush`] is called at the latest. `moved`: the row was given as deleted
+    /// before, so it comes as a new one.
+    pub(super) async fn give(&mut self, change: DiffChange, moved: bool) -> Result<(), PollAbort> {
         let change = match change {
-            Change::Update { after, .. } if moved => {
-                self.push(&Change::Insert(after)).await?;
+            DiffChange::Update { after, .. } if moved => {
+                self.push(&DiffChange::Insert(after)).await?;
                 return Ok(());
             }
             other => other,
@@ -77,7 +78,7 @@ impl<'g, 's> Emitter<'g, 's> {
     }
 
     /// Gives what waits.
-    pub(super) async fn flush(&mut self) -> Result<(), Break> {
+    pub(super) async fn flush(&mut self) -> Result<(), PollAbort> {
         let waiting = std::mem::take(&mut self.waiting);
         self.waiting_bytes = 0;
         let Some(baselines) = &mut self.baselines else {
@@ -90,7 +91,7 @@ impl<'g, 's> Emitter<'g, 's> {
     }
 
     /// Gives all changes of rows that are there at the end: first what frees values of unique keys, then the rest.
-    pub(super) async fn give_all(&mut self, changes: Vec<(Change, bool)>) -> Result<(), Break> {
+    pub(super) async fn give_all(&mut self, changes: Vec<(DiffChange, bool)>) -> Result<(), PollAbort> {
         let mut changes = changes;
         if let Some(baselines) = &mut self.baselines {
             let (same, of_both) = baselines.parted(changes);
@@ -101,13 +102,13 @@ impl<'g, 's> Emitter<'g, 's> {
             changes.extend(told.into_iter().map(|change| (change, moves)));
         }
         for (change, _) in changes.iter().filter(|(_, moved)| *moved) {
-            if let Change::Update { before, .. } = change {
-                self.push(&Change::Delete(before.clone())).await?;
+            if let DiffChange::Update { before, .. } = change {
+                self.push(&DiffChange::Delete(before.clone())).await?;
             }
         }
         for (change, moved) in changes {
             let change = match change {
-                Change::Update { after, .. } if moved => Change::Insert(after),
+                DiffChange::Update { after, .. } if moved => DiffChange::Insert(after),
                 other => other,
             };
             self.push(&change).await?;

@@ -1,4 +1,5 @@
-//! OceanBase as a source, read in rounds between two moments. The argument is in `node/docs/design/oceanbase-source.md`.
+//! OceanBase as a polled source: each polling cycle (a "round" in the code) compares the snapshots at two SCNs. The
+//! design is in `node/docs/design/oceanbase-source.md`.
 
 mod baselines;
 mod batch;
@@ -20,12 +21,12 @@ mod statement;
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use capture::RoundCapture;
-use decoder::RoundDecoder;
+use capture::PollingCapture;
+use decoder::PollingDecoder;
 use mysql_async::Conn;
 use oms_core::{
-    Capture, CapturedTables, Failure, LogDecoder, Position, ProjectId, Proof, ScnPosition, SnapshotReader,
-    Source, TableMap, TableName, TableSchema, codes,
+    Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, Position, ProjectId, ScnPosition,
+    SnapshotReader, Source, TableMap, TableName, TableSchema, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -34,17 +35,18 @@ use oms_mysql::{
 };
 
 use crate::{
-    reader::{OceanBaseReader, Snapshots},
+    reader::{OceanBaseReader, SnapshotProvider},
     scn,
     tenant::{self, close},
 };
 
 /// Reads from a tenant of OceanBase in MySQL mode, or from seekdb, over SQL alone.
 ///
-/// The log of this source is made by looking: each transaction of it is a *round*, the net difference of the followed
-/// tables between two system change numbers. Positions compare by number; they also hold what the tables were like, and where that
-/// differs nothing is read (`OMS-SRC-0019`). With [`CapturedTables::Selected`] the log has the DDL statements, too, each behind
-/// the rows that it found and in front of those that it left, and goes on.
+/// The log of this source is produced by polling: each of its transactions is one polling cycle, the net difference of
+/// the captured tables between two system change numbers (SCNs). Positions compare by SCN; they also hold a checksum of
+/// the tables' structure, and where that differs nothing is read (`OMS-SRC-0019`). With [`CapturedTables::Selected`]
+/// capture continues instead and the log also has the DDL statements, each after the rows that it found and before
+/// those that it left.
 #[derive(Clone, Debug)]
 pub struct OceanBaseSource {
     endpoint: Endpoint,
@@ -121,7 +123,7 @@ impl OceanBaseSource {
 }
 
 #[async_trait]
-impl Snapshots for OceanBaseSource {
+impl SnapshotProvider for OceanBaseSource {
     /// Only for an import that no capture follows: another reads as of the start of capture. So it also serves a release or an
     /// account that cannot poll.
     async fn take(&self) -> Result<(Position, Option<u64>), Failure> {
@@ -139,7 +141,7 @@ impl Snapshots for OceanBaseSource {
                     scn: 0,
                     shape: String::new(),
                     defined: None,
-                    proof: Proof::default(),
+                    proof: ContinuityProof::default(),
                 };
                 Ok((Position::from(before_all), None))
             }
@@ -174,7 +176,7 @@ impl Source for OceanBaseSource {
             scn,
             shape: shape.digest().to_owned(),
             defined: None,
-            proof: Proof::default(),
+            proof: ContinuityProof::default(),
         }))
     }
 
@@ -190,7 +192,7 @@ impl Source for OceanBaseSource {
             .names()
             .cloned()
             .collect();
-        start.proof = Proof(Some(continuity::newest_row(&mut conn, &names, start.scn).await?));
+        start.proof = ContinuityProof(Some(continuity::newest_row(&mut conn, &names, start.scn).await?));
         close(conn).await;
         Ok(start.into())
     }
@@ -219,7 +221,7 @@ impl Source for OceanBaseSource {
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
         let from = scn::of(from)?.clone();
         self.can_go_on(&from).await?;
-        let capture = RoundCapture::start(
+        let capture = PollingCapture::start(
             self.endpoint.clone(),
             (self.tables.clone(), self.own.clone()),
             from,
@@ -228,7 +230,7 @@ impl Source for OceanBaseSource {
     }
 
     fn decoder(&self, tables: Arc<TableMap>, _: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
-        Ok(Box::new(RoundDecoder::new(tables)))
+        Ok(Box::new(PollingDecoder::new(tables)))
     }
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {

@@ -1,4 +1,4 @@
-//! What the server noted of its definitions: statements, and the steps that each of them took.
+//! Reads the server's DDL history: the statements, and the operations that each of them performed.
 
 use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::{Failure, ScnStatement, TableName};
@@ -28,9 +28,9 @@ const DROP_INDEX: i64 = 18;
 const LOOKS_NS: u64 = 60_000_000_000;
 const LOOKS_UNTOLD_NS: u64 = 2_000_000_000;
 
-/// A step of a DDL statement. One of them has the text.
+/// One step of a DDL statement. One step of each statement has its text.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Operation {
+pub(super) struct DdlOperation {
     /// When it took effect, and its place among the steps of one commit.
     pub(super) at: ScnStatement,
     /// The default database under which the text means what it meant; empty: none is needed, or it is not known.
@@ -48,17 +48,21 @@ pub(super) struct Operation {
 ///
 /// # Errors
 /// `OMS-SRC-0005` when the account may not read it.
-pub(super) async fn read(conn: &mut Conn, behind: u64, lower_case: bool) -> Result<Vec<Operation>, Failure> {
+pub(super) async fn read(
+    conn: &mut Conn,
+    behind: u64,
+    lower_case: bool,
+) -> Result<Vec<DdlOperation>, Failure> {
     let version = (behind / 1_000).saturating_sub(HOUR_US);
     let query = format!("{OPERATIONS} AND o.ora_rowscn > {behind} AND o.schema_version > {version}");
     let rows: Vec<(u64, u64, String, u64, i64, String)> = conn
         .query(query)
         .await
         .map_err(|e| failure(e, Side::Source).context("DDL statements"))?;
-    let mut all: Vec<Operation> = rows
+    let mut all: Vec<DdlOperation> = rows
         .into_iter()
         .map(|(scn, place, database, table, kind, text)| {
-            Operation::new(
+            DdlOperation::new(
                 ScnStatement { scn, place },
                 database,
                 (table, kind),
@@ -74,11 +78,11 @@ pub(super) async fn read(conn: &mut Conn, behind: u64, lower_case: bool) -> Resu
 /// The statements behind a place, without those that the server took back. `None`: of one of them that is not known yet, as of a
 /// moment.
 pub(super) fn lasting(
-    operations: &[Operation],
+    operations: &[DdlOperation],
     behind: Option<ScnStatement>,
     now: u64,
-) -> Option<Vec<&Operation>> {
-    let mut all: Vec<&Operation> = Vec::new();
+) -> Option<Vec<&DdlOperation>> {
+    let mut all: Vec<&DdlOperation> = Vec::new();
     let statements = operations
         .iter()
         .filter(|o| !o.text.is_empty() && Some(o.at) > behind);
@@ -91,12 +95,12 @@ pub(super) fn lasting(
             _ => all.push(statement),
         }
     }
-    let is_open = |statement: &&Operation| {
+    let is_open = |statement: &&DdlOperation| {
         let age = now.saturating_sub(statement.at.scn);
-        let made = |o: &&Operation| o.kind == CREATE_INDEX && o.at.scn == statement.at.scn;
-        let ended = |index: &Operation| {
+        let made = |o: &&DdlOperation| o.kind == CREATE_INDEX && o.at.scn == statement.at.scn;
+        let ended = |index: &DdlOperation| {
             let is_end =
-                |o: &Operation| o.table == index.table && [ENABLE_INDEX, DROP_INDEX].contains(&o.kind);
+                |o: &DdlOperation| o.table == index.table && [ENABLE_INDEX, DROP_INDEX].contains(&o.kind);
             operations.iter().any(is_end)
         };
         let looks = operations.iter().filter(made).any(|index| !ended(index));
@@ -105,16 +109,17 @@ pub(super) fn lasting(
     (!all.iter().any(is_open)).then_some(all)
 }
 
-/// Tells whether anything was defined since it was taken, by counting the steps since an hour before that. A table cannot be redefined without a step.
+/// Detects whether any DDL ran since it was taken, by counting the DDL operations since an hour before that. A table
+/// cannot be altered without an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Mark {
+pub(super) struct DdlWatermark {
     /// Steps with later versions are counted: versions are given in order, and may be committed out of it.
     since: u64,
     steps: u64,
     newest: u64,
 }
 
-impl Mark {
+impl DdlWatermark {
     /// Takes one at this moment. `None`: the account may not see the steps.
     pub(super) async fn take(conn: &mut Conn, scn: u64) -> Result<Option<Self>, Failure> {
         Self::counted(conn, (scn / 1_000).saturating_sub(HOUR_US)).await
@@ -142,7 +147,7 @@ impl Mark {
     }
 }
 
-impl Operation {
+impl DdlOperation {
     pub(super) fn new(
         at: ScnStatement,
         database: String,
@@ -345,8 +350,8 @@ fn keeps_alike(clause: &AlterClause) -> bool {
 mod tests {
     use super::*;
 
-    fn operation(scn: u64, (table, kind): (u64, i64), text: &str) -> Operation {
-        Operation::new(
+    fn operation(scn: u64, (table, kind): (u64, i64), text: &str) -> DdlOperation {
+        DdlOperation::new(
             ScnStatement { scn, place: 1 },
             "d".into(),
             (table, kind),
@@ -373,7 +378,7 @@ mod tests {
         let second = 1_000_000_000;
         let add = operation(second, (7, 3), "alter table t add unique u (a)");
         let index = operation(second, (9, CREATE_INDEX), "");
-        let given = |all: &[Operation], now| -> Option<Vec<String>> {
+        let given = |all: &[DdlOperation], now| -> Option<Vec<String>> {
             lasting(all, None, now).map(|all| all.iter().map(|o| o.text.clone()).collect())
         };
         let begun = [add.clone(), index.clone()];

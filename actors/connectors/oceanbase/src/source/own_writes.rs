@@ -1,4 +1,4 @@
-//! What the other direction of a link wrote between two moments, told by the journal that its sink keeps.
+//! Reads what the opposite direction of a link wrote between two SCNs from the journal of its sink.
 
 use std::{collections::HashMap, fmt::Write as _};
 
@@ -9,15 +9,15 @@ use oms_mysql::{
     connection::{Side, failure},
     sink::{
         JOURNAL_TABLE, META_DATABASE,
-        journal::{self, Fate},
+        journal::{self, RowFate},
     },
 };
 
-use super::statement::Between;
+use super::statement::ScnInterval;
 
-/// The writes of a family at this database between two moments.
+/// The writes that the project's replication topology made to this database between two SCNs.
 #[derive(Debug, Default)]
-pub(super) struct Echoes {
+pub(super) struct ReplicatedWrites {
     /// Numbers of its commits, as a list of SQL; empty: none.
     commits: String,
     /// By table and key.
@@ -27,7 +27,7 @@ pub(super) struct Echoes {
     folds_names: bool,
 }
 
-/// The last of its writes to one row.
+/// The last replicated write to one row.
 #[derive(Debug)]
 pub(super) struct LastWrite {
     /// It left the row there.
@@ -39,19 +39,19 @@ pub(super) struct LastWrite {
     key: Row,
 }
 
-/// Those of one table.
+/// The replicated writes to one table.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct TableEchoes<'e> {
+pub(super) struct ReplicatedTableWrites<'e> {
     keys: &'e HashMap<Vec<u8>, LastWrite>,
     columns: &'e [String],
 }
 
-impl Echoes {
+impl ReplicatedWrites {
     /// Reads the journal.
     ///
     /// # Errors
     /// `OMS-SRC-0008` when entries of behind the first moment may have been removed.
-    pub(super) async fn read(conn: &mut Conn, project: &ProjectId, b: Between) -> Result<Self, Failure> {
+    pub(super) async fn read(conn: &mut Conn, project: &ProjectId, b: ScnInterval) -> Result<Self, Failure> {
         let kept = u64::try_from(journal::KEPT.as_nanos()).unwrap_or(u64::MAX);
         if b.to.saturating_sub(b.from) >= kept {
             let words = format!(
@@ -91,8 +91,8 @@ impl Echoes {
                 let keys = echoes.keys.entry(table.clone()).or_default();
                 let came_before = keys.get(&key).is_some_and(|last| last.came);
                 let last = LastWrite {
-                    there: written.fate != Fate::Went,
-                    came: written.fate == Fate::Came || written.fate == Fate::Stayed && came_before,
+                    there: written.fate != RowFate::Went,
+                    came: written.fate == RowFate::Came || written.fate == RowFate::Stayed && came_before,
                     scn,
                     key: written.key,
                 };
@@ -116,16 +116,16 @@ impl Echoes {
     }
 
     /// Of one table; `None`: nothing is listed.
-    pub(super) fn of(&self, table: &TableName) -> Option<TableEchoes<'_>> {
+    pub(super) fn of(&self, table: &TableName) -> Option<ReplicatedTableWrites<'_>> {
         let table = &self.lookup_name(table.clone());
-        Some(TableEchoes {
+        Some(ReplicatedTableWrites {
             keys: self.keys.get(table)?,
             columns: self.columns.get(table)?,
         })
     }
 }
 
-impl<'e> TableEchoes<'e> {
+impl<'e> ReplicatedTableWrites<'e> {
     /// Where the columns of the keys are in the table.
     pub(super) fn places(&self, table: &TableSchema) -> Result<Vec<usize>, Failure> {
         let place = |name: &String| {

@@ -1,17 +1,17 @@
-//! What of a table's earlier rows another server still has, behind the statements that were executed since. Pure.
+//! Determines which of a table's earlier rows the destination retains after the DDL executed since. No I/O.
 
 use std::collections::BTreeSet;
 
 use oms_core::TableName;
 
 use super::{
-    operations::Operation,
-    shape::{Storage, partitions},
+    operations::DdlOperation,
+    shape::{TableStorage, partitions},
 };
 
-/// What a destination that had the rows of an earlier moment holds of a table when it has executed the statements since.
+/// The rows of a table that a destination retains if it was current at an earlier SCN and has executed the DDL since.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Past {
+pub(super) enum RetainedRows {
     /// What the source shows of that moment now.
     Whole,
     /// The same, of these partitions. The others are empty.
@@ -24,37 +24,38 @@ pub(super) enum Past {
 
 /// Judges by what the table was and is stored as, and by all operations in between.
 ///
-/// Whatever makes it [`Past::Lost`] stays among the operations: judged again, later and from the same moment, it is lost again.
+/// Whatever makes it [`RetainedRows::Lost`] stays among the operations: judged again, later and from the same moment,
+/// it is lost again.
 pub(super) fn past(
     table: &TableName,
-    then: Option<&Storage>,
-    now: &Storage,
-    operations: &[Operation],
-) -> Past {
+    then: Option<&TableStorage>,
+    now: &TableStorage,
+    operations: &[DdlOperation],
+) -> RetainedRows {
     let Some(number) = number(now) else {
-        return Past::Lost;
+        return RetainedRows::Lost;
     };
-    let about = |o: &&Operation| !o.text.is_empty() && (o.table == number || o.names(table));
-    let about: Vec<&Operation> = operations.iter().filter(about).collect();
+    let about = |o: &&DdlOperation| !o.text.is_empty() && (o.table == number || o.names(table));
+    let about: Vec<&DdlOperation> = operations.iter().filter(about).collect();
     // A table that is made to take the place of another has a number of its own, which no statement created.
     if about.iter().any(|o| o.creates() && o.table == number) {
-        return Past::Nothing;
+        return RetainedRows::Nothing;
     }
     let Some(then) = then.filter(|then| self::number(then) == Some(number)) else {
-        return Past::Lost;
+        return RetainedRows::Lost;
     };
     if !about.iter().all(|o| o.keeps_rows_alike()) {
-        return Past::Lost;
+        return RetainedRows::Lost;
     }
     if then == now {
-        return Past::Whole;
+        return RetainedRows::Whole;
     }
     if about.iter().any(|o| o.truncates()) {
-        return Past::Nothing;
+        return RetainedRows::Nothing;
     }
     // Partitions that come and go by themselves take rows with them.
     let named: BTreeSet<&str> = about.iter().flat_map(|o| o.partitions()).collect();
-    let differ = |one: &Storage, other: &Storage| -> Vec<String> {
+    let differ = |one: &TableStorage, other: &TableStorage| -> Vec<String> {
         let changed = one
             .iter()
             .filter(|(part, numbers)| other.get(*part) != Some(*numbers));
@@ -66,21 +67,21 @@ pub(super) fn past(
         .chain(&went)
         .any(|name| !named.contains(name.as_str()))
     {
-        return Past::Lost;
+        return RetainedRows::Lost;
     }
     let kept: Vec<String> = partitions(now)
         .into_iter()
         .filter(|name| !came.contains(name))
         .collect();
     if kept.is_empty() {
-        Past::Nothing
+        RetainedRows::Nothing
     } else {
-        Past::Partitions(kept)
+        RetainedRows::Partitions(kept)
     }
 }
 
 /// The number of the table itself.
-fn number(storage: &Storage) -> Option<u64> {
+fn number(storage: &TableStorage) -> Option<u64> {
     let numbers = storage.get(&(String::new(), "TABLE".to_owned()))?;
     numbers.split('/').next()?.parse().ok()
 }
@@ -94,11 +95,11 @@ mod tests {
     const CREATE: i64 = 4;
     const ALTER: i64 = 3;
 
-    fn plain(numbers: &str) -> Storage {
+    fn plain(numbers: &str) -> TableStorage {
         [((String::new(), "TABLE".to_owned()), numbers.to_owned())].into()
     }
 
-    fn parted(parts: &[(&str, &str)]) -> Storage {
+    fn parted(parts: &[(&str, &str)]) -> TableStorage {
         let mut all = plain("7/0");
         for (name, numbers) in parts {
             all.insert(((*name).into(), "TABLE PARTITION".into()), (*numbers).into());
@@ -106,13 +107,13 @@ mod tests {
         all
     }
 
-    fn operation(kind: i64, text: &str) -> Operation {
+    fn operation(kind: i64, text: &str) -> DdlOperation {
         let at = ScnStatement { scn: 5, place: 1 };
-        Operation::new(at, "d".into(), (7, kind), text.into(), true)
+        DdlOperation::new(at, "d".into(), (7, kind), text.into(), true)
     }
 
-    fn judged(then: Option<&Storage>, now: &Storage, statements: &[&str]) -> Past {
-        let all: Vec<Operation> = statements.iter().map(|text| operation(ALTER, text)).collect();
+    fn judged(then: Option<&TableStorage>, now: &TableStorage, statements: &[&str]) -> RetainedRows {
+        let all: Vec<DdlOperation> = statements.iter().map(|text| operation(ALTER, text)).collect();
         past(&TableName::new("d", "t"), then, now, &all)
     }
 
@@ -128,7 +129,7 @@ mod tests {
         ] {
             assert_eq!(
                 judged(Some(&same), &same, &[statement]),
-                Past::Whole,
+                RetainedRows::Whole,
                 "{statement}"
             );
         }
@@ -142,7 +143,7 @@ mod tests {
         ] {
             assert_eq!(
                 judged(Some(&same), &same, &[statement]),
-                Past::Lost,
+                RetainedRows::Lost,
                 "{statement}"
             );
         }
@@ -154,38 +155,44 @@ mod tests {
         // Rebuilt: another number, and no statement that created it.
         assert_eq!(
             judged(Some(&plain("6/5")), &now, &["ALTER TABLE t MODIFY a VARCHAR(5)"]),
-            Past::Lost
+            RetainedRows::Lost
         );
-        assert_eq!(judged(None, &now, &[]), Past::Lost);
+        assert_eq!(judged(None, &now, &[]), RetainedRows::Lost);
         let made = [
             operation(CREATE, ""),
             operation(ALTER, "ALTER TABLE t ADD PRIMARY KEY (a)"),
         ];
-        assert_eq!(past(&TableName::new("d", "t"), None, &now, &made), Past::Lost);
+        assert_eq!(
+            past(&TableName::new("d", "t"), None, &now, &made),
+            RetainedRows::Lost
+        );
         let created = [operation(CREATE, "CREATE TABLE t (a INT)")];
         assert_eq!(
             past(&TableName::new("d", "t"), None, &now, &created),
-            Past::Nothing
+            RetainedRows::Nothing
         );
         // Also in the place of one that was dropped.
         assert_eq!(
             past(&TableName::new("d", "t"), Some(&plain("6/5")), &now, &created),
-            Past::Nothing
+            RetainedRows::Nothing
         );
     }
 
     #[test]
     fn emptied_storage_holds_nothing_of_before() {
         let (then, now) = (plain("7/8"), plain("7/9"));
-        assert_eq!(judged(Some(&then), &now, &["TRUNCATE TABLE t"]), Past::Nothing);
+        assert_eq!(
+            judged(Some(&then), &now, &["TRUNCATE TABLE t"]),
+            RetainedRows::Nothing
+        );
         // By itself.
-        assert_eq!(judged(Some(&then), &now, &[]), Past::Lost);
+        assert_eq!(judged(Some(&then), &now, &[]), RetainedRows::Lost);
     }
 
     #[test]
     fn partitions_come_and_go_by_name() {
         let then = parted(&[("p0", "1/1"), ("p1", "2/2")]);
-        let kept = |names: &[&str]| Past::Partitions(names.iter().map(|n| (*n).to_owned()).collect());
+        let kept = |names: &[&str]| RetainedRows::Partitions(names.iter().map(|n| (*n).to_owned()).collect());
         let added = parted(&[("p0", "1/1"), ("p1", "2/2"), ("p2", "3/3")]);
         let add = "ALTER TABLE t ADD PARTITION (PARTITION p2 VALUES LESS THAN (30))";
         assert_eq!(judged(Some(&then), &added, &[add]), kept(&["p0", "p1"]));
@@ -200,9 +207,12 @@ mod tests {
             kept(&["p0"])
         );
         let all = parted(&[("p0", "1/5"), ("p1", "2/6")]);
-        assert_eq!(judged(Some(&then), &all, &["TRUNCATE TABLE t"]), Past::Nothing);
+        assert_eq!(
+            judged(Some(&then), &all, &["TRUNCATE TABLE t"]),
+            RetainedRows::Nothing
+        );
         // The server split one by itself, at the same time.
         let split = parted(&[("p0", "1/1"), ("p1a", "5/5"), ("p1b", "6/6"), ("p2", "3/3")]);
-        assert_eq!(judged(Some(&then), &split, &[add]), Past::Lost);
+        assert_eq!(judged(Some(&then), &split, &[add]), RetainedRows::Lost);
     }
 }

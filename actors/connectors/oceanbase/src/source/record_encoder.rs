@@ -1,4 +1,4 @@
-//! From changes to records.
+//! Encodes the changes of a polling cycle as change-log records.
 
 use std::sync::Arc;
 
@@ -7,18 +7,18 @@ use oms_core::{CapturedRecord, Failure, Position, RecordFlags, ScnPosition, Tabl
 use tokio::sync::mpsc;
 
 use super::{
-    batch::{BatchWriter, Change, end},
-    definition::Definition,
+    batch::{BatchWriter, DiffChange, end},
+    definition::DdlPayload,
 };
 
 /// A batch is closed when it has so many bytes.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// The reader of the records went away: the round is of no use any more.
+/// The receiver of the records was dropped, so the polling cycle is no longer needed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Gone;
+pub(super) struct ReceiverGone;
 
-/// Takes the changes of one round and gives its records.
+/// Encodes the changes of one polling cycle and sends the records.
 #[derive(Debug)]
 pub(super) struct RecordEncoder<'s> {
     records: &'s mpsc::Sender<Result<CapturedRecord, Failure>>,
@@ -52,7 +52,11 @@ impl<'s> RecordEncoder<'s> {
     }
 
     /// Adds a change. Those of a table come one after the other.
-    pub(super) async fn push(&mut self, table: &Arc<TableSchema>, change: &Change) -> Result<(), Gone> {
+    pub(super) async fn push(
+        &mut self,
+        table: &Arc<TableSchema>,
+        change: &DiffChange,
+    ) -> Result<(), ReceiverGone> {
         let fits = self
             .batch
             .as_ref()
@@ -64,11 +68,11 @@ impl<'s> RecordEncoder<'s> {
             .batch
             .get_or_insert_with(|| (table.clone(), BatchWriter::new(table)));
         batch.push(change);
-        self.written += u64::from(!matches!(change, Change::Delete(_)));
+        self.written += u64::from(!matches!(change, DiffChange::Delete(_)));
         Ok(())
     }
 
-    async fn flush(&mut self) -> Result<(), Gone> {
+    async fn flush(&mut self) -> Result<(), ReceiverGone> {
         let Some((_, batch)) = self.batch.take() else {
             return Ok(());
         };
@@ -81,18 +85,23 @@ impl<'s> RecordEncoder<'s> {
         self.send(flags, None, batch.finish()).await
     }
 
-    async fn send(&self, flags: RecordFlags, position: Option<Position>, payload: Bytes) -> Result<(), Gone> {
+    async fn send(
+        &self,
+        flags: RecordFlags,
+        position: Option<Position>,
+        payload: Bytes,
+    ) -> Result<(), ReceiverGone> {
         let record = CapturedRecord {
             flags,
             source_time_us: self.time_us,
             position,
             payload,
         };
-        self.records.send(Ok(record)).await.map_err(|_| Gone)
+        self.records.send(Ok(record)).await.map_err(|_| ReceiverGone)
     }
 
     /// Voids the round.
-    pub(super) async fn void(self) -> Result<(), Gone> {
+    pub(super) async fn void(self) -> Result<(), ReceiverGone> {
         if self.begun {
             self.send(RecordFlags::TXN_ABORT, None, Bytes::new()).await?;
         }
@@ -102,21 +111,21 @@ impl<'s> RecordEncoder<'s> {
     /// Gives a DDL statement, which stands alone in front of the round.
     pub(super) async fn define(
         &self,
-        definition: &Definition,
+        definition: &DdlPayload,
         position: ScnPosition,
         time_us: i64,
-    ) -> Result<(), Gone> {
+    ) -> Result<(), ReceiverGone> {
         let record = CapturedRecord {
             flags: RecordFlags::TXN_FIRST.with(RecordFlags::TXN_LAST),
             source_time_us: time_us,
             position: Some(Position::from(position)),
             payload: definition.encode(),
         };
-        self.records.send(Ok(record)).await.map_err(|_| Gone)
+        self.records.send(Ok(record)).await.map_err(|_| ReceiverGone)
     }
 
     /// Ends the round; one without changes only moves the position.
-    pub(super) async fn finish(mut self, position: ScnPosition) -> Result<(), Gone> {
+    pub(super) async fn finish(mut self, position: ScnPosition) -> Result<(), ReceiverGone> {
         self.flush().await?;
         let position = Some(Position::from(position));
         if self.begun {

@@ -1,10 +1,10 @@
-//! Tables as they were, read by what they are now. Pure.
+//! Reconstructs table schemas at an earlier SCN from the current ones. No I/O.
 
 use std::sync::Arc;
 
 use oms_core::TableSchema;
 
-use super::shape::{ColumnThen, Columns};
+use super::shape::{DictionaryColumn, DictionaryColumns};
 
 /// The definitions that tables had at a moment, made of their present ones. `None`: rows of that moment cannot be read by them,
 /// because a table or column is gone or has another type.
@@ -13,8 +13,8 @@ use super::shape::{ColumnThen, Columns};
 /// with the storage.
 pub(super) fn rewound(
     schemas: &[Arc<TableSchema>],
-    now: &Columns,
-    then: &Columns,
+    now: &DictionaryColumns,
+    then: &DictionaryColumns,
 ) -> Option<Vec<Arc<TableSchema>>> {
     let all = then.iter().map(|(name, columns)| {
         let schema = schemas.iter().find(|schema| schema.name == *name)?;
@@ -23,8 +23,8 @@ pub(super) fn rewound(
     all.collect()
 }
 
-fn one(schema: &TableSchema, now: &[ColumnThen], then: &[ColumnThen]) -> Option<TableSchema> {
-    let is_there = |column: &ColumnThen| now.iter().any(|c| c.name == column.name && c.ty == column.ty);
+fn one(schema: &TableSchema, now: &[DictionaryColumn], then: &[DictionaryColumn]) -> Option<TableSchema> {
+    let is_there = |column: &DictionaryColumn| now.iter().any(|c| c.name == column.name && c.ty == column.ty);
     if !then.iter().all(is_there) {
         return None;
     }
@@ -59,8 +59,8 @@ mod tests {
 
     use super::*;
 
-    fn dictionary(schema: &TableSchema) -> Vec<ColumnThen> {
-        let all = schema.columns.iter().map(|column| ColumnThen {
+    fn dictionary(schema: &TableSchema) -> Vec<DictionaryColumn> {
+        let all = schema.columns.iter().map(|column| DictionaryColumn {
             name: column.name.clone(),
             nullable: column.nullable,
             ty: format!("{:?}", column.ty),
@@ -75,7 +75,7 @@ mod tests {
         now.columns.insert(0, then.columns[0].clone());
         now.columns[0].name = "added".into();
         now.columns[1].nullable = !now.columns[1].nullable;
-        let of = |schema: &TableSchema| Columns::from([(schema.name.clone(), dictionary(schema))]);
+        let of = |schema: &TableSchema| DictionaryColumns::from([(schema.name.clone(), dictionary(schema))]);
         let found = rewound(&[Arc::new(now.clone())], &of(&now), &of(&then)).unwrap();
         assert_eq!(found[0].columns, then.columns);
         // Renamed, or of another type.
@@ -85,7 +85,7 @@ mod tests {
         let mut wider = of(&now);
         wider.get_mut(&now.name).unwrap()[1].ty = "wider".into();
         assert!(rewound(&[Arc::new(now)], &wider, &of(&then)).is_none());
-        assert!(rewound(&[], &Columns::new(), &of(&then)).is_none());
-        assert!(rewound(&[], &Columns::new(), &Columns::new()).is_some());
+        assert!(rewound(&[], &DictionaryColumns::new(), &of(&then)).is_none());
+        assert!(rewound(&[], &DictionaryColumns::new(), &DictionaryColumns::new()).is_some());
     }
 }

@@ -1,4 +1,4 @@
-//! One round: what differs between two moments.
+//! Computes a table's snapshot diff between the two SCNs of a polling cycle.
 
 use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::{Failure, Row, RowBuilder, codes};
@@ -8,43 +8,43 @@ use oms_mysql::{
 };
 
 use super::{
-    baselines::Baselines,
-    batch::Change,
-    emitter::Emitter,
-    own_writes::Echoes,
-    record_encoder::{Gone, RecordEncoder},
+    baselines::PeerBaselines,
+    batch::DiffChange,
+    emitter::ChangeEmitter,
+    own_writes::ReplicatedWrites,
+    record_encoder::{ReceiverGone, RecordEncoder},
     scn,
-    statement::{Between, Reading, Scope},
+    statement::{DiffMethod, DiffScope, ScnInterval},
 };
 
 /// Changes of one table that are held until what is gone is known, in bytes. With more of them, what is gone is asked for
 /// first, whether or not anything is.
 const HELD_BYTES: usize = 8 << 20;
 
-/// Why a round ended early.
+/// Why a polling cycle ended early.
 #[derive(Debug)]
-pub(super) enum Break {
+pub(super) enum PollAbort {
     /// Nobody wants it any more.
     Gone,
     /// It failed.
     Failed(Failure),
 }
 
-impl From<Gone> for Break {
-    fn from(_: Gone) -> Self {
+impl From<ReceiverGone> for PollAbort {
+    fn from(_: ReceiverGone) -> Self {
         Self::Gone
     }
 }
 
-impl From<Failure> for Break {
+impl From<Failure> for PollAbort {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
     }
 }
 
-/// The connections of a round: while one gives rows the others are asked in between.
+/// The connections of a polling cycle: while one streams rows, the others serve further queries.
 #[derive(Debug)]
-pub(super) struct Connections {
+pub(super) struct PollConnections {
     pub(super) rows: Conn,
     /// Gives what those rows were, where one statement cannot give both.
     pub(super) earlier: Conn,
@@ -65,15 +65,15 @@ pub(super) struct Connections {
 /// # Errors
 /// `OMS-SRC-0020` when the numbers of rows do not add up; `OMS-SRC-0008` and `-0019` when a moment cannot be read.
 pub(super) async fn compare(
-    connections: &mut Connections,
-    scope: &Scope,
-    between: Between,
+    connections: &mut PollConnections,
+    scope: &DiffScope,
+    between: ScnInterval,
     known: Option<u64>,
     counts: bool,
-    echoes: &Echoes,
+    echoes: &ReplicatedWrites,
     record_encoder: &mut RecordEncoder<'_>,
-) -> Result<Option<u64>, Break> {
-    let Connections {
+) -> Result<Option<u64>, PollAbort> {
+    let PollConnections {
         rows,
         earlier,
         other,
@@ -83,7 +83,7 @@ pub(super) async fn compare(
         let failed = failure(e, Side::Source).context(&scope.table.name);
         scn::explained(failed, between.from)
     };
-    let counts = counts || scope.reading() == Reading::Difference;
+    let counts = counts || scope.reading() == DiffMethod::Difference;
     let before = match (known, scope.count_before(between.from)) {
         (_, None) => Some(0),
         (None, Some(sql)) if counts => Some(count(other, scope, sql, between.from).await?),
@@ -95,14 +95,14 @@ pub(super) async fn compare(
         (before, _) => before,
     };
     let baselines = match (keys, echoes.of(&scope.table.name)) {
-        (Some(reader), Some(echoes)) => Some(Baselines::new(reader, echoes, &scope.table)?),
+        (Some(reader), Some(echoes)) => Some(PeerBaselines::new(reader, echoes, &scope.table)?),
         _ => None,
     };
-    let mut emitter = Emitter::new(scope, record_encoder, baselines);
+    let mut emitter = ChangeEmitter::new(scope, record_encoder, baselines);
     emitter.give_come_and_gone(between).await?;
     let columns = &scope.table.columns;
     let mut builder = RowBuilder::new();
-    let mut held: Vec<(Change, bool)> = Vec::new();
+    let mut held: Vec<(DiffChange, bool)> = Vec::new();
     let (mut held_bytes, mut inserted, mut deleted, mut flowing) = (0, 0u64, 0u64, false);
     let prepared = rows.prep(scope.changed(between)).await.map_err(at_source)?;
     let prepared_earlier = match scope.earlier(between) {
@@ -123,16 +123,16 @@ pub(super) async fn compare(
         let after = read(&wire, 2 + identified_by)?;
         let change = if new {
             inserted += 1;
-            Change::Insert(after)
+            DiffChange::Insert(after)
         } else if let Some(earlier) = &mut earlier_result {
             let then = earlier.next().await.map_err(at_source)?;
             let then = then.filter(|then| (0..identified_by).all(|i| then.as_ref(i) == wire.as_ref(2 + i)));
             let then = then.ok_or_else(|| unpaired(scope, between))?;
             let before = read(&then, identified_by)?;
-            Change::Update { before, after }
+            DiffChange::Update { before, after }
         } else {
             let before = read(&wire, 2 + columns.len())?;
-            Change::Update { before, after }
+            DiffChange::Update { before, after }
         };
         if flowing {
             emitter.give(change, moved).await?;
@@ -189,7 +189,7 @@ pub(super) async fn compare(
 }
 
 /// The two statements that give the images of changed rows did not give the same rows.
-fn unpaired(scope: &Scope, between: Between) -> Failure {
+fn unpaired(scope: &DiffScope, between: ScnInterval) -> Failure {
     let words = format!(
         "{}: the images of the rows that changed between SCN {} and SCN {} are not of the same rows",
         scope.table.name, between.from, between.to
@@ -200,10 +200,10 @@ fn unpaired(scope: &Scope, between: Between) -> Failure {
 /// Gives the rows that are gone as deleted; how many.
 async fn delete_gone(
     conn: &mut Conn,
-    scope: &Scope,
-    between: Between,
-    emitter: &mut Emitter<'_, '_>,
-) -> Result<u64, Break> {
+    scope: &DiffScope,
+    between: ScnInterval,
+    emitter: &mut ChangeEmitter<'_, '_>,
+) -> Result<u64, PollAbort> {
     match scope.gone(between) {
         Some(sql) => delete(conn, scope, sql, between, emitter).await,
         None => Ok(0),
@@ -213,11 +213,11 @@ async fn delete_gone(
 /// Gives the rows of a statement as deleted; how many.
 async fn delete(
     conn: &mut Conn,
-    scope: &Scope,
+    scope: &DiffScope,
     sql: String,
-    between: Between,
-    emitter: &mut Emitter<'_, '_>,
-) -> Result<u64, Break> {
+    between: ScnInterval,
+    emitter: &mut ChangeEmitter<'_, '_>,
+) -> Result<u64, PollAbort> {
     let at_source = |e| {
         let failed = failure(e, Side::Source).context(&scope.table.name);
         scn::explained(failed, between.from)
@@ -229,7 +229,7 @@ async fn delete(
     while let Some(wire) = result.next().await.map_err(at_source)? {
         let before: Row = image(&mut builder, &scope.table.columns, &wire, 0, Side::Source)
             .map_err(|e| e.context(&scope.table.name))?;
-        emitter.give(Change::Delete(before), false).await?;
+        emitter.give(DiffChange::Delete(before), false).await?;
         deleted += 1;
     }
     emitter.flush().await?;
@@ -238,7 +238,7 @@ async fn delete(
     Ok(deleted)
 }
 
-async fn count(conn: &mut Conn, scope: &Scope, sql: String, scn: u64) -> Result<u64, Failure> {
+async fn count(conn: &mut Conn, scope: &DiffScope, sql: String, scn: u64) -> Result<u64, Failure> {
     let counted: Option<u64> = conn.query_first(sql).await.map_err(|e| {
         let failed = failure(e, Side::Source).context(&scope.table.name);
         scn::explained(failed, scn)

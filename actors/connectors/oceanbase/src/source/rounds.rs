@@ -1,10 +1,10 @@
-//! One round after the other: which moments are compared, and what lies between them.
+//! Runs successive polling cycles: chooses the SCNs to compare and handles the DDL between them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::{
-    CapturedRecord, CapturedTables, Failure, ProjectId, Proof, ScnPosition, ScnProof, ScnStatement,
+    CapturedRecord, CapturedTables, ContinuityProof, Failure, ProjectId, ScnPosition, ScnProof, ScnStatement,
     TableName, TableSchema, codes,
 };
 use oms_mysql::{
@@ -16,16 +16,16 @@ use tokio::sync::mpsc;
 
 use super::{
     continuity,
-    definition::Definition,
-    operations::{self, Mark, Operation},
-    own_writes::Echoes,
-    past::{Past, past},
+    definition::DdlPayload,
+    operations::{self, DdlOperation, DdlWatermark},
+    own_writes::ReplicatedWrites,
+    past::{RetainedRows, past},
     record_encoder::RecordEncoder,
     rewind::rewound,
-    round::{Break, Connections, compare},
+    round::{PollAbort, PollConnections, compare},
     scn,
-    shape::{self, Columns, Shape},
-    statement::{Between, Reading, Scope, delta_probe, scopes, scopes_behind},
+    shape::{self, CapturedLayout, DictionaryColumns},
+    statement::{DiffMethod, DiffScope, ScnInterval, delta_probe, scopes, scopes_behind},
 };
 
 /// With a delta scan rows are counted in the second round and in each that is so many rounds behind: on a table that was written
@@ -38,37 +38,37 @@ const TRIED: &str = "OceanBase 4.3.5.3 seekdb";
 
 type Records = mpsc::Sender<Result<CapturedRecord, Failure>>;
 /// What is compared, each with its number of rows where that is known.
-type Compared = Vec<(Scope, Option<u64>)>;
+type Compared = Vec<(DiffScope, Option<u64>)>;
 
-/// Follows a source from a position on.
-pub(super) struct Rounds<'s> {
+/// Polls a source for changes, starting at a position.
+pub(super) struct SnapshotPoller<'s> {
     tables: &'s CapturedTables,
     /// The project, if what its family writes there is left out.
     own: Option<&'s ProjectId>,
     records: &'s Records,
-    connections: Connections,
+    connections: PollConnections,
     lower_case: bool,
     /// Behind what was given last.
     from: ScnPosition,
     /// What the tables were like at that moment. `None`: only the source knows, and has others now.
-    known: Option<(Shape, Compared)>,
-    reading: Reading,
+    known: Option<(CapturedLayout, Compared)>,
+    reading: DiffMethod,
     rounds: u64,
     /// Up to this moment all DDL statements are known.
     seen: u64,
     /// What the tables were like when they were looked at.
-    looked: Option<(Mark, Shape)>,
+    looked: Option<(DdlWatermark, CapturedLayout)>,
 }
 
-/// Whether a round was made.
+/// Whether a polling cycle was completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Made {
+pub(super) enum PollOutcome {
     Round,
     /// Not yet: something is being defined.
     Nothing,
 }
 
-impl<'s> Rounds<'s> {
+impl<'s> SnapshotPoller<'s> {
     /// Begins behind a position that was checked.
     pub(super) async fn open(
         endpoint: &Endpoint,
@@ -76,7 +76,7 @@ impl<'s> Rounds<'s> {
         from: ScnPosition,
         records: &'s Records,
     ) -> Result<Self, Failure> {
-        let mut connections = Connections {
+        let mut connections = PollConnections {
             rows: connect_for_images(endpoint, Side::Source).await?,
             earlier: connect_for_images(endpoint, Side::Source).await?,
             other: connect_for_images(endpoint, Side::Source).await?,
@@ -115,7 +115,7 @@ impl<'s> Rounds<'s> {
     }
 
     /// Looks at the tables, or remembers what they are like as long as nothing is defined.
-    async fn look(&mut self) -> Result<Shape, Failure> {
+    async fn look(&mut self) -> Result<CapturedLayout, Failure> {
         let conn = &mut self.connections.other;
         if let Some((mark, shape)) = &self.looked
             && mark.holds(conn).await?
@@ -123,14 +123,16 @@ impl<'s> Rounds<'s> {
             return Ok(shape.clone());
         }
         let scn = scn::current(conn).await?;
-        let mark = Mark::take(conn, scn).await?.filter(|mark| mark.is_settled(scn));
+        let mark = DdlWatermark::take(conn, scn)
+            .await?
+            .filter(|mark| mark.is_settled(scn));
         let shape = shape::read(conn, self.tables).await?;
         self.looked = mark.map(|mark| (mark, shape.clone()));
         Ok(shape)
     }
 
     /// The definitions of tables that look like this; `None` where they do not any more and that is followed.
-    async fn schemas(&mut self, shape: &Shape) -> Result<Option<Vec<Arc<TableSchema>>>, Failure> {
+    async fn schemas(&mut self, shape: &CapturedLayout) -> Result<Option<Vec<Arc<TableSchema>>>, Failure> {
         let names: Vec<TableName> = shape.names().cloned().collect();
         let loaded = Catalog::new(&mut self.connections.other, Flavor::OceanBase, Side::Source)
             .load_tables(&names)
@@ -143,7 +145,7 @@ impl<'s> Rounds<'s> {
     }
 
     /// Goes on with tables that are like this.
-    fn know(&mut self, shape: Shape, schemas: &[Arc<TableSchema>]) -> Result<(), Failure> {
+    fn know(&mut self, shape: CapturedLayout, schemas: &[Arc<TableSchema>]) -> Result<(), Failure> {
         let mut all = Vec::new();
         for schema in schemas {
             for scope in scopes(schema, &shape.partitions(&schema.name), self.reading)? {
@@ -159,10 +161,10 @@ impl<'s> Rounds<'s> {
     ///
     /// # Errors
     /// `OMS-SRC-0019` where DDL is not replicated and there was one; those of [`compare`].
-    pub(super) async fn next(&mut self) -> Result<Made, Break> {
+    pub(super) async fn next(&mut self) -> Result<PollOutcome, PollAbort> {
         let to = scn::current(&mut self.connections.other).await?;
         if to <= self.from.scn {
-            return Ok(Made::Nothing);
+            return Ok(PollOutcome::Nothing);
         }
         // What the tables are like is asked for behind the round's end and behind its last read: whatever was
         // done to them before either shows.
@@ -173,11 +175,11 @@ impl<'s> Rounds<'s> {
         let all = operations::read(&mut self.connections.other, self.from.scn, self.lower_case).await?;
         if all.last().is_some_and(|last| last.at.scn > to) {
             // The tables may be those of behind the round's end.
-            return Ok(Made::Nothing);
+            return Ok(PollOutcome::Nothing);
         }
         self.seen = to;
         let Some(statements) = operations::lasting(&all, self.from.defined, to) else {
-            return Ok(Made::Nothing);
+            return Ok(PollOutcome::Nothing);
         };
         let same = self.known.as_ref().is_some_and(|(known, _)| *known == now);
         if same && statements.is_empty() && self.from.defined.is_none() {
@@ -189,7 +191,11 @@ impl<'s> Rounds<'s> {
 
     /// Whether the tables were redefined while a round read them. One that was renamed and has its old name again looks
     /// as before: what it refused tells.
-    async fn was_defined(&mut self, before: &Shape, refused: Option<&Failure>) -> Result<bool, Failure> {
+    async fn was_defined(
+        &mut self,
+        before: &CapturedLayout,
+        refused: Option<&Failure>,
+    ) -> Result<bool, Failure> {
         if self.look().await? != *before {
             return Ok(true);
         }
@@ -205,13 +211,13 @@ impl<'s> Rounds<'s> {
     }
 
     /// A round between moments at which the tables are the same.
-    async fn round(&mut self, to: u64, now: &Shape) -> Result<Made, Break> {
+    async fn round(&mut self, to: u64, now: &CapturedLayout) -> Result<PollOutcome, PollAbort> {
         let Some((known, mut compared)) = self.known.take() else {
             return Err(Failure::new(codes::src::REDEFINED, "the tables are not known").into());
         };
         now.must_equal(&known)?;
         let mut record_encoder = RecordEncoder::new(self.records, to);
-        let between = Between {
+        let between = ScnInterval {
             from: self.from.scn,
             to,
         };
@@ -226,42 +232,42 @@ impl<'s> Rounds<'s> {
                 record_encoder.void().await?;
                 let fresh = compared.into_iter().map(|(scope, _)| (scope, None));
                 self.known = Some((known, fresh.collect()));
-                return Ok(Made::Nothing);
+                return Ok(PollOutcome::Nothing);
             }
         } else {
             self.look().await?.must_equal(&known)?;
         }
         if let Some(failure) = &failed
-            && self.reading == Reading::Delta
+            && self.reading == DiffMethod::Delta
             && !record_encoder.has_begun()
             && is_refused(failure)
         {
             tracing::warn!("the delta scan fails; rows are compared from now on: {failure}");
-            self.reading = Reading::Difference;
+            self.reading = DiffMethod::Difference;
             for (scope, count) in &mut compared {
                 scope.read_by(self.reading);
                 *count = None;
             }
             self.known = Some((known, compared));
-            return Ok(Made::Nothing);
+            return Ok(PollOutcome::Nothing);
         }
         if let Some(failure) = failed {
             return Err(failure.into());
         }
         let rows = compared.iter().map(|(_, count)| *count).sum();
         let proof = self.next_proof(&record_encoder, &known, to).await?;
-        self.from.proof = Proof(Some(ScnProof { rows, ..proof }));
+        self.from.proof = ContinuityProof(Some(ScnProof { rows, ..proof }));
         self.known = Some((known, compared));
         self.finish(record_encoder, to).await?;
         self.rounds += 1;
-        Ok(Made::Round)
+        Ok(PollOutcome::Round)
     }
 
     /// The proof after a round, but for its number of rows.
     async fn next_proof(
         &mut self,
         changes: &RecordEncoder<'_>,
-        shape: &Shape,
+        shape: &CapturedLayout,
         to: u64,
     ) -> Result<ScnProof, Failure> {
         let since = self.from.scn;
@@ -286,14 +292,14 @@ impl<'s> Rounds<'s> {
 
     async fn compare_all(
         &mut self,
-        all: &mut [(Scope, Option<u64>)],
-        between: Between,
+        all: &mut [(DiffScope, Option<u64>)],
+        between: ScnInterval,
         counts: bool,
         record_encoder: &mut RecordEncoder<'_>,
-    ) -> Result<(), Break> {
+    ) -> Result<(), PollAbort> {
         let echoes = match self.own {
-            Some(own) => Echoes::read(&mut self.connections.other, own, between).await?,
-            None => Echoes::default(),
+            Some(own) => ReplicatedWrites::read(&mut self.connections.other, own, between).await?,
+            None => ReplicatedWrites::default(),
         };
         for (scope, count) in all {
             scope.leave_out(echoes.commits());
@@ -311,7 +317,7 @@ impl<'s> Rounds<'s> {
         Ok(())
     }
 
-    async fn finish(&mut self, record_encoder: RecordEncoder<'_>, to: u64) -> Result<(), Break> {
+    async fn finish(&mut self, record_encoder: RecordEncoder<'_>, to: u64) -> Result<(), PollAbort> {
         self.from.scn = to;
         self.from.defined = None;
         record_encoder.finish(self.from.clone()).await?;
@@ -325,18 +331,18 @@ impl<'s> Rounds<'s> {
     async fn cross(
         &mut self,
         to: u64,
-        now: Shape,
-        all: &[Operation],
-        statements: &[&Operation],
-    ) -> Result<Made, Break> {
+        now: CapturedLayout,
+        all: &[DdlOperation],
+        statements: &[&DdlOperation],
+    ) -> Result<PollOutcome, PollAbort> {
         let Some(schemas) = self.schemas(&now).await? else {
-            return Ok(Made::Nothing);
+            return Ok(PollOutcome::Nothing);
         };
         // A server goes by a statement a moment after it took effect.
         let mut there = shape::columns(&mut self.connections.other, self.tables, to).await?;
         there.retain(|name, _| now.storage(name).is_some());
         if !is_up_to_date(&schemas, &there) {
-            return Ok(Made::Nothing);
+            return Ok(PollOutcome::Nothing);
         }
         let (to, tables) = match self.demanded(&now, &there, statements, &schemas).await? {
             Some(found) => found,
@@ -344,9 +350,9 @@ impl<'s> Rounds<'s> {
         };
         let conn = &mut self.connections.other;
         let then = shape::storage(conn, self.tables, Some(self.from.scn)).await?;
-        let since = |o: &&Operation| (self.from.scn + 1..=to).contains(&o.at.scn);
-        let since: Vec<Operation> = all.iter().filter(since).cloned().collect();
-        let mut pasts: BTreeMap<TableName, Past> = BTreeMap::new();
+        let since = |o: &&DdlOperation| (self.from.scn + 1..=to).contains(&o.at.scn);
+        let since: Vec<DdlOperation> = all.iter().filter(since).cloned().collect();
+        let mut pasts: BTreeMap<TableName, RetainedRows> = BTreeMap::new();
         for schema in &tables {
             if let Some(storage) = now.storage(&schema.name) {
                 let past = past(&schema.name, then.get(&schema.name), storage, &since);
@@ -355,7 +361,7 @@ impl<'s> Rounds<'s> {
         }
         let record_encoder = RecordEncoder::new(self.records, to);
         for statement in statements.iter().filter(|statement| statement.at.scn <= to) {
-            let definition = Definition {
+            let definition = DdlPayload {
                 database: statement.database.clone(),
                 statement: statement.text.clone(),
             };
@@ -367,17 +373,17 @@ impl<'s> Rounds<'s> {
             place: 0,
         };
         let mut at = since.last().map_or(first, |last| last.at);
-        for (name, _) in pasts.iter().filter(|(_, past)| **past == Past::Lost) {
+        for (name, _) in pasts.iter().filter(|(_, past)| **past == RetainedRows::Lost) {
             at.place += 1;
             tracing::warn!(table = %name, "its earlier rows cannot be compared any more: all of its rows are copied again");
-            let definition = Definition {
+            let definition = DdlPayload {
                 database: String::new(),
                 statement: format!("TRUNCATE TABLE {name}"),
             };
             self.define(&record_encoder, &definition, at).await?;
         }
         let same = self.known.as_ref().is_some_and(|(known, _)| *known == now);
-        if same && pasts.values().all(|past| *past == Past::Whole) {
+        if same && pasts.values().all(|past| *past == RetainedRows::Whole) {
             return self.round(to, &now).await;
         }
         self.rows_behind(to, now, (&schemas, &tables), &pasts, record_encoder)
@@ -388,11 +394,11 @@ impl<'s> Rounds<'s> {
     /// such statement, or rows of that moment cannot be read any more.
     async fn demanded(
         &mut self,
-        now: &Shape,
-        present: &Columns,
-        statements: &[&Operation],
+        now: &CapturedLayout,
+        present: &DictionaryColumns,
+        statements: &[&DdlOperation],
         schemas: &[Arc<TableSchema>],
-    ) -> Result<Option<(u64, Vec<Arc<TableSchema>>)>, Break> {
+    ) -> Result<Option<(u64, Vec<Arc<TableSchema>>)>, PollAbort> {
         let conn = &mut self.connections.other;
         for statement in statements.iter().filter(|statement| statement.demands()) {
             let before = statement.at.scn - 1;
@@ -417,9 +423,9 @@ impl<'s> Rounds<'s> {
     async fn define(
         &mut self,
         record_encoder: &RecordEncoder<'_>,
-        definition: &Definition,
+        definition: &DdlPayload,
         at: ScnStatement,
-    ) -> Result<(), Break> {
+    ) -> Result<(), PollAbort> {
         if Some(at) > self.from.defined {
             self.from.defined = Some(at);
             let time_us = i64::try_from(at.scn / 1_000).unwrap_or(i64::MAX);
@@ -435,19 +441,19 @@ impl<'s> Rounds<'s> {
     async fn rows_behind(
         &mut self,
         to: u64,
-        now: Shape,
+        now: CapturedLayout,
         (schemas, tables): (&[Arc<TableSchema>], &[Arc<TableSchema>]),
-        pasts: &BTreeMap<TableName, Past>,
+        pasts: &BTreeMap<TableName, RetainedRows>,
         mut record_encoder: RecordEncoder<'_>,
-    ) -> Result<Made, Break> {
+    ) -> Result<PollOutcome, PollAbort> {
         let mut compared: Compared = Vec::new();
         for schema in tables {
-            let past = pasts.get(&schema.name).unwrap_or(&Past::Lost);
+            let past = pasts.get(&schema.name).unwrap_or(&RetainedRows::Lost);
             for scope in scopes_behind(schema, &now.partitions(&schema.name), past)? {
                 compared.push((scope, None));
             }
         }
-        let between = Between {
+        let between = ScnInterval {
             from: self.from.scn,
             to,
         };
@@ -457,13 +463,13 @@ impl<'s> Rounds<'s> {
         let failed = explicable(done)?;
         if self.was_defined(&now, failed.as_ref()).await? {
             record_encoder.void().await?;
-            return Ok(Made::Nothing);
+            return Ok(PollOutcome::Nothing);
         }
         if let Some(failure) = failed {
             return Err(failure.into());
         }
         // Its rows may be gone with their table.
-        self.from.proof = Proof::default();
+        self.from.proof = ContinuityProof::default();
         if schemas == tables {
             now.digest().clone_into(&mut self.from.shape);
             self.know(now, schemas)?;
@@ -473,12 +479,12 @@ impl<'s> Rounds<'s> {
             self.known = None;
         }
         self.finish(record_encoder, to).await?;
-        Ok(Made::Round)
+        Ok(PollOutcome::Round)
     }
 }
 
 /// Whether definitions have the columns that the dictionary has.
-fn is_up_to_date(schemas: &[Arc<TableSchema>], there: &Columns) -> bool {
+fn is_up_to_date(schemas: &[Arc<TableSchema>], there: &DictionaryColumns) -> bool {
     schemas.len() == there.len()
         && schemas.iter().all(|schema| {
             there.get(&schema.name).is_some_and(|columns| {
@@ -491,10 +497,10 @@ fn is_up_to_date(schemas: &[Arc<TableSchema>], there: &Columns) -> bool {
 }
 
 /// What another look at the source may explain; ends with anything else.
-fn explicable(done: Result<(), Break>) -> Result<Option<Failure>, Break> {
+fn explicable(done: Result<(), PollAbort>) -> Result<Option<Failure>, PollAbort> {
     match done {
         Ok(()) => Ok(None),
-        Err(Break::Failed(failure)) if !failure.is_transient() => Ok(Some(failure)),
+        Err(PollAbort::Failed(failure)) if !failure.is_transient() => Ok(Some(failure)),
         Err(other) => Err(other),
     }
 }
@@ -505,17 +511,17 @@ fn is_refused(failure: &Failure) -> bool {
 }
 
 /// Looks how the server can find changed rows, by one of the tables.
-async fn find_reading(conn: &mut Conn, table: Option<&TableName>) -> Result<Reading, Failure> {
+async fn find_reading(conn: &mut Conn, table: Option<&TableName>) -> Result<DiffMethod, Failure> {
     let at = |e| failure(e, Side::Source).context("how changed rows can be found");
     let kernel: Option<String> = conn.query_first("SELECT @@version_comment").await.map_err(at)?;
     let was_tried = kernel.is_some_and(|k| k.starts_with(TRIED));
     let Some(table) = table.filter(|_| was_tried) else {
-        return Ok(Reading::Difference);
+        return Ok(DiffMethod::Difference);
     };
     let scn = scn::current(conn).await?;
     let reading = match conn.query_drop(delta_probe(table, scn)).await {
-        Ok(()) => Reading::Delta,
-        Err(mysql_async::Error::Server(_)) => Reading::Difference,
+        Ok(()) => DiffMethod::Delta,
+        Err(mysql_async::Error::Server(_)) => DiffMethod::Difference,
         Err(e) => return Err(at(e)),
     };
     tracing::info!(?reading, "how changed rows are found");

@@ -1,4 +1,4 @@
-//! What the followed tables are like: whether the rows of two moments may be compared.
+//! Reads the storage and columns of the captured tables, to decide whether their rows at two SCNs are comparable.
 
 use std::collections::BTreeMap;
 
@@ -18,27 +18,27 @@ const COLUMNS: &str = "SELECT table_schema, table_name, column_name, column_type
     IFNULL(collation_name, ''), IFNULL(extra, '') FROM information_schema.columns WHERE table_schema IN ";
 const COLUMNS_IN_ORDER: &str = " ORDER BY table_schema, table_name, ordinal_position";
 
-/// The followed tables as they were when they were looked at.
+/// The storage and columns of the captured tables at the time they were read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Shape {
+pub(super) struct CapturedLayout {
     digest: String,
     tables: BTreeMap<TableName, TableShape>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct TableShape {
-    storage: Storage,
+    storage: TableStorage,
     columns: Vec<[String; 5]>,
 }
 
 /// Name (empty: the table itself) and kind of each part of a table, and the numbers of its storage.
-pub(super) type Storage = BTreeMap<(String, String), String>;
+pub(super) type TableStorage = BTreeMap<(String, String), String>;
 
 /// Looks at the tables.
 ///
 /// # Errors
 /// `OMS-SRC-0011` names those of a fixed list that are not there; `OMS-SRC-0005` when the dictionary may not be read.
-pub(super) async fn read(conn: &mut Conn, tables: &CapturedTables) -> Result<Shape, Failure> {
+pub(super) async fn read(conn: &mut Conn, tables: &CapturedTables) -> Result<CapturedLayout, Failure> {
     let mut found: BTreeMap<TableName, TableShape> = BTreeMap::new();
     for (name, storage) in storage(conn, tables, None).await? {
         let columns = Vec::new();
@@ -64,7 +64,7 @@ pub(super) async fn read(conn: &mut Conn, tables: &CapturedTables) -> Result<Sha
             return Err(Failure::new(codes::src::TABLE_MISSING, missing.join(", ")));
         }
     }
-    Ok(Shape::of(found))
+    Ok(CapturedLayout::of(found))
 }
 
 /// What the followed tables are stored as, now or as of a moment.
@@ -75,8 +75,8 @@ pub(super) async fn storage(
     conn: &mut Conn,
     tables: &CapturedTables,
     as_of: Option<u64>,
-) -> Result<BTreeMap<TableName, Storage>, Failure> {
-    let mut found: BTreeMap<TableName, Storage> = BTreeMap::new();
+) -> Result<BTreeMap<TableName, TableStorage>, Failure> {
+    let mut found: BTreeMap<TableName, TableStorage> = BTreeMap::new();
     let Some(list) = databases(tables) else {
         return Ok(found);
     };
@@ -96,9 +96,9 @@ pub(super) async fn storage(
     Ok(found)
 }
 
-/// A column as the dictionary had it at a moment.
+/// A column as the data dictionary had it at an SCN.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ColumnThen {
+pub(super) struct DictionaryColumn {
     pub(super) name: String,
     pub(super) nullable: bool,
     /// Everything else that decides what its values look like.
@@ -106,14 +106,18 @@ pub(super) struct ColumnThen {
 }
 
 /// The columns of tables, in no order.
-pub(super) type Columns = BTreeMap<TableName, Vec<ColumnThen>>;
+pub(super) type DictionaryColumns = BTreeMap<TableName, Vec<DictionaryColumn>>;
 
 /// The columns of the followed tables as of a moment, in no order; also those of indexes and views.
 ///
 /// # Errors
 /// `OMS-SRC-0008` for a moment that is not kept any more.
-pub(super) async fn columns(conn: &mut Conn, tables: &CapturedTables, scn: u64) -> Result<Columns, Failure> {
-    let mut found = Columns::new();
+pub(super) async fn columns(
+    conn: &mut Conn,
+    tables: &CapturedTables,
+    scn: u64,
+) -> Result<DictionaryColumns, Failure> {
+    let mut found = DictionaryColumns::new();
     let Some(list) = databases(tables) else {
         return Ok(found);
     };
@@ -136,7 +140,7 @@ pub(super) async fn columns(conn: &mut Conn, tables: &CapturedTables, scn: u64) 
             found
                 .entry(table)
                 .or_default()
-                .push(ColumnThen { name, nullable, ty });
+                .push(DictionaryColumn { name, nullable, ty });
         }
     }
     Ok(found)
@@ -152,7 +156,7 @@ fn databases(tables: &CapturedTables) -> Option<String> {
     (!all.is_empty()).then(|| format!("({})", all.join(", ")))
 }
 
-impl Shape {
+impl CapturedLayout {
     fn of(tables: BTreeMap<TableName, TableShape>) -> Self {
         let mut digest = Digest::default();
         for (name, shape) in &tables {
@@ -189,7 +193,7 @@ impl Shape {
     }
 
     /// What a table is stored as; `None`: it is not followed.
-    pub(super) fn storage(&self, table: &TableName) -> Option<&Storage> {
+    pub(super) fn storage(&self, table: &TableName) -> Option<&TableStorage> {
         self.tables.get(table).map(|shape| &shape.storage)
     }
 
@@ -233,7 +237,7 @@ impl Shape {
 }
 
 /// The smallest partitions of a table, by name; none: it is not partitioned.
-pub(super) fn partitions(storage: &Storage) -> Vec<String> {
+pub(super) fn partitions(storage: &TableStorage) -> Vec<String> {
     let of = |wanted: &str| -> Vec<String> {
         let all = storage.keys().filter(|(_, kind)| kind == wanted);
         all.map(|(name, _)| name.clone()).collect()
@@ -276,7 +280,7 @@ impl Digest {
 mod tests {
     use super::*;
 
-    fn shape(parts: &[(&str, &str, &str)], columns: &[&str]) -> Shape {
+    fn shape(parts: &[(&str, &str, &str)], columns: &[&str]) -> CapturedLayout {
         let one = TableShape {
             storage: parts
                 .iter()
@@ -287,7 +291,7 @@ mod tests {
                 .map(|c| [*c, "int(11)", "NO", "", ""].map(str::to_owned))
                 .collect(),
         };
-        Shape::of([(TableName::new("d", "t"), one)].into())
+        CapturedLayout::of([(TableName::new("d", "t"), one)].into())
     }
 
     #[test]
@@ -314,7 +318,7 @@ mod tests {
                 scn: 1,
                 shape: plain.digest().to_owned(),
                 defined: None,
-                proof: oms_core::Proof::default(),
+                proof: oms_core::ContinuityProof::default(),
             };
             assert_eq!(other.must_be(&then).unwrap_err().code(), codes::src::REDEFINED);
             same.must_be(&then).unwrap();

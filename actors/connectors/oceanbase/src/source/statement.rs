@@ -1,14 +1,14 @@
-//! The statements of a round. Pure.
+//! Builds the SQL queries of a polling cycle. No I/O.
 //!
-//! `n` is a row at the round's end, `o` the same row at its beginning, and `d` a row that the delta scan gives. The number of a
-//! row's last change can be asked for in conditions, though not in the list of what is selected.
+//! `n` is a row at the cycle's end, `o` the same row at its start, and `d` a row from the delta scan. The SCN of a
+//! row's last change can be used in conditions, but not in the select list.
 
 use std::sync::Arc;
 
 use oms_core::{Column, ColumnType, Failure, Key, TableName, TableSchema, codes};
 use oms_mysql::snapshot::image_list;
 
-use super::past::Past;
+use super::past::RetainedRows;
 
 /// The tables themselves are read. By itself the server may take any index, and one that was made behind a moment is
 /// refused when it is asked for that moment, with the error of a table that was redefined.
@@ -23,7 +23,7 @@ const FATE: &str = "d.OLD_NEW$$";
 
 /// How changed rows are found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reading {
+pub(super) enum DiffMethod {
     /// By looking at the number of each row's last change, and at both moments for what is gone.
     Difference,
     /// By the kernel's delta scan, which reads the changes alone.
@@ -39,7 +39,7 @@ pub(super) fn delta_probe(table: &TableName, scn: u64) -> String {
 
 /// A table, or one partition of a table without a key: its hidden key identifies rows only within a partition.
 #[derive(Clone, Debug)]
-pub(super) struct Scope {
+pub(super) struct DiffScope {
     pub(super) table: Arc<TableSchema>,
     /// Empty: the whole table.
     partition: String,
@@ -49,7 +49,7 @@ pub(super) struct Scope {
     moves: Option<String>,
     /// Whether the two images of a row have to be asked for apart.
     apart: bool,
-    reading: Reading,
+    reading: DiffMethod,
     earlier: Earlier,
     /// Numbers of commits whose rows are left out, as a list of SQL; empty: none.
     left_out: String,
@@ -65,9 +65,9 @@ enum Earlier {
     None,
 }
 
-/// The two moments of a round.
+/// The start and end SCNs of a polling cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Between {
+pub(super) struct ScnInterval {
     /// Everything committed at or before it was in earlier rounds.
     pub(super) from: u64,
     /// Everything committed at or before it, and nothing else, is in this round or an earlier one.
@@ -94,8 +94,8 @@ fn quoted(name: &str) -> String {
 pub(super) fn scopes(
     table: &Arc<TableSchema>,
     partitions: &[String],
-    reading: Reading,
-) -> Result<Vec<Scope>, Failure> {
+    reading: DiffMethod,
+) -> Result<Vec<DiffScope>, Failure> {
     scopes_by(table.row_key(), table, partitions, reading)
 }
 
@@ -104,8 +104,8 @@ fn scopes_by(
     key: Option<&Key>,
     table: &Arc<TableSchema>,
     partitions: &[String],
-    reading: Reading,
-) -> Result<Vec<Scope>, Failure> {
+    reading: DiffMethod,
+) -> Result<Vec<DiffScope>, Failure> {
     let name = |index: usize| {
         let column = table.columns.get(index).map(|c| quoted(&c.name));
         column.ok_or_else(|| {
@@ -135,7 +135,7 @@ fn scopes_by(
             });
         }
     }
-    let mut scope = Scope {
+    let mut scope = DiffScope {
         table: table.clone(),
         partition: String::new(),
         identity,
@@ -152,7 +152,7 @@ fn scopes_by(
     if partitions.is_empty() {
         return Ok(vec![scope]);
     }
-    let of = |name: &String| Scope {
+    let of = |name: &String| DiffScope {
         partition: format!(" PARTITION ({})", quoted(name)),
         ..scope.clone()
     };
@@ -167,34 +167,34 @@ fn scopes_by(
 pub(super) fn scopes_behind(
     table: &Arc<TableSchema>,
     partitions: &[String],
-    past: &Past,
-) -> Result<Vec<Scope>, Failure> {
+    past: &RetainedRows,
+) -> Result<Vec<DiffScope>, Failure> {
     let primary = table.keys.iter().find(|key| key.primary);
-    let mut all = scopes_by(primary, table, partitions, Reading::Difference)?;
+    let mut all = scopes_by(primary, table, partitions, DiffMethod::Difference)?;
     let clause = |names: &[String]| {
         let names: Vec<String> = names.iter().map(|name| quoted(name)).collect();
         format!(" PARTITION ({})", names.join(", "))
     };
     for scope in &mut all {
         scope.earlier = match past {
-            Past::Whole => Earlier::All,
-            Past::Nothing | Past::Lost => Earlier::None,
-            Past::Partitions(kept) if scope.partition.is_empty() => Earlier::Of(clause(kept)),
+            RetainedRows::Whole => Earlier::All,
+            RetainedRows::Nothing | RetainedRows::Lost => Earlier::None,
+            RetainedRows::Partitions(kept) if scope.partition.is_empty() => Earlier::Of(clause(kept)),
             // One of the kept partitions, or a new one.
-            Past::Partitions(kept)
+            RetainedRows::Partitions(kept)
                 if kept
                     .iter()
                     .any(|name| scope.partition == clause(std::slice::from_ref(name))) =>
             {
                 Earlier::All
             }
-            Past::Partitions(_) => Earlier::None,
+            RetainedRows::Partitions(_) => Earlier::None,
         };
     }
     Ok(all)
 }
 
-impl Scope {
+impl DiffScope {
     /// Whether no row of the beginning is looked at: all that are there at the end are given as new.
     pub(super) fn is_new(&self) -> bool {
         self.earlier == Earlier::None
@@ -206,7 +206,7 @@ impl Scope {
     }
 
     /// How changed rows are found.
-    pub(super) fn reading(&self) -> Reading {
+    pub(super) fn reading(&self) -> DiffMethod {
         self.reading
     }
 
@@ -224,7 +224,7 @@ impl Scope {
     }
 
     /// How many rows are there at the end and were not at the beginning, of those that are left out. `None`: nothing is.
-    pub(super) fn new_left_out(&self, b: Between) -> Option<String> {
+    pub(super) fn new_left_out(&self, b: ScnInterval) -> Option<String> {
         if self.left_out.is_empty() || self.is_new() {
             return None;
         }
@@ -244,7 +244,7 @@ impl Scope {
     }
 
     /// Finds changed rows in this way from now on.
-    pub(super) fn read_by(&mut self, reading: Reading) {
+    pub(super) fn read_by(&mut self, reading: DiffMethod) {
         self.reading = reading;
     }
 
@@ -255,33 +255,33 @@ impl Scope {
 
     fn hint(&self) -> &'static str {
         match self.reading {
-            Reading::Delta => WHOLE_BY_DELTA,
-            Reading::Difference if self.is_hidden() => WHOLE_WITH_HIDDEN,
-            Reading::Difference => WHOLE,
+            DiffMethod::Delta => WHOLE_BY_DELTA,
+            DiffMethod::Difference if self.is_hidden() => WHOLE_WITH_HIDDEN,
+            DiffMethod::Difference => WHOLE,
         }
     }
 
     /// Behind what is selected: what makes it a delta scan.
     fn fate(&self) -> String {
         match self.reading {
-            Reading::Delta => format!(", {FATE}"),
-            Reading::Difference => String::new(),
+            DiffMethod::Delta => format!(", {FATE}"),
+            DiffMethod::Difference => String::new(),
         }
     }
 
     /// Rows `n` that changed since the beginning and are there at the end, up to the condition; `join`: what of the beginning
     /// is wanted beside them.
-    fn changes(&self, b: Between, join: &str) -> String {
+    fn changes(&self, b: ScnInterval, join: &str) -> String {
         let old = format!("{join} JOIN {} ON {}", self.before(b.from), self.same("n", "o"));
         match self.reading {
-            Reading::Difference => format!(
+            DiffMethod::Difference => format!(
                 "{} {old} WHERE n.ora_rowscn > {}{}",
                 self.at(b.to, "n"),
                 b.from,
                 self.by_others()
             ),
             // Long values cannot be selected from the scan itself as soon as a row is gone.
-            Reading::Delta => format!(
+            DiffMethod::Delta => format!(
                 "{} INNER JOIN {} ON {} {old} WHERE d.ora_rowscn > {}{}",
                 self.at(b.to, "d"),
                 self.at(b.to, "n"),
@@ -316,8 +316,8 @@ impl Scope {
         self.identity.first().map_or(HIDDEN, String::as_str)
     }
 
-    /// How many values, from the first on, identify a row in [`Scope::changed`] (behind its two conditions) and in
-    /// [`Scope::earlier`]; none where one statement gives both images.
+    /// How many values, from the first on, identify a row in [`DiffScope::changed`] (behind its two conditions) and in
+    /// [`DiffScope::earlier`]; none where one statement gives both images.
     pub(super) fn identified_by(&self) -> usize {
         if self.apart && !self.is_new() {
             self.identity.len()
@@ -333,9 +333,9 @@ impl Scope {
     }
 
     /// Rows that are there at the end and changed since the beginning: whether they are new, whether they are moved,
-    /// their image at the end and the one at the beginning. Where [`Scope::earlier`] gives the latter: what identifies
-    /// them and their image at the end, in the order of what identifies them.
-    pub(super) fn changed(&self, b: Between) -> String {
+    /// their image at the end and the one at the beginning. Where [`DiffScope::earlier`] gives the latter: what
+    /// identifies them and their image at the end, in the order of what identifies them.
+    pub(super) fn changed(&self, b: ScnInterval) -> String {
         let new = image_list(&self.table.columns, "n");
         if self.is_new() {
             return format!(
@@ -362,8 +362,8 @@ impl Scope {
     }
 
     /// Of the changed rows that are not new, what identifies them and their image at the beginning, in the order of
-    /// [`Scope::changed`]; none where that gives it.
-    pub(super) fn earlier(&self, b: Between) -> Option<String> {
+    /// [`DiffScope::changed`]; none where that gives it.
+    pub(super) fn earlier(&self, b: ScnInterval) -> Option<String> {
         (self.apart && !self.is_new()).then(|| {
             let identity = self.identity();
             format!(
@@ -377,7 +377,7 @@ impl Scope {
     }
 
     /// Of the rows that stay and are moved, the image at the beginning.
-    pub(super) fn moved(&self, b: Between) -> Option<String> {
+    pub(super) fn moved(&self, b: ScnInterval) -> Option<String> {
         let moves = self.moves.as_deref().filter(|_| !self.is_new())?;
         Some(format!(
             "SELECT {}{}{} FROM {} AND ({moves})",
@@ -389,21 +389,21 @@ impl Scope {
     }
 
     /// Rows that are gone: their image at the beginning. `None`: no row of the beginning is looked at.
-    pub(super) fn gone(&self, b: Between) -> Option<String> {
+    pub(super) fn gone(&self, b: ScnInterval) -> Option<String> {
         if self.is_new() {
             return None;
         }
         let old = image_list(&self.table.columns, "o");
         let (hint, fate) = (self.hint(), self.fate());
         Some(match self.reading {
-            Reading::Difference => format!(
+            DiffMethod::Difference => format!(
                 "SELECT {hint}{old} FROM {} LEFT JOIN {} ON {} WHERE n.{} IS NULL",
                 self.before(b.from),
                 self.at(b.to, "n"),
                 self.same("n", "o"),
                 self.first()
             ),
-            Reading::Delta => format!(
+            DiffMethod::Delta => format!(
                 "SELECT {hint}{old}{fate} FROM {} INNER JOIN {} ON {} WHERE d.ora_rowscn > {} AND {FATE} = 'O'",
                 self.at(b.to, "d"),
                 self.at(b.from, "o"),

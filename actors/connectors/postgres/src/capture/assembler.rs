@@ -1,11 +1,11 @@
-//! From the messages of pgoutput to records. No I/O.
+//! Assembles pgoutput messages into change-log records. No I/O.
 
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::{Bytes, BytesMut};
 use oms_core::{CapturedRecord, Failure, LsnPosition, META_DATABASE, RecordFlags, TableName, codes};
 
-use super::frame::{self, Fields, Truncation};
+use super::frame::{self, FieldReader, Truncation};
 use crate::slot::Redefinition;
 
 /// A record is ended when it has so many bytes.
@@ -13,8 +13,8 @@ const RECORD_BYTES: usize = 256 << 10;
 /// PostgreSQL counts from 2000-01-01.
 pub(super) const EPOCH_US: i64 = 946_684_800_000_000;
 
-/// The table whose rows a relation holds, and the relations that may hold some now.
-pub(super) type TableOf<'t> = &'t dyn Fn(u32) -> Option<(TableName, Vec<u32>)>;
+/// Maps a relation's OID to the table whose rows it holds, and to the relations that may hold that table's rows now.
+pub(super) type TableLookup<'t> = &'t dyn Fn(u32) -> Option<(TableName, Vec<u32>)>;
 
 struct Transaction {
     /// Where its commit record begins.
@@ -34,8 +34,9 @@ struct Described {
     part: u64,
 }
 
-/// Equal messages give equal transactions at equal positions. Those without changes give nothing.
-pub(super) struct Assembler {
+/// Builds records deterministically: equal messages yield equal transactions at equal positions. Transactions without
+/// changes yield nothing.
+pub(super) struct RecordAssembler {
     /// The last position that was given.
     last: LsnPosition,
     transaction: Option<Transaction>,
@@ -47,7 +48,7 @@ pub(super) struct Assembler {
     pub(super) records: Vec<CapturedRecord>,
 }
 
-impl Assembler {
+impl RecordAssembler {
     pub(super) fn new(from: LsnPosition) -> Self {
         Self {
             last: from,
@@ -89,7 +90,7 @@ impl Assembler {
         self.give(flags, time_us, Some(self.last));
     }
 
-    pub(super) fn take(&mut self, message: &Bytes, table_of: TableOf<'_>) -> Result<(), Failure> {
+    pub(super) fn take(&mut self, message: &Bytes, table_of: TableLookup<'_>) -> Result<(), Failure> {
         let (&tag, body) = message.split_first().unwrap_or((&0, &[]));
         if let (frame::INSERT | frame::UPDATE | frame::DELETE | b'T', Some(transaction), Some(proof)) =
             (tag, &self.transaction, &mut self.last.proof.0)
@@ -97,10 +98,10 @@ impl Assembler {
             (proof.since, proof.committed_us) = (transaction.lsn, Some(transaction.time_us));
         }
         let taken = match tag {
-            b'B' => self.begin(Fields(body)),
-            b'C' => self.commit(Fields(body)),
+            b'B' => self.begin(FieldReader(body)),
+            b'C' => self.commit(FieldReader(body)),
             b'O' => self.transaction.as_mut().and_then(|transaction| {
-                let mut fields = Fields(body.get(8..)?);
+                let mut fields = FieldReader(body.get(8..)?);
                 transaction.origin = Some(Bytes::copy_from_slice(fields.name()?.as_bytes()));
                 Some(())
             }),
@@ -108,7 +109,7 @@ impl Assembler {
             // The name of a type; the catalogue says more.
             b'Y' => Some(()),
             frame::INSERT | frame::UPDATE | frame::DELETE => self.change(tag, body),
-            b'T' => self.truncate(Fields(body), table_of),
+            b'T' => self.truncate(FieldReader(body), table_of),
             _ => {
                 return Err(Failure::new(
                     codes::src::UNKNOWN_EVENT,
@@ -126,7 +127,7 @@ impl Assembler {
         )
     }
 
-    fn begin(&mut self, mut fields: Fields<'_>) -> Option<()> {
+    fn begin(&mut self, mut fields: FieldReader<'_>) -> Option<()> {
         let (lsn, time_us) = (
             fields.u64()?,
             fields.u64()?.cast_signed().saturating_add(EPOCH_US),
@@ -142,7 +143,7 @@ impl Assembler {
         (lsn >= self.last.lsn && self.transaction.replace(transaction).is_none()).then_some(())
     }
 
-    fn commit(&mut self, mut fields: Fields<'_>) -> Option<()> {
+    fn commit(&mut self, mut fields: FieldReader<'_>) -> Option<()> {
         let (_flags, lsn, end) = (fields.byte()?, fields.u64()?, fields.u64()?);
         (self.receiving() == Some(lsn) && end > lsn).then_some(())?;
         self.end_part(LsnPosition {
@@ -154,8 +155,8 @@ impl Assembler {
         Some(())
     }
 
-    fn relation(&mut self, body: &[u8], table_of: TableOf<'_>) -> Result<(), Failure> {
-        let mut fields = Fields(body);
+    fn relation(&mut self, body: &[u8], table_of: TableLookup<'_>) -> Result<(), Failure> {
+        let mut fields = FieldReader(body);
         let (Some(oid), Some(schema), Some(name)) = (fields.u32(), fields.name(), fields.name()) else {
             return Err(self.corrupt(b'R'));
         };
@@ -222,7 +223,7 @@ impl Assembler {
             );
         }
         self.put_redefinitions();
-        let described = self.relations.get_mut(&Fields(body).u32()?)?;
+        let described = self.relations.get_mut(&FieldReader(body).u32()?)?;
         if std::mem::replace(&mut described.part, self.part) != self.part {
             frame::put(&mut self.payload, frame::RELATION, &described.frame);
         }
@@ -231,7 +232,7 @@ impl Assembler {
     }
 
     /// Statements stand between transactions, so TRUNCATE divides its own.
-    fn truncate(&mut self, mut fields: Fields<'_>, table_of: TableOf<'_>) -> Option<()> {
+    fn truncate(&mut self, mut fields: FieldReader<'_>, table_of: TableLookup<'_>) -> Option<()> {
         let (count, _options) = (fields.u32()?, fields.byte()?);
         let mut left: BTreeMap<TableName, Vec<u32>> = BTreeMap::new();
         for _ in 0..count {

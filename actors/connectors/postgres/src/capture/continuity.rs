@@ -5,10 +5,10 @@ use oms_core::{Failure, LsnPosition, WalProof, codes};
 
 use super::{
     assembler::EPOCH_US,
-    frame::{self, Fields},
+    frame::{self, FieldReader},
 };
 use crate::{
-    connection::Replication,
+    connection::ReplicationConnection,
     sql::{lsn_text, parse_lsn},
     wal::diverged,
 };
@@ -17,7 +17,10 @@ use crate::{
 ///
 /// # Errors
 /// `OMS-SRC-0035` unless it is the position's, or branched off that at or after the position.
-pub(super) async fn timeline(replication: &mut Replication, from: LsnPosition) -> Result<u32, Failure> {
+pub(super) async fn timeline(
+    replication: &mut ReplicationConnection,
+    from: LsnPosition,
+) -> Result<u32, Failure> {
     let system = replication.query("IDENTIFY_SYSTEM").await?;
     let now: u32 = system
         .get(1)
@@ -48,8 +51,9 @@ fn end_of(history: &str, timeline: u32) -> Option<u64> {
     })
 }
 
-/// Judges what the server sends again from [`WalProof::since`] up to the position: that transaction, and no other change.
-pub(super) struct Overlap {
+/// Verifies what the server resends from [`WalProof::since`] up to the position: it must be that transaction, and no
+/// other change.
+pub(super) struct OverlapCheck {
     from: LsnPosition,
     proof: WalProof,
     /// The transaction of the proof is still to come.
@@ -58,7 +62,7 @@ pub(super) struct Overlap {
     receiving: (u64, Option<i64>),
 }
 
-impl Overlap {
+impl OverlapCheck {
     /// A slot that has advanced past the transaction proves it, because only applied positions are confirmed.
     pub(super) fn new(from: LsnPosition, confirmed: u64) -> Option<Self> {
         let proof = from.proof.0?;
@@ -75,7 +79,7 @@ impl Overlap {
         let expected = (self.proof.since, self.proof.committed_us);
         match message {
             [b'B', body @ ..] => {
-                let mut fields = Fields(body);
+                let mut fields = FieldReader(body);
                 // The assembler refuses a damaged one.
                 let Some(lsn) = fields.u64() else { return Ok(true) };
                 self.receiving = (

@@ -15,10 +15,10 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, timeout},
 };
 
-use super::{assembler::Assembler, continuity::Overlap};
+use super::{assembler::RecordAssembler, continuity::OverlapCheck};
 use crate::{
-    connection::{Replication, Session, WalMessage},
-    slot::{Slot, Watch},
+    connection::{ReplicationConnection, Session, WalMessage},
+    slot::{SchemaWatcher, Slot},
     wal::{self, WalEnd},
 };
 
@@ -31,13 +31,14 @@ const ANSWER: Duration = Duration::from_secs(45);
 
 type Sender = mpsc::Sender<Result<Vec<CapturedRecord>, Failure>>;
 
-pub(super) struct Follower {
+/// Reads the replication stream, sends its records on and reports progress to the server.
+pub(super) struct ReplicationWorker {
     session: Session,
-    replication: Replication,
-    watch: Watch,
-    assembler: Assembler,
+    replication: ReplicationConnection,
+    watch: SchemaWatcher,
+    assembler: RecordAssembler,
     /// Until continuity is proven, no record is given and the slot does not advance.
-    overlap: Option<Overlap>,
+    overlap: Option<OverlapCheck>,
     /// The server has sent everything before it.
     received: u64,
     confirmed: Arc<AtomicU64>,
@@ -53,20 +54,20 @@ pub(super) struct Follower {
     beaten: (u64, Instant),
 }
 
-impl Follower {
+impl ReplicationWorker {
     pub(super) fn new(
         session: Session,
-        replication: Replication,
+        replication: ReplicationConnection,
         slot: Slot,
         from: LsnPosition,
-        overlap: Option<Overlap>,
+        overlap: Option<OverlapCheck>,
         confirmed: Arc<AtomicU64>,
     ) -> Self {
         Self {
             session,
             replication,
-            watch: Watch::new(slot),
-            assembler: Assembler::new(from),
+            watch: SchemaWatcher::new(slot),
+            assembler: RecordAssembler::new(from),
             overlap,
             received: from.lsn,
             confirmed,

@@ -41,9 +41,9 @@ pub(crate) fn put_json(out: &mut BytesMut, tag: u8, body: &impl Serialize) {
 }
 
 /// Reads the fields of frames and messages; each gives `None` where too few bytes are left.
-pub(crate) struct Fields<'b>(pub(crate) &'b [u8]);
+pub(crate) struct FieldReader<'b>(pub(crate) &'b [u8]);
 
-impl<'b> Fields<'b> {
+impl<'b> FieldReader<'b> {
     pub(crate) fn bytes(&mut self, count: usize) -> Option<&'b [u8]> {
         self.0.split_off(..count)
     }

@@ -1,4 +1,4 @@
-//! Follows a slot with pgoutput.
+//! Captures changes from a replication slot with pgoutput.
 
 mod assembler;
 mod continuity;
@@ -11,18 +11,18 @@ use std::sync::{
 };
 
 use async_trait::async_trait;
-use oms_core::{Capture, CapturedRecord, Failure, LsnPosition, Position, Proof, WalProof, codes};
+use oms_core::{Capture, CapturedRecord, ContinuityProof, Failure, LsnPosition, Position, WalProof, codes};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use self::{continuity::Overlap, follower::Follower};
+use self::{continuity::OverlapCheck, follower::ReplicationWorker};
 use crate::{
-    connection::{Endpoint, Replication, Session, Side},
+    connection::{Endpoint, ReplicationConnection, Session, Side},
     slot::Slot,
     sql, wal,
 };
 
-/// A slot has one reader at a time.
+/// How a capture gets its slot, which has one reader at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SlotUse {
     /// Takes the slot from whoever holds it.
@@ -50,7 +50,7 @@ pub(crate) async fn open(
 ) -> Result<Box<dyn Capture>, Failure> {
     let session = Session::open(endpoint, Side::Source).await?;
     slot.check(&session, from).await?;
-    let mut replication = Replication::open(endpoint, session.version).await?;
+    let mut replication = ReplicationConnection::open(endpoint, session.version).await?;
     let timeline = continuity::timeline(&mut replication, from).await?;
     let (since, committed_us) = from
         .proof
@@ -89,9 +89,9 @@ pub(crate) async fn open(
     );
     replication.start(&command).await?;
     // The former holder may have advanced it since the first check.
-    let overlap = Overlap::new(from, slot.check(&session, from).await?);
+    let overlap = OverlapCheck::new(from, slot.check(&session, from).await?);
     let from = LsnPosition {
-        proof: Proof(Some(WalProof {
+        proof: ContinuityProof(Some(WalProof {
             timeline,
             since,
             committed_us,
@@ -100,7 +100,7 @@ pub(crate) async fn open(
     };
     let (sender, batches) = mpsc::channel(2);
     let confirmed = Arc::new(AtomicU64::new(0));
-    let follower = Follower::new(session, replication, slot, from, overlap, confirmed.clone());
+    let follower = ReplicationWorker::new(session, replication, slot, from, overlap, confirmed.clone());
     Ok(Box::new(SlotCapture {
         batches,
         batch: Vec::new().into_iter(),

@@ -1,4 +1,4 @@
-//! Rows of `pg_constraint`.
+//! Reads constraints from `pg_constraint`.
 
 use oms_core::Failure;
 

@@ -1,4 +1,4 @@
-//! Rows of `pg_index`.
+//! Reads indexes from `pg_index`.
 
 use std::collections::BTreeMap;
 

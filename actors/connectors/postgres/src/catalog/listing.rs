@@ -1,4 +1,4 @@
-//! What schemas hold, for selection and preview.
+//! Lists the objects of schemas for selection and preview.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! What `pg_catalog` says. A schema is what the rest of omsnode calls a database.
+//! Queries `pg_catalog`. A schema is what the rest of omsnode calls a database.
 //!
-//! The queries have no CTE, `unnest` or aggregate of arrays, and ask for younger columns only where they exist, because
-//! Greenplum derives from old releases.
+//! The queries have no CTE, `unnest` or aggregate of arrays, and select newer catalogue columns only where they exist,
+//! because Greenplum derives from old releases.
 
 mod constraints;
 mod indexes;
@@ -15,5 +15,5 @@ pub(crate) use constraints::{Constraint, constraints};
 pub(crate) use indexes::Index;
 pub(crate) use large_objects::{OidContents, oid_columns};
 pub(crate) use listing::{objects, routines, triggers};
-pub(crate) use relations::{Identity, Relation, RelationKind, relations_by_name, relations_by_oid};
+pub(crate) use relations::{Relation, RelationKind, ReplicaIdentity, relations_by_name, relations_by_oid};
 pub(crate) use tables::{Attribute, Table, load, load_relations};

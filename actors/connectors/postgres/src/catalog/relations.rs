@@ -1,4 +1,4 @@
-//! Rows of `pg_class`.
+//! Reads tables and views from `pg_class`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub(crate) enum RelationKind {
 
 /// `REPLICA IDENTITY`: what is logged of a row before its change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Identity {
+pub(crate) enum ReplicaIdentity {
     /// The primary key, if there is one.
     Default,
     Index,
@@ -32,7 +32,7 @@ pub(crate) struct Relation {
     pub(crate) oid: u32,
     pub(crate) name: TableName,
     pub(crate) kind: RelationKind,
-    pub(crate) identity: Identity,
+    pub(crate) identity: ReplicaIdentity,
     pub(crate) is_logged: bool,
     pub(crate) is_partition: bool,
     /// Whether an extension has created it.
@@ -98,10 +98,10 @@ async fn query(
                 _ => RelationKind::Foreign,
             },
             identity: match letter(4)? {
-                b'd' => Identity::Default,
-                b'i' => Identity::Index,
-                b'f' => Identity::Full,
-                _ => Identity::Nothing,
+                b'd' => ReplicaIdentity::Default,
+                b'i' => ReplicaIdentity::Index,
+                b'f' => ReplicaIdentity::Full,
+                _ => ReplicaIdentity::Nothing,
             },
             is_logged: flag(5)?,
             is_partition: flag(6)?,

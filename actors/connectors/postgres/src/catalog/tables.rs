@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use oms_core::{Column, Failure, Generated, Key, KeyPart, TableName, TableSchema, codes};
+use oms_core::{Column, Failure, GeneratedKind, Key, KeyPart, TableName, TableSchema, codes};
 
 use super::{
-    Identity, Index, Relation, RelationKind,
+    Index, Relation, RelationKind, ReplicaIdentity,
     indexes::indexes,
     relations::partitions,
     relations_by_name,
-    types::{ResolvedType, Types},
+    types::{ResolvedType, TypeCatalog},
 };
 use crate::connection::Session;
 
@@ -28,7 +28,7 @@ pub(crate) struct Attribute {
     /// Its own default or its domain's; of a generated column the expression.
     pub(crate) default: Option<String>,
     pub(crate) is_identity: bool,
-    pub(crate) generated: Option<Generated>,
+    pub(crate) generated: Option<GeneratedKind>,
     /// Its text in rows that are older than the column, if the table was not rewritten for that.
     pub(crate) missing: Option<String>,
     /// Whether values with different bytes may be equal: `citext`, or a nondeterministic collation.
@@ -104,9 +104,9 @@ impl Table {
     /// Whether updates and deletes of a leaf are logged with what finds the row.
     pub(crate) fn is_identified(&self, leaf: &Relation) -> bool {
         match (leaf.identity, self.row_key()) {
-            (Identity::Full, _) => true,
-            (Identity::Default, Some(key)) => key.is_primary,
-            (Identity::Index, Some(key)) => key.is_identity && leaf.oid == self.relation.oid,
+            (ReplicaIdentity::Full, _) => true,
+            (ReplicaIdentity::Default, Some(key)) => key.is_primary,
+            (ReplicaIdentity::Index, Some(key)) => key.is_identity && leaf.oid == self.relation.oid,
             _ => false,
         }
     }
@@ -121,7 +121,10 @@ impl Table {
             invisible: false,
         };
         // Changes are ordered by the old values of every key that is listed, so only keys are listed of which these are logged.
-        let logs_all = self.leaves.iter().all(|leaf| leaf.identity == Identity::Full);
+        let logs_all = self
+            .leaves
+            .iter()
+            .all(|leaf| leaf.identity == ReplicaIdentity::Full);
         let row_key = self.row_key().map(|index| &index.name);
         let keys = self
             .keys()
@@ -225,7 +228,7 @@ folds = session.since(120_000, "EXISTS (SELECT 1 FROM pg_collation c WHERE c.oid
         .iter()
         .map(|row| session.get(row, 3))
         .collect::<Result<_, _>>()?;
-    let types = Types::load(session, types).await?;
+    let types = TypeCatalog::load(session, types).await?;
     let mut found: BTreeMap<u32, Vec<Attribute>> = BTreeMap::new();
     for row in &rows {
         let (type_oid, modifier) = (session.get(row, 3)?, session.get(row, 4)?);
@@ -249,8 +252,8 @@ folds = session.since(120_000, "EXISTS (SELECT 1 FROM pg_collation c WHERE c.oid
             is_identity: session.get(row, 8)?,
             generated: match session.get(row, 9)? {
                 "" => None,
-                "s" => Some(Generated::Stored),
-                _ => Some(Generated::Virtual),
+                "s" => Some(GeneratedKind::Stored),
+                _ => Some(GeneratedKind::Virtual),
             },
             missing: session.get(row, 10)?,
             folds: session.get(row, 11)? || ty.name == "citext",

@@ -1,4 +1,4 @@
-//! Rows of `pg_type`.
+//! Reads types from `pg_type` and resolves their domains.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use oms_core::Failure;
 use crate::{
     connection::Session,
     sql,
-    types::{Element, Kind},
+    types::{ArrayElementKind, TypeKind},
 };
 
 struct Entry {
@@ -27,7 +27,7 @@ struct Entry {
 /// A column's type with its domains resolved.
 #[derive(Clone, Debug)]
 pub(crate) struct ResolvedType {
-    pub(crate) kind: Kind,
+    pub(crate) kind: TypeKind,
     /// Schema and name of the base type.
     pub(crate) schema: String,
     pub(crate) name: String,
@@ -48,13 +48,13 @@ impl ResolvedType {
     }
 }
 
-/// Some types, and those that they are made of.
-pub(super) struct Types {
+/// The requested types, and the types that they are built from.
+pub(super) struct TypeCatalog {
     entries: BTreeMap<u32, Entry>,
     money_scale: u8,
 }
 
-impl Types {
+impl TypeCatalog {
     pub(super) async fn load(session: &Session, mut wanted: Vec<u32>) -> Result<Self, Failure> {
         let labels = session.since(90_100,
 "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enumtypid = t.oid ORDER BY e.enumsortorder)",
@@ -105,17 +105,19 @@ session.since(80_300, "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enu
             });
         }
         let kind = match &entry.labels {
-            Some(labels) => Kind::Enum(labels.clone()),
+            Some(labels) => TypeKind::Enum(labels.clone()),
             None if entry.element != 0 && entry.delimiter.cast_unsigned() == b',' => {
-                Kind::Array(match self.resolve(entry.element, -1)?.kind {
-                    Kind::Boolean => Element::Boolean,
-                    Kind::Integer(_) | Kind::Unsigned => Element::Integer,
-                    _ => Element::Text,
+                TypeKind::Array(match self.resolve(entry.element, -1)?.kind {
+                    TypeKind::Boolean => ArrayElementKind::Boolean,
+                    TypeKind::Integer(_) | TypeKind::Unsigned => ArrayElementKind::Integer,
+                    _ => ArrayElementKind::Text,
                 })
             }
-            None if entry.schema == "pg_catalog" => Kind::built_in(&entry.name, modifier, self.money_scale),
-            None if ["geometry", "geography"].contains(&entry.name.as_str()) => Kind::PostGis,
-            None => Kind::Text(None),
+            None if entry.schema == "pg_catalog" => {
+                TypeKind::built_in(&entry.name, modifier, self.money_scale)
+            }
+            None if ["geometry", "geography"].contains(&entry.name.as_str()) => TypeKind::PostGis,
+            None => TypeKind::Text(None),
         };
         Some(ResolvedType {
             kind,

@@ -1,4 +1,4 @@
-//! The public codes of PostgreSQL's errors.
+//! Maps PostgreSQL errors to omsnode's public error codes.
 
 use oms_core::{
     ErrorCode, Failure,

@@ -9,7 +9,7 @@ use oms_core::Secret;
 pub(crate) use oms_mysql::connection::{Side, TlsMode};
 
 pub(crate) use failure::failure;
-pub(crate) use replication::{Replication, WalMessage};
+pub(crate) use replication::{ReplicationConnection, WalMessage};
 pub(crate) use session::Session;
 
 /// A database and how to log in to it.

@@ -17,7 +17,7 @@ use super::{
     Endpoint, Side,
     failure::{refused, unreachable},
     session::settings,
-    stream::{self, Stream},
+    stream::{self, ByteStream},
 };
 
 /// Bytes that are read at once.
@@ -33,8 +33,8 @@ pub(crate) enum WalMessage {
     Keepalive { sent: u64, wants_reply: bool },
 }
 
-pub(crate) struct Replication {
-    stream: Box<dyn Stream>,
+pub(crate) struct ReplicationConnection {
+    stream: Box<dyn ByteStream>,
     read: BytesMut,
 }
 
@@ -49,7 +49,7 @@ fn unexpected(what: impl std::fmt::Display) -> Failure {
     )
 }
 
-impl Replication {
+impl ReplicationConnection {
     /// Logs in to a server of this `server_version_num`.
     pub(crate) async fn open(endpoint: &Endpoint, version: u32) -> Result<Self, Failure> {
         stream::in_time(endpoint, Side::Source, async {
@@ -142,8 +142,8 @@ impl Replication {
         }
     }
 
-    /// Executes START_REPLICATION. From then on only [`Replication::buffered`], [`Replication::fill`] and
-    /// [`Replication::report`] may be called.
+    /// Executes START_REPLICATION. From then on only [`ReplicationConnection::buffered`],
+    /// [`ReplicationConnection::fill`] and [`ReplicationConnection::report`] may be called.
     pub(crate) async fn start(&mut self, command: &str) -> Result<(), Failure> {
         self.send(|out| frontend::query(command, out)).await?;
         match self.message().await? {

@@ -23,9 +23,9 @@ use super::{
 /// For connecting and logging in.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(super) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
 
 /// Bounds the opening of a connection.
 pub(super) async fn in_time<T>(
@@ -46,7 +46,7 @@ pub(super) async fn in_time<T>(
 }
 
 /// A stream on which the startup message is next.
-pub(super) async fn open(endpoint: &Endpoint, side: Side) -> Result<Box<dyn Stream>, Failure> {
+pub(super) async fn open(endpoint: &Endpoint, side: Side) -> Result<Box<dyn ByteStream>, Failure> {
     let broken = |error: io::Error| unreachable(side, error.to_string());
     let mut tcp = TcpStream::connect((endpoint.host.as_str(), endpoint.port))
         .await

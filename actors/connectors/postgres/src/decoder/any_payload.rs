@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use oms_core::{
-    CapturedRecord, Failure, LogDecoder as _, LogEvent, LsnPosition, Proof, RecordFlags, TableName,
+    CapturedRecord, ContinuityProof, Failure, LogDecoder as _, LogEvent, LsnPosition, RecordFlags, TableName,
 };
 
-use super::{DecodedTable, Decoder, table::DecodedColumn};
+use super::{DecodedTable, PgoutputDecoder, table::DecodedColumn};
 use crate::{
     capture::frame,
-    types::{Element, Kind},
+    types::{ArrayElementKind, TypeKind},
 };
 
 /// Decodes bytes as the frames that follow the description of relation 1, which has a column of every kind; its first is the key.
@@ -20,30 +20,30 @@ use crate::{
 #[doc(hidden)]
 pub fn decode_any(frames: &[u8]) -> Result<Vec<LogEvent>, Failure> {
     let kinds = [
-        Kind::Integer(8),
-        Kind::Text(None),
-        Kind::Boolean,
-        Kind::Unsigned,
-        Kind::Float,
-        Kind::Double,
-        Kind::Numeric {
+        TypeKind::Integer(8),
+        TypeKind::Text(None),
+        TypeKind::Boolean,
+        TypeKind::Unsigned,
+        TypeKind::Float,
+        TypeKind::Double,
+        TypeKind::Numeric {
             precision: 9,
             scale: 2,
             bounded: true,
         },
-        Kind::Money { scale: 2 },
-        Kind::Date,
-        Kind::Time(6),
-        Kind::Timestamp(6),
-        Kind::TimestampTz(6),
-        Kind::Padded(4),
-        Kind::Bytes,
-        Kind::Bit(8),
-        Kind::Jsonb,
-        Kind::Array(Element::Integer),
-        Kind::Array(Element::Text),
-        Kind::Point,
-        Kind::PostGis,
+        TypeKind::Money { scale: 2 },
+        TypeKind::Date,
+        TypeKind::Time(6),
+        TypeKind::Timestamp(6),
+        TypeKind::TimestampTz(6),
+        TypeKind::Padded(4),
+        TypeKind::Bytes,
+        TypeKind::Bit(8),
+        TypeKind::Jsonb,
+        TypeKind::Array(ArrayElementKind::Integer),
+        TypeKind::Array(ArrayElementKind::Text),
+        TypeKind::Point,
+        TypeKind::PostGis,
     ];
     let mut relation = b"s\0t\0\0\0\0\x01s\0t\0d".to_vec();
     relation.put_u16(kinds.len() as u16);
@@ -71,7 +71,7 @@ pub fn decode_any(frames: &[u8]) -> Result<Vec<LogEvent>, Failure> {
                 system: 0,
                 lsn: 1,
                 part: 0,
-                proof: Proof::default(),
+                proof: ContinuityProof::default(),
             }
             .into(),
         ),
@@ -83,6 +83,6 @@ pub fn decode_any(frames: &[u8]) -> Result<Vec<LogEvent>, Failure> {
         read_at: 1,
     };
     let mut events = Vec::new();
-    Decoder::new(vec![Arc::new(table)], None).decode(&record, &mut events)?;
+    PgoutputDecoder::new(vec![Arc::new(table)], None).decode(&record, &mut events)?;
     Ok(events)
 }

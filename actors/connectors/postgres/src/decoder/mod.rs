@@ -1,4 +1,4 @@
-//! From records to events.
+//! Decodes captured pgoutput records into log events.
 
 mod any_payload;
 mod relation;
@@ -14,11 +14,11 @@ use oms_core::{
 };
 
 pub use self::any_payload::decode_any;
-use self::relation::{Relation, Role};
+use self::relation::{Relation, RelationRole};
 pub(crate) use self::table::DecodedTable;
 use crate::{
-    capture::frame::{self, Fields, Truncation},
-    slot::{Redefined, Redefinition},
+    capture::frame::{self, FieldReader, Truncation},
+    slot::{Redefinition, RedefinitionKind},
     sql,
 };
 
@@ -35,11 +35,12 @@ struct Open {
     has_rows: bool,
 }
 
-/// Decodes the changes of some tables.
+/// Decodes the changes of the given tables.
 ///
-/// With a loop filter it leaves out the transactions of the project's family: those with the origin [`ORIGIN_PREFIX`] and a
-/// component's id, and those whose first change is of a published table in the schema `omsnode_meta` whose first column is one.
-pub(crate) struct Decoder {
+/// With a loop filter it skips the transactions of the project's replication topology: those whose origin is
+/// [`ORIGIN_PREFIX`] and a component's id, and those whose first change is to a published table in the schema
+/// `omsnode_meta` whose first column is such an id.
+pub(crate) struct PgoutputDecoder {
     tables: Vec<Arc<DecodedTable>>,
     numbers: HashMap<TableName, u32>,
     relations: HashMap<u32, Relation>,
@@ -53,7 +54,7 @@ fn corrupt() -> Failure {
     Failure::new(codes::src::CORRUPT_EVENT, "a message of pgoutput cannot be read")
 }
 
-impl Decoder {
+impl PgoutputDecoder {
     pub(crate) fn new(tables: Vec<Arc<DecodedTable>>, loop_filter: Option<LoopFilter>) -> Self {
         let numbers = tables.iter().map(|table| table.name.clone()).zip(0..).collect();
         Self {
@@ -78,7 +79,7 @@ impl Decoder {
         match (tag, self.open) {
             (frame::BEGIN, None) => {
                 self.open = Some(Open {
-                    lsn: Fields(body).u64().ok_or_else(corrupt)?,
+                    lsn: FieldReader(body).u64().ok_or_else(corrupt)?,
                     is_echo: false,
                     has_rows: false,
                 });
@@ -89,7 +90,7 @@ impl Decoder {
             }
             (frame::RELATION, Some(open)) => self.describe(body, open.lsn)?,
             (frame::INSERT | frame::UPDATE | frame::DELETE, Some(open)) => {
-                self.change(tag, Fields(body), open, out)?
+                self.change(tag, FieldReader(body), open, out)?
             }
             (frame::REDEFINITION, _) => {
                 let Redefinition { table, how } = serde_json::from_slice(body).map_err(|_| corrupt())?;
@@ -98,13 +99,13 @@ impl Decoder {
                     .get(&table)
                     .and_then(|number| self.tables.get(*number as usize));
                 match (known, how) {
-                    (Some(_), Redefined::Incompatibly(how)) => {
+                    (Some(_), RedefinitionKind::Incompatibly(how)) => {
                         return Err(Failure::new(
                             codes::apply::DDL_NOT_FOLLOWED,
                             format!("{table} {how}"),
                         ));
                     }
-                    (Some(known), Redefined::Columns(at)) if known.read_at < at => {
+                    (Some(known), RedefinitionKind::Columns(at)) if known.read_at < at => {
                         return Err(Failure::new(codes::src::COLUMNS_CHANGED, table.to_string()));
                     }
                     _ => {}
@@ -117,9 +118,9 @@ impl Decoder {
     }
 
     fn describe(&mut self, body: &[u8], lsn: u64) -> Result<(), Failure> {
-        let mut fields = Fields(body);
+        let mut fields = FieldReader(body);
         let (schema, name) = fields.name().zip(fields.name()).ok_or_else(corrupt)?;
-        let oid = Fields(fields.0).u32().ok_or_else(corrupt)?;
+        let oid = FieldReader(fields.0).u32().ok_or_else(corrupt)?;
         if self
             .relations
             .get(&oid)
@@ -136,7 +137,7 @@ impl Decoder {
     fn change(
         &mut self,
         tag: u8,
-        mut fields: Fields<'_>,
+        mut fields: FieldReader<'_>,
         open: Open,
         out: &mut Vec<LogEvent>,
     ) -> Result<(), Failure> {
@@ -145,9 +146,9 @@ impl Decoder {
             .and_then(|oid| self.relations.get(&oid))
             .ok_or_else(corrupt)?;
         match &relation.role {
-            Role::Other => {}
-            Role::Marker => self.mark(relation::first_value(fields).unwrap_or_default())?,
-            Role::Table(layout) => {
+            RelationRole::Other => {}
+            RelationRole::Marker => self.mark(relation::first_value(fields).unwrap_or_default())?,
+            RelationRole::Table(layout) => {
                 self.open = Some(Open {
                     has_rows: true,
                     ..open
@@ -225,13 +226,13 @@ fn position(record: &CapturedRecord) -> Result<Position, Failure> {
     record.position.clone().ok_or_else(corrupt)
 }
 
-impl LogDecoder for Decoder {
+impl LogDecoder for PgoutputDecoder {
     fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
         if record.flags.has(RecordFlags::TXN_ABORT) {
             out.extend(self.open.take().map(|_| LogEvent::Abort));
             return Ok(());
         }
-        let (mut frames, mut is_placed) = (Fields(&record.payload), false);
+        let (mut frames, mut is_placed) = (FieldReader(&record.payload), false);
         while let Some(tag) = frames.byte() {
             let decoded = frames
                 .counted()

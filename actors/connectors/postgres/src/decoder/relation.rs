@@ -1,4 +1,4 @@
-//! The rows of one relation of pgoutput as rows of its table.
+//! Converts the tuples of one pgoutput relation to rows of its table.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use oms_core::{Failure, META_DATABASE, Row, RowBuilder, RowChange, Value, codes}
 
 use super::{DecodedTable, corrupt};
 use crate::{
-    capture::frame::{self, Fields},
+    capture::frame::{self, FieldReader},
     types,
 };
 
@@ -28,7 +28,7 @@ enum Origin {
     NotLogged,
 }
 
-pub(super) struct Layout {
+pub(super) struct TupleLayout {
     number: u32,
     table: Arc<DecodedTable>,
     origins: Vec<Origin>,
@@ -36,8 +36,8 @@ pub(super) struct Layout {
     identity: Vec<bool>,
 }
 
-pub(super) enum Role {
-    Table(Layout),
+pub(super) enum RelationRole {
+    Table(TupleLayout),
     /// One of omsnode's own tables, which tells who has written the transaction.
     Marker,
     Other,
@@ -47,7 +47,7 @@ pub(super) struct Relation {
     frame: Vec<u8>,
     /// Transactions from this LSN on must have the table's present columns, which this has not.
     outdated_from: u64,
-    pub(super) role: Role,
+    pub(super) role: RelationRole,
 }
 
 struct Logged<'b> {
@@ -57,7 +57,7 @@ struct Logged<'b> {
 }
 
 fn logged(frame: &[u8]) -> Option<(&str, Vec<Logged<'_>>)> {
-    let mut fields = Fields(frame);
+    let mut fields = FieldReader(frame);
     let (schema, _table) = (fields.name()?, fields.name()?);
     let _relation = (fields.u32()?, fields.name()?, fields.name()?, fields.byte()?);
     let columns = (0..fields.u16()?).map(|_| {
@@ -83,9 +83,9 @@ impl Relation {
         let (schema, logged) = logged(frame).ok_or_else(corrupt)?;
         let Some((number, table)) = table else {
             let role = if schema == META_DATABASE {
-                Role::Marker
+                RelationRole::Marker
             } else {
-                Role::Other
+                RelationRole::Other
             };
             return Ok(Self {
                 frame: frame.to_vec(),
@@ -128,7 +128,7 @@ impl Relation {
                     .ok_or_else(|| stop("added with a default whose values were not logged")),
             }
         });
-        let layout = Layout {
+        let layout = TupleLayout {
             number,
             origins: origins.collect::<Result<_, _>>()?,
             identity: logged.iter().map(|column| column.is_identity).collect(),
@@ -137,7 +137,7 @@ impl Relation {
         Ok(Self {
             frame: frame.to_vec(),
             outdated_from: if differs { table.read_at } else { u64::MAX },
-            role: Role::Table(layout),
+            role: RelationRole::Table(layout),
         })
     }
 
@@ -146,7 +146,7 @@ impl Relation {
     }
 }
 
-fn tuple<'b>(fields: &mut Fields<'b>) -> Option<Vec<Cell<'b>>> {
+fn tuple<'b>(fields: &mut FieldReader<'b>) -> Option<Vec<Cell<'b>>> {
     let count = usize::from(fields.u16()?);
     let mut cells = Vec::with_capacity(count.min(fields.0.len()));
     for _ in 0..count {
@@ -161,7 +161,7 @@ fn tuple<'b>(fields: &mut Fields<'b>) -> Option<Vec<Cell<'b>>> {
 }
 
 /// The first value of a change's first tuple.
-pub(super) fn first_value(mut fields: Fields<'_>) -> Option<&[u8]> {
+pub(super) fn first_value(mut fields: FieldReader<'_>) -> Option<&[u8]> {
     fields.byte()?;
     match tuple(&mut fields)?.first()? {
         Cell::Text(text) => Some(text),
@@ -169,12 +169,12 @@ pub(super) fn first_value(mut fields: Fields<'_>) -> Option<&[u8]> {
     }
 }
 
-impl Layout {
+impl TupleLayout {
     /// Reads an insert, update or delete behind its relation.
     pub(super) fn change(
         &self,
         tag: u8,
-        mut fields: Fields<'_>,
+        mut fields: FieldReader<'_>,
         builder: &mut RowBuilder,
         scratch: &mut Vec<u8>,
     ) -> Option<RowChange> {

@@ -1,9 +1,9 @@
-//! What a decoder knows of a table.
+//! The table metadata that the decoder needs.
 
 use oms_core::{TableName, TableSchema};
 use serde::{Deserialize, Serialize};
 
-use crate::{catalog::Table, types::Kind};
+use crate::{catalog::Table, types::TypeKind};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct DecodedTable {
@@ -18,7 +18,7 @@ pub(super) struct DecodedColumn {
     pub(super) name: String,
     /// Its type and modifier.
     pub(super) ty: (u32, i32),
-    pub(super) kind: Kind,
+    pub(super) kind: TypeKind,
     pub(super) is_generated: bool,
     /// As [`crate::catalog::Attribute::in_older_rows`].
     #[serde(

@@ -1,4 +1,4 @@
-//! The prechecks of a project to PostgreSQL.
+//! Prechecks for PostgreSQL as a destination.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,4 +1,5 @@
-//! Columns that refer to large objects. Their contents are in no table of the project and not in the logical log.
+//! Precheck for columns that refer to large objects. Their contents are in no table of the project and not in the
+//! logical log.
 
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, codes, listed};
 

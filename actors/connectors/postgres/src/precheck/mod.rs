@@ -20,22 +20,26 @@ const SIDE: PrecheckSide = PrecheckSide::Source;
 /// The releases that the tests run against.
 const TESTED: std::ops::Range<u32> = 90_600..190_000;
 
-/// What the rows become.
+/// Whether the rows are written to tables or sent as messages.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Target {
+pub(crate) enum DestinationKind {
     Tables,
     Messages,
 }
 
-/// The items, and the tables that could be read.
+/// The precheck items of a source, and the tables that could be read.
 #[derive(Default)]
-pub(crate) struct Checked {
+pub(crate) struct SourcePrecheck {
     pub(crate) items: Vec<PrecheckItem>,
     pub(crate) tables: Vec<TableSchema>,
 }
 
-pub(crate) async fn source(endpoint: &Endpoint, plan: &PrecheckPlan, target: Target) -> Checked {
-    let mut checked = Checked::default();
+pub(crate) async fn source(
+    endpoint: &Endpoint,
+    plan: &PrecheckPlan,
+    target: DestinationKind,
+) -> SourcePrecheck {
+    let mut checked = SourcePrecheck::default();
     match Session::open(endpoint, Side::Source).await {
         Err(failure) => checked.items.push(failed("RDB_CONNECT", &failure)),
         Ok(session) => {
@@ -58,8 +62,8 @@ async fn check(
     session: &Session,
     endpoint: &Endpoint,
     plan: &PrecheckPlan,
-    target: Target,
-    checked: &mut Checked,
+    target: DestinationKind,
+    checked: &mut SourcePrecheck,
 ) -> Result<(), Failure> {
     let [version, encoding] = session
         .texts("SELECT current_setting('server_version'), current_setting('server_encoding')")

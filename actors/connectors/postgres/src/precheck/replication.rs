@@ -1,11 +1,11 @@
-//! Whether changes can be captured without harm to the application.
+//! Prechecks that changes can be captured without harm to the application.
 
-use oms_core::{Failure, Generated, PrecheckItem, PrecheckPlan, codes, listed};
+use oms_core::{Failure, GeneratedKind, PrecheckItem, PrecheckPlan, codes, listed};
 
-use super::{SIDE, Target, failed, none_of, warning};
+use super::{DestinationKind, SIDE, failed, none_of, warning};
 use crate::{
     catalog::Table,
-    connection::{Endpoint, Replication, Session},
+    connection::{Endpoint, ReplicationConnection, Session},
     slot::{identity_statement, server_problem, unidentified, unpublishable},
     sql,
 };
@@ -17,7 +17,7 @@ pub(super) async fn check(
     session: &Session,
     endpoint: &Endpoint,
     plan: &PrecheckPlan,
-    (tables, target): (&[Table], Target),
+    (tables, target): (&[Table], DestinationKind),
     items: &mut Vec<PrecheckItem>,
 ) -> Result<(), Failure> {
     if let Some(problem) = server_problem(session).await? {
@@ -34,7 +34,7 @@ pub(super) async fn check(
         (&refused, "tables that cannot be published"),
         "Change them, or leave them out.",
     ));
-    if target == Target::Messages {
+    if target == DestinationKind::Messages {
         items.push(generated_columns(session, plan, tables));
     }
     items.push(long_transactions(session).await?);
@@ -84,7 +84,7 @@ async fn privileges(
     let role = sql::identifier(&endpoint.user);
     let (mut missing, mut statements) = (Vec::new(), Vec::new());
     // Tried, because managed services grant it by roles of their own, and pg_hba.conf may refuse it.
-    if let Err(failure) = Replication::open(endpoint, session.version).await {
+    if let Err(failure) = ReplicationConnection::open(endpoint, session.version).await {
         missing.push(format!("a replication connection ({})", failure.detail()));
         statements.push(format!("ALTER ROLE {role} REPLICATION;"));
     }
@@ -156,7 +156,7 @@ fn identities(plan: &PrecheckPlan, tables: &[Table]) -> PrecheckItem {
 
 /// A destination computes them; messages would lack them.
 fn generated_columns(session: &Session, plan: &PrecheckPlan, tables: &[Table]) -> PrecheckItem {
-    let is_logged = |kept: Generated| kept == Generated::Stored && session.version >= 180_000;
+    let is_logged = |kept: GeneratedKind| kept == GeneratedKind::Stored && session.version >= 180_000;
     let mut found = Vec::new();
     for table in tables.iter().filter_map(|table| (plan.seen)(table.schema()).ok()) {
         let unlogged = table

@@ -1,4 +1,4 @@
-//! Whether the selected tables are there and can be read.
+//! Prechecks that the selected tables exist and are readable.
 
 use std::collections::BTreeSet;
 

@@ -1,12 +1,12 @@
-//! One column: its type and default.
+//! Translates a column's type and default to MySQL.
 
 use oms_core::{RowBuilder, Value};
 use oms_schema::{ColumnDefinition, DataType, DefaultValue};
 
-use super::{column_types::usual, notes::Notes, tokens};
+use super::{column_types::usual, notes::ConversionNotes, tokens};
 use crate::{
     catalog::Attribute,
-    types::{self, Kind},
+    types::{self, TypeKind},
 };
 
 pub(super) fn label(column: &Attribute) -> String {
@@ -23,7 +23,7 @@ pub(super) fn is_serial(column: &Attribute) -> bool {
 }
 
 /// Without AUTO_INCREMENT and the expression of a generated column, which depend on the table.
-pub(super) fn translate(column: &Attribute, ty: &DataType, notes: &mut Notes) -> ColumnDefinition {
+pub(super) fn translate(column: &Attribute, ty: &DataType, notes: &mut ConversionNotes) -> ColumnDefinition {
     note_type(column, ty, notes);
     let label = label(column);
     if column.folds {
@@ -41,7 +41,7 @@ pub(super) fn translate(column: &Attribute, ty: &DataType, notes: &mut Notes) ->
     let default = given.and_then(|text| default(&column.ty.kind, text));
     match (given, &default) {
         (Some(text), None) => notes.lost(&label, "default that cannot be translated", text),
-        (Some(text), Some(_)) if column.ty.kind == Kind::Uuid && text.ends_with("()") => notes.weakened(
+        (Some(text), Some(_)) if column.ty.kind == TypeKind::Uuid && text.ends_with("()") => notes.weakened(
             &label,
             "default; the UUIDs are of version 1, not random",
             text,
@@ -57,7 +57,7 @@ pub(super) fn translate(column: &Attribute, ty: &DataType, notes: &mut Notes) ->
     }
 }
 
-fn note_type(column: &Attribute, ty: &DataType, notes: &mut Notes) {
+fn note_type(column: &Attribute, ty: &DataType, notes: &mut ConversionNotes) {
     let (label, from, to) = (label(column), &column.declared, ty.to_string());
     let kind = &column.ty.kind;
     if *ty != usual(kind) {
@@ -87,46 +87,53 @@ fn note_type(column: &Attribute, ty: &DataType, notes: &mut Notes) {
         return;
     }
     let (what, is_lossy) = match kind {
-        Kind::Integer(_) | Kind::Unsigned | Kind::Padded(_) | Kind::Time(_) | Kind::Bytes | Kind::Bit(_) => {
+        TypeKind::Integer(_)
+        | TypeKind::Unsigned
+        | TypeKind::Padded(_)
+        | TypeKind::Time(_)
+        | TypeKind::Bytes
+        | TypeKind::Bit(_) => {
             return;
         }
-        Kind::Text(_)
+        TypeKind::Text(_)
             if ["text", "varchar", "bpchar", "name", "citext"].contains(&column.ty.name.as_str()) =>
         {
             return;
         }
-        Kind::Boolean => ("type; true is 1 and false is 0", false),
-        Kind::Float | Kind::Double => ("type; NaN and infinities stop the project", false),
-        Kind::Numeric { bounded: true, .. } => ("type; NaN stops the project", false),
-        Kind::Numeric { .. } => (
+        TypeKind::Boolean => ("type; true is 1 and false is 0", false),
+        TypeKind::Float | TypeKind::Double => ("type; NaN and infinities stop the project", false),
+        TypeKind::Numeric { bounded: true, .. } => ("type; NaN stops the project", false),
+        TypeKind::Numeric { .. } => (
             "type; all values get 30 digits behind the point, and NaN, infinities or more digits stop the project",
             true,
         ),
-        Kind::Money { .. } => ("type; without a currency", false),
-        Kind::Date | Kind::Timestamp(_) => (
+        TypeKind::Money { .. } => ("type; without a currency", false),
+        TypeKind::Date | TypeKind::Timestamp(_) => (
             "type; infinities and years outside 1 to 9999 stop the project",
             false,
         ),
-        Kind::TimestampTz(_) => (
+        TypeKind::TimestampTz(_) => (
             "type; values are in UTC whatever the session's time zone, and infinities and years outside 1 to 9999 stop the project",
             true,
         ),
-        Kind::Uuid | Kind::Enum(_) => ("type", false),
-        Kind::Jsonb => (
+        TypeKind::Uuid | TypeKind::Enum(_) => ("type", false),
+        TypeKind::Jsonb => (
             "type; a JSON type keeps numbers of more than 65 digits as doubles",
             false,
         ),
-        Kind::Array(_) => (
+        TypeKind::Array(_) => (
             "type; values are JSON arrays, with strings for all but integers and booleans",
             true,
         ),
-        Kind::Point => ("type; NaN and infinities stop the project", false),
-        Kind::PostGis => (
+        TypeKind::Point => ("type; NaN and infinities stop the project", false),
+        TypeKind::PostGis => (
             "type; any shape and SRID is accepted, and Z, M and curves stop the project",
             true,
         ),
-        Kind::Text(_) if column.ty.name == "interval" => ("type; values are their text in ISO 8601", true),
-        Kind::Text(_) => (
+        TypeKind::Text(_) if column.ty.name == "interval" => {
+            ("type; values are their text in ISO 8601", true)
+        }
+        TypeKind::Text(_) => (
             "type; values are their text, which the destination does not check or compute with",
             true,
         ),
@@ -149,7 +156,7 @@ pub(crate) fn in_older_rows(column: &Attribute) -> Option<DefaultValue> {
 }
 
 /// `None`: it is neither a constant, the time nor a new UUID.
-fn default(kind: &Kind, text: &str) -> Option<DefaultValue> {
+fn default(kind: &TypeKind, text: &str) -> Option<DefaultValue> {
     const NOW: [&str; 7] = [
         "now()",
         "current_timestamp",
@@ -168,29 +175,33 @@ fn default(kind: &Kind, text: &str) -> Option<DefaultValue> {
     });
     let expression = |text: &str| Some(DefaultValue::Expression(text.to_owned()));
     match kind {
-        Kind::Timestamp(fraction) if is_now => return Some(DefaultValue::Now(*fraction)),
-        Kind::TimestampTz(fraction) if is_now => return expression(&format!("utc_timestamp({fraction})")),
-        Kind::Date if is_now || ["current_date", "('now'::text)::date"].contains(&lower.as_str()) => {
+        TypeKind::Timestamp(fraction) if is_now => return Some(DefaultValue::Now(*fraction)),
+        TypeKind::TimestampTz(fraction) if is_now => {
+            return expression(&format!("utc_timestamp({fraction})"));
+        }
+        TypeKind::Date if is_now || ["current_date", "('now'::text)::date"].contains(&lower.as_str()) => {
             return expression("curdate()");
         }
-        Kind::Uuid if lower == "gen_random_uuid()" || lower.ends_with(".uuid_generate_v4()") => {
+        TypeKind::Uuid if lower == "gen_random_uuid()" || lower.ends_with(".uuid_generate_v4()") => {
             return expression("uuid()");
         }
-        Kind::Array(_) if lower.starts_with("array[]::") => return Some(DefaultValue::Text("[]".to_owned())),
+        TypeKind::Array(_) if lower.starts_with("array[]::") => {
+            return Some(DefaultValue::Text("[]".to_owned()));
+        }
         _ => {}
     }
     let constant = match (kind, lower.as_str()) {
-        (Kind::Boolean, "true") => "t".to_owned(),
-        (Kind::Boolean, "false") => "f".to_owned(),
+        (TypeKind::Boolean, "true") => "t".to_owned(),
+        (TypeKind::Boolean, "false") => "f".to_owned(),
         _ => tokens::constant(text)?,
     };
     literal(kind, constant)
 }
 
 /// A value's text as a literal of MySQL.
-fn literal(kind: &Kind, constant: String) -> Option<DefaultValue> {
+fn literal(kind: &TypeKind, constant: String) -> Option<DefaultValue> {
     // A number is no text of `money`.
-    if matches!(kind, Kind::Money { .. }) && !constant.contains('$') {
+    if matches!(kind, TypeKind::Money { .. }) && !constant.contains('$') {
         return Some(DefaultValue::Number(constant));
     }
     let mut row = RowBuilder::new();

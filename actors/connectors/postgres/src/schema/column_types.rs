@@ -1,4 +1,4 @@
-//! The types of columns at the destination, within its limits for keys and rows.
+//! Chooses the destination's column types, within its limits on key and row size.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use oms_core::ColumnType;
 use oms_schema::{DataType, Flavor, IntegerKind};
 
 use super::Selected;
-use crate::{catalog::Table, types::Kind};
+use crate::{catalog::Table, types::TypeKind};
 
 /// Bytes of a key in InnoDB, and of a row's VARCHAR columns in MySQL less a margin.
 const KEY_BYTES: u32 = 3_072;
@@ -14,11 +14,11 @@ const ROW_BYTES: u32 = 64_000;
 /// No number or time has more bytes.
 const FIXED_BYTES: u32 = 32;
 
-/// By table and `attnum`.
+/// The destination's column types, by table OID and `attnum`.
 pub(super) struct ColumnTypes(BTreeMap<(u32, i16), DataType>);
 
 /// The type where no limit applies.
-pub(super) fn usual(kind: &Kind) -> DataType {
+pub(super) fn usual(kind: &TypeKind) -> DataType {
     let integer = |kind, width, unsigned| DataType::Integer {
         kind,
         width,
@@ -28,7 +28,7 @@ pub(super) fn usual(kind: &Kind) -> DataType {
     // Members lose trailing spaces, and catalogues show no characters beyond U+FFFF.
     let is_member = |label: &String| !label.ends_with(' ') && label.chars().all(|c| c <= '\u{ffff}');
     match (kind, kind.column_type()) {
-        (Kind::Enum(labels), _) if !labels.is_empty() && labels.iter().all(is_member) => {
+        (TypeKind::Enum(labels), _) if !labels.is_empty() && labels.iter().all(is_member) => {
             DataType::Enum(labels.clone())
         }
         (_, ColumnType::Integer { bytes: 1, .. }) => integer(IntegerKind::TinyInt, Some(1), false),

@@ -1,4 +1,4 @@
-//! Checks and foreign keys.
+//! Translates check constraints and foreign keys to MySQL.
 
 use oms_schema::{CheckDefinition, DataType, ForeignKeyDefinition, ReferenceAction};
 use oms_sql::quote_identifier;
@@ -6,8 +6,8 @@ use oms_sql::quote_identifier;
 use super::{
     Selected,
     column_types::ColumnTypes,
-    expression::{self, Columns},
-    notes::Notes,
+    expression::{self, ExpressionColumns},
+    notes::ConversionNotes,
 };
 use crate::catalog::{Constraint, Table};
 
@@ -15,8 +15,8 @@ use crate::catalog::{Constraint, Table};
 pub(super) fn checks(
     selected: &Selected<'_>,
     table: &Table,
-    readable: &Columns,
-    notes: &mut Notes,
+    readable: &ExpressionColumns,
+    notes: &mut ConversionNotes,
 ) -> Vec<CheckDefinition> {
     let own = selected
         .constraints_of(table.relation.oid)
@@ -58,7 +58,7 @@ pub(super) fn foreign_keys(
     selected: &Selected<'_>,
     types: &ColumnTypes,
     table: &Table,
-    notes: &mut Notes,
+    notes: &mut ConversionNotes,
 ) -> Vec<ForeignKeyDefinition> {
     let mut keys = Vec::new();
     for key in selected

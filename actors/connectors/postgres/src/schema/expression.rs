@@ -1,19 +1,20 @@
-//! Expressions that mean the same in the MySQL family. Whatever is not known to, such as division or the order of texts, is not
-//! translated. The server prints every operation in parentheses, so there is no precedence.
+//! Translates expressions that mean the same in the MySQL family. Anything not known to be equivalent, such as division
+//! or string ordering, is not translated. The server prints every operation in parentheses, so the parser needs no
+//! operator precedence.
 
 use std::collections::BTreeMap;
 
 use oms_sql::quote_identifier;
 
 use super::tokens::{Token, Tokens};
-use crate::{catalog::Attribute, types::Kind};
+use crate::{catalog::Attribute, types::TypeKind};
 
 /// Parentheses within each other that are followed.
 const DEEPEST: u32 = 40;
 
-/// What a value can be compared and computed with.
+/// The type class of a value, which decides what it can be compared and computed with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Class {
+pub(super) enum OperandClass {
     Boolean,
     /// Integers and decimals.
     Exact,
@@ -25,23 +26,23 @@ pub(super) enum Class {
     Null,
 }
 
-fn class(column: &Attribute) -> Class {
+fn class(column: &Attribute) -> OperandClass {
     match column.ty.kind {
-        _ if column.folds => Class::Opaque,
-        Kind::Boolean => Class::Boolean,
-        Kind::Integer(_) | Kind::Numeric { .. } => Class::Exact,
-        Kind::Float | Kind::Double => Class::Float,
-        Kind::Date | Kind::Timestamp(_) | Kind::TimestampTz(_) => Class::Time,
-        Kind::Padded(_) | Kind::Uuid | Kind::Enum(_) => Class::Text,
-        Kind::Text(_) if ["text", "varchar"].contains(&column.ty.name.as_str()) => Class::Text,
-        _ => Class::Opaque,
+        _ if column.folds => OperandClass::Opaque,
+        TypeKind::Boolean => OperandClass::Boolean,
+        TypeKind::Integer(_) | TypeKind::Numeric { .. } => OperandClass::Exact,
+        TypeKind::Float | TypeKind::Double => OperandClass::Float,
+        TypeKind::Date | TypeKind::Timestamp(_) | TypeKind::TimestampTz(_) => OperandClass::Time,
+        TypeKind::Padded(_) | TypeKind::Uuid | TypeKind::Enum(_) => OperandClass::Text,
+        TypeKind::Text(_) if ["text", "varchar"].contains(&column.ty.name.as_str()) => OperandClass::Text,
+        _ => OperandClass::Opaque,
     }
 }
 
-/// The columns that may be read, by name.
-pub(super) struct Columns(BTreeMap<String, Class>);
+/// The columns that an expression may read, by name.
+pub(super) struct ExpressionColumns(BTreeMap<String, OperandClass>);
 
-impl Columns {
+impl ExpressionColumns {
     /// Columns of several tables may share a name.
     pub(super) fn of<'c>(columns: impl Iterator<Item = &'c Attribute>) -> Self {
         let mut classes = BTreeMap::new();
@@ -50,27 +51,27 @@ impl Columns {
             *known = if *known == class(column) {
                 *known
             } else {
-                Class::Opaque
+                OperandClass::Opaque
             };
         }
         Self(classes)
     }
 }
 
-pub(super) struct Translator<'a> {
+pub(super) struct ExpressionTranslator<'a> {
     pub(super) tokens: Tokens,
-    columns: &'a Columns,
+    columns: &'a ExpressionColumns,
     /// The column that VALUE stands for in a domain's check.
     value: Option<&'a str>,
     depth: u32,
 }
 
-type Translated = Option<(String, Class)>;
+type Translated = Option<(String, OperandClass)>;
 
-fn whole(text: &str, columns: &Columns, value: Option<&str>) -> Translated {
-    let mut translator = Translator {
+fn whole(text: &str, columns: &ExpressionColumns, value: Option<&str>) -> Translated {
+    let mut translator = ExpressionTranslator {
         value,
-        ..Translator::new(text, columns)?
+        ..ExpressionTranslator::new(text, columns)?
     };
     translator
         .expression()
@@ -78,15 +79,15 @@ fn whole(text: &str, columns: &Columns, value: Option<&str>) -> Translated {
 }
 
 /// A check; `value` is the column if it is a domain's.
-pub(super) fn condition(text: &str, columns: &Columns, value: Option<&str>) -> Option<String> {
+pub(super) fn condition(text: &str, columns: &ExpressionColumns, value: Option<&str>) -> Option<String> {
     // MySQL wants a comparison, which a column alone is not.
     whole(text, columns, value)
-        .filter(|(sql, class)| *class == Class::Boolean && sql.contains(' '))
+        .filter(|(sql, class)| *class == OperandClass::Boolean && sql.contains(' '))
         .map(|(sql, _)| sql)
 }
 
 /// A part of an index.
-pub(super) fn scalar(text: &str, columns: &Columns) -> Option<String> {
+pub(super) fn scalar(text: &str, columns: &ExpressionColumns) -> Option<String> {
     // MySQL refuses a column alone, which is what remains of a cast.
     let is_column = |sql: &str| sql.trim_start_matches('(').starts_with('`') && !sql.contains(' ');
     whole(text, columns, None)
@@ -95,35 +96,40 @@ pub(super) fn scalar(text: &str, columns: &Columns) -> Option<String> {
 }
 
 /// The expression of a generated column.
-pub(super) fn generated(text: &str, column: &Attribute, columns: &Columns) -> Option<String> {
+pub(super) fn generated(text: &str, column: &Attribute, columns: &ExpressionColumns) -> Option<String> {
     whole(text, columns, None)
-        .filter(|(_, of)| *of == class(column) && ![Class::Opaque, Class::Float, Class::Time].contains(of))
+        .filter(|(_, of)| {
+            *of == class(column)
+                && ![OperandClass::Opaque, OperandClass::Float, OperandClass::Time].contains(of)
+        })
         .map(|(sql, _)| sql)
 }
 
 /// Whether a translated expression may compare text or change its case. The servers differ in that: trailing spaces, and letters
 /// outside ASCII.
-pub(super) fn depends_on_collation(sql: &str, columns: &Columns) -> bool {
+pub(super) fn depends_on_collation(sql: &str, columns: &ExpressionColumns) -> bool {
     let operations = ["lower(", "upper(", " = ", " <> ", " IN (", " LIKE "];
     operations.into_iter().any(|operation| sql.contains(operation))
         && columns
             .0
             .iter()
-            .any(|(name, class)| *class == Class::Text && sql.contains(&quote_identifier(name)))
+            .any(|(name, class)| *class == OperandClass::Text && sql.contains(&quote_identifier(name)))
 }
 
 /// What both are, if they can be compared.
-fn common(a: Class, b: Class) -> Option<Class> {
+fn common(a: OperandClass, b: OperandClass) -> Option<OperandClass> {
     match (a, b) {
-        (Class::Opaque, _) | (_, Class::Opaque) => None,
-        (Class::Null, class) | (class, Class::Null) => Some(class),
-        (Class::Exact, Class::Float) | (Class::Float, Class::Exact) => Some(Class::Float),
+        (OperandClass::Opaque, _) | (_, OperandClass::Opaque) => None,
+        (OperandClass::Null, class) | (class, OperandClass::Null) => Some(class),
+        (OperandClass::Exact, OperandClass::Float) | (OperandClass::Float, OperandClass::Exact) => {
+            Some(OperandClass::Float)
+        }
         _ => (a == b).then_some(a),
     }
 }
 
-impl<'a> Translator<'a> {
-    pub(super) fn new(text: &str, columns: &'a Columns) -> Option<Self> {
+impl<'a> ExpressionTranslator<'a> {
+    pub(super) fn new(text: &str, columns: &'a ExpressionColumns) -> Option<Self> {
         Some(Self {
             tokens: Tokens::of(text)?,
             columns,
@@ -145,7 +151,7 @@ impl<'a> Translator<'a> {
     }
 
     fn operation(&mut self) -> Translated {
-        for (word, class) in [("NOT", Class::Boolean), ("-", Class::Exact)] {
+        for (word, class) in [("NOT", OperandClass::Boolean), ("-", OperandClass::Exact)] {
             if self.tokens.take(word) {
                 return self
                     .operand()
@@ -159,7 +165,7 @@ impl<'a> Translator<'a> {
                 .into_iter()
                 .find(|test| self.tokens.take(test))
             {
-                return Some((format!("{sql} {test}"), Class::Boolean));
+                return Some((format!("{sql} {test}"), OperandClass::Boolean));
             }
             if let Some((_, word)) = [("= ANY (", "IN"), ("<> ALL (", "NOT IN")]
                 .into_iter()
@@ -167,7 +173,7 @@ impl<'a> Translator<'a> {
             {
                 let (list, of) = self.array()?;
                 self.tokens.expect(")")?;
-                return common(class, of).map(|_| (format!("{sql} {word} ({list})"), Class::Boolean));
+                return common(class, of).map(|_| (format!("{sql} {word} ({list})"), OperandClass::Boolean));
             }
             let operators = [
                 "AND", "OR", "=", "<>", "<", "<=", ">", ">=", "+", "-", "*", "||", "~~", "!~~",
@@ -177,15 +183,17 @@ impl<'a> Translator<'a> {
             };
             let (right, of) = self.operand()?;
             (sql, class) = match (operator, common(class, of)?) {
-                ("AND" | "OR", Class::Boolean)
+                ("AND" | "OR", OperandClass::Boolean)
                 | ("=" | "<>", _)
-                | ("<" | "<=" | ">" | ">=", Class::Exact | Class::Float | Class::Time) => {
-                    (format!("{sql} {operator} {right}"), Class::Boolean)
+                | ("<" | "<=" | ">" | ">=", OperandClass::Exact | OperandClass::Float | OperandClass::Time) => {
+                    (format!("{sql} {operator} {right}"), OperandClass::Boolean)
                 }
-                ("+" | "-" | "*", Class::Exact) => (format!("{sql} {operator} {right}"), Class::Exact),
-                ("||", Class::Text) => (format!("concat({sql}, {right})"), Class::Text),
-                ("~~", Class::Text) => (format!("{sql} LIKE {right}"), Class::Boolean),
-                ("!~~", Class::Text) => (format!("{sql} NOT LIKE {right}"), Class::Boolean),
+                ("+" | "-" | "*", OperandClass::Exact) => {
+                    (format!("{sql} {operator} {right}"), OperandClass::Exact)
+                }
+                ("||", OperandClass::Text) => (format!("concat({sql}, {right})"), OperandClass::Text),
+                ("~~", OperandClass::Text) => (format!("{sql} LIKE {right}"), OperandClass::Boolean),
+                ("!~~", OperandClass::Text) => (format!("{sql} NOT LIKE {right}"), OperandClass::Boolean),
                 _ => return None,
             };
         }
@@ -215,10 +223,12 @@ impl<'a> Translator<'a> {
         while self.tokens.take("::") {
             let (name, has_modifier) = self.tokens.cast()?;
             class = match (name.as_str(), class) {
-                (_, Class::Null) => Class::Null,
+                (_, OperandClass::Null) => OperandClass::Null,
                 _ if has_modifier => return None,
-                ("text" | "character varying", Class::Text) | ("numeric", Class::Exact) => class,
-                ("double precision", Class::Exact | Class::Float) => Class::Float,
+                ("text" | "character varying", OperandClass::Text) | ("numeric", OperandClass::Exact) => {
+                    class
+                }
+                ("double precision", OperandClass::Exact | OperandClass::Float) => OperandClass::Float,
                 _ => return None,
             };
         }
@@ -231,9 +241,9 @@ impl<'a> Translator<'a> {
             return self.tokens.expect(")").map(|()| (format!("({sql})"), class));
         }
         for (word, class) in [
-            ("true", Class::Boolean),
-            ("false", Class::Boolean),
-            ("NULL", Class::Null),
+            ("true", OperandClass::Boolean),
+            ("false", OperandClass::Boolean),
+            ("NULL", OperandClass::Null),
         ] {
             if self.tokens.take(word) {
                 return Some((word.to_owned(), class));
@@ -274,7 +284,7 @@ impl<'a> Translator<'a> {
 
     fn literal(&mut self) -> Translated {
         let text = match self.tokens.next()? {
-            Token::Number(digits) => return Some((digits, Class::Exact)),
+            Token::Number(digits) => return Some((digits, OperandClass::Exact)),
             Token::String(text) => text,
             _ => return None,
         };
@@ -284,40 +294,42 @@ impl<'a> Translator<'a> {
             |signs: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_digit() || signs.contains(c));
         match self.tokens.cast()?.0.as_str() {
             "smallint" | "integer" | "bigint" | "numeric" | "double precision" if is_of("-.") => {
-                Some((format!("({text})"), Class::Exact))
+                Some((format!("({text})"), OperandClass::Exact))
             }
             "date" | "timestamp without time zone" | "timestamp with time zone" if is_of("-:. +") => Some((
                 format!("timestamp({})", string(text.trim_end_matches("+00"))),
-                Class::Time,
+                OperandClass::Time,
             )),
-            "text" | "character varying" | "uuid" => Some((string(&text), Class::Text)),
-            "bpchar" => Some((string(text.trim_end_matches(' ')), Class::Text)),
+            "text" | "character varying" | "uuid" => Some((string(&text), OperandClass::Text)),
+            "bpchar" => Some((string(text.trim_end_matches(' ')), OperandClass::Text)),
             // An enum; the columns of all other types with a schema are opaque.
-            name if name.contains('.') => Some((string(&text), Class::Text)),
+            name if name.contains('.') => Some((string(&text), OperandClass::Text)),
             _ => None,
         }
     }
 
     fn call(&mut self, name: &str) -> Translated {
         if name == "count" && self.tokens.take("* )") {
-            return Some(("count(*)".to_owned(), Class::Exact));
+            return Some(("count(*)".to_owned(), OperandClass::Exact));
         }
         let (argument, class) = self.expression()?;
         self.tokens.expect(")")?;
         let (function, class) = match (name, class) {
-            ("lower" | "upper", Class::Text)
-            | ("abs" | "sum", Class::Exact)
-            | ("min" | "max", Class::Exact | Class::Float | Class::Time) => (name, class),
-            ("length" | "char_length", Class::Text) => ("char_length", Class::Exact),
-            ("btrim", Class::Text) => ("trim", class),
-            ("count", _) => (name, Class::Exact),
+            ("lower" | "upper", OperandClass::Text)
+            | ("abs" | "sum", OperandClass::Exact)
+            | ("min" | "max", OperandClass::Exact | OperandClass::Float | OperandClass::Time) => {
+                (name, class)
+            }
+            ("length" | "char_length", OperandClass::Text) => ("char_length", OperandClass::Exact),
+            ("btrim", OperandClass::Text) => ("trim", class),
+            ("count", _) => (name, OperandClass::Exact),
             _ => return None,
         };
         Some((format!("{function}({argument})"), class))
     }
 
     fn case(&mut self) -> Translated {
-        let (mut sql, mut class) = ("CASE".to_owned(), Class::Null);
+        let (mut sql, mut class) = ("CASE".to_owned(), OperandClass::Null);
         while self.tokens.take("WHEN") {
             let (condition, _) = self.expression()?;
             self.tokens.expect("THEN")?;
@@ -337,7 +349,13 @@ mod tests {
 
     #[test]
     fn case_and_comparisons_of_text_depend_on_the_collation() {
-        let columns = Columns([("s".to_owned(), Class::Text), ("n".to_owned(), Class::Exact)].into());
+        let columns = ExpressionColumns(
+            [
+                ("s".to_owned(), OperandClass::Text),
+                ("n".to_owned(), OperandClass::Exact),
+            ]
+            .into(),
+        );
         for (text, depends) in [
             ("upper(s)", true),
             ("(s = 'a'::text)", true),

@@ -1,10 +1,10 @@
-//! One index.
+//! Translates an index to MySQL.
 
 use oms_schema::{DataType, IndexDefinition, IndexKind, IndexPart, IndexPartKey, TableDefinition};
 
 use super::{
-    expression::{self, Columns},
-    notes::Notes,
+    expression::{self, ExpressionColumns},
+    notes::ConversionNotes,
 };
 use crate::catalog::{Index, Table};
 
@@ -18,7 +18,7 @@ pub(super) fn translate(
     table: &Table,
     index: &Index,
     definition: &TableDefinition,
-    notes: &mut Notes,
+    notes: &mut ConversionNotes,
 ) -> Option<IndexDefinition> {
     let label = format!("key {}", oms_sql::quote_identifier(&index.name));
     let is_key = table.key_columns(index).is_some();
@@ -74,7 +74,7 @@ fn part(table: &Table, (number, text): (i16, &str), definition: &TableDefinition
                 _ => true,
             })
         };
-        let columns = Columns::of(
+        let columns = ExpressionColumns::of(
             table
                 .columns
                 .iter()

@@ -1,4 +1,4 @@
-//! Objects as the API lists them, among them those that are not created.
+//! Converts schema objects to their API representation, including those that are listed but not created.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! PostgreSQL's definitions in MySQL's SQL, with a note of everything that changes.
+//! Translates PostgreSQL schemas to MySQL DDL, with a conversion note for every difference.
 
 mod column;
 mod column_types;

@@ -1,11 +1,11 @@
-//! What a translation has changed.
+//! Collects the conversion notes of a schema translation.
 
 use oms_schema::ConversionNote;
 
 #[derive(Default)]
-pub(super) struct Notes(pub(super) Vec<ConversionNote>);
+pub(super) struct ConversionNotes(pub(super) Vec<ConversionNote>);
 
-impl Notes {
+impl ConversionNotes {
     fn add(&mut self, object: &str, what: &str, (from, to): (&str, &str), lossy: bool) {
         self.0.push(ConversionNote {
             object: object.to_owned(),

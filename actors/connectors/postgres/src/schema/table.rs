@@ -1,4 +1,4 @@
-//! One table.
+//! Translates a table definition to MySQL.
 
 use oms_schema::{ConversionNote, GeneratedColumn, IndexKind, IndexPartKey, TableDefinition, TableOptions};
 
@@ -6,13 +6,13 @@ use super::{
     Selected, column,
     column_types::ColumnTypes,
     constraints,
-    expression::{self, Columns},
+    expression::{self, ExpressionColumns},
     index,
-    notes::Notes,
+    notes::ConversionNotes,
 };
 use crate::{
     catalog::{Attribute, RelationKind, Table},
-    types::{CHARSET, COLLATION, Kind},
+    types::{CHARSET, COLLATION, TypeKind},
 };
 
 pub(super) fn translate(
@@ -20,7 +20,7 @@ pub(super) fn translate(
     types: &ColumnTypes,
     table: &Table,
 ) -> (TableDefinition, Vec<ConversionNote>) {
-    let (relation, mut notes) = (&table.relation, Notes::default());
+    let (relation, mut notes) = (&table.relation, ConversionNotes::default());
     let options = TableOptions {
         charset: Some(CHARSET.to_owned()),
         collation: Some(COLLATION.to_owned()),
@@ -51,7 +51,7 @@ pub(super) fn translate(
                     .any(|action| b"cnd".contains(action))
         })
     };
-    let readable = Columns::of(
+    let readable = ExpressionColumns::of(
         table
             .columns
             .iter()
@@ -105,7 +105,7 @@ pub(super) fn translate(
 }
 
 /// A table can have one such column, which must begin an index.
-fn auto_increment(attribute: &Attribute, definition: &mut TableDefinition, notes: &mut Notes) {
+fn auto_increment(attribute: &Attribute, definition: &mut TableDefinition, notes: &mut ConversionNotes) {
     let (label, from) = (
         column::label(attribute),
         attribute.default.as_deref().unwrap_or("GENERATED AS IDENTITY"),
@@ -115,7 +115,7 @@ fn auto_increment(attribute: &Attribute, definition: &mut TableDefinition, notes
         index.kind != IndexKind::Plain && index.parts.first().is_some_and(|part| part.key == key)
     });
     let may = is_first
-        && matches!(attribute.ty.kind, Kind::Integer(_))
+        && matches!(attribute.ty.kind, TypeKind::Integer(_))
         && !definition.columns.iter().any(|column| column.auto_increment);
     match definition
         .columns

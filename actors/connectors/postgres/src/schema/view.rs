@@ -1,4 +1,4 @@
-//! Views that select from joined tables, with WHERE and GROUP BY. Others are listed and not created.
+//! Translates views that select from joined tables, with WHERE and GROUP BY. Others are listed and not created.
 
 use oms_core::{Failure, TableName, codes};
 use oms_schema::{ConversionNote, ObjectError};
@@ -6,8 +6,8 @@ use oms_sql::quote_identifier;
 
 use super::{
     Selected,
-    expression::{Columns, Translator},
-    notes::Notes,
+    expression::{ExpressionColumns, ExpressionTranslator},
+    notes::ConversionNotes,
 };
 use crate::{
     catalog::{Relation, RelationKind, Table},
@@ -46,15 +46,15 @@ pub(super) async fn translate(
     let translated = tables
         .filter(|_| view.kind == RelationKind::View)
         .and_then(|tables| {
-            let columns = Columns::of(
+            let columns = ExpressionColumns::of(
                 tables
                     .iter()
                     .flat_map(|table| &table.columns)
                     .filter(|column| column.generated.is_none()),
             );
-            select(&mut Translator::new(text, &columns)?, &names)
+            select(&mut ExpressionTranslator::new(text, &columns)?, &names)
         });
-    let mut notes = Notes::default();
+    let mut notes = ConversionNotes::default();
     let definition = match translated {
         Some(query) => {
             notes.changed("view", "query", text, &query);
@@ -73,7 +73,7 @@ pub(super) async fn translate(
     Ok((definition, notes.0))
 }
 
-fn select(from: &mut Translator<'_>, names: &[String]) -> Option<String> {
+fn select(from: &mut ExpressionTranslator<'_>, names: &[String]) -> Option<String> {
     from.tokens.expect("SELECT")?;
     let mut columns = Vec::new();
     for name in names {
@@ -102,7 +102,7 @@ fn select(from: &mut Translator<'_>, names: &[String]) -> Option<String> {
 }
 
 /// A table with its alias, or a join in parentheses.
-fn source(from: &mut Translator<'_>) -> Option<String> {
+fn source(from: &mut ExpressionTranslator<'_>) -> Option<String> {
     if from.tokens.take("(") {
         let left = from.nested(source)?;
         let join = ["JOIN", "LEFT JOIN", "RIGHT JOIN"]

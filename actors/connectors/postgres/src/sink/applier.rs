@@ -1,11 +1,11 @@
-//! Applying the transactions of one lane.
+//! Applies the transactions of one apply worker.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_core::{Applier, Failure, LaneId, LaneState, RowOp};
 
-use super::{cascade, claim::Claimed, impossible, statements::Statements};
+use super::{cascade, claim::ClaimContext, impossible, statements::StatementBatch};
 use crate::connection::Session;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -18,13 +18,13 @@ enum Stage {
 
 pub(super) struct PostgresApplier {
     session: Session,
-    claimed: Arc<Claimed>,
+    claimed: Arc<ClaimContext>,
     lane: LaneId,
     stage: Stage,
 }
 
 impl PostgresApplier {
-    pub(super) fn new(session: Session, claimed: Arc<Claimed>, lane: LaneId) -> Self {
+    pub(super) fn new(session: Session, claimed: Arc<ClaimContext>, lane: LaneId) -> Self {
         Self {
             session,
             claimed,
@@ -55,7 +55,7 @@ impl Applier for PostgresApplier {
 
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         self.leave(Stage::Open)?;
-        let mut statements = Statements::default();
+        let mut statements = StatementBatch::default();
         for op in ops {
             if op.cascades {
                 statements.send(&self.session).await?;

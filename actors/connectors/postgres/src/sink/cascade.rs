@@ -1,9 +1,9 @@
-//! The actions of foreign keys that the source does not log ([`RowOp::cascades`]).
+//! Performs the foreign key actions that the source does not log ([`RowOp::cascades`]).
 
 use oms_core::{CascadeAction, CascadeEdge, Failure, Row, RowOp};
 
 use super::{
-    claim::Claimed,
+    claim::ClaimContext,
     impossible,
     plan::{ColumnPlan, TablePlan, literal},
 };
@@ -36,7 +36,7 @@ fn carried(plan: &TablePlan, row: &Row) -> Result<Cells, Failure> {
 }
 
 /// Carries out an action and all that follow from it.
-pub(super) async fn act(session: &Session, claimed: &Claimed, op: &RowOp) -> Result<(), Failure> {
+pub(super) async fn act(session: &Session, claimed: &ClaimContext, op: &RowOp) -> Result<(), Failure> {
     let plan = claimed.plan(op.table)?;
     let having = op.before.as_ref().map(|row| carried(plan, row)).transpose()?;
     let mut due = vec![Action {

@@ -1,4 +1,4 @@
-//! Writing the chunks of an import, each with its receipt.
+//! Writes the chunks of an import, each with its chunk checkpoint.
 
 use std::sync::Arc;
 
@@ -9,24 +9,24 @@ use oms_core::{
 };
 
 use super::{
-    claim::Claimed,
-    fence::Holder,
+    claim::ClaimContext,
+    fence::ClaimHolder,
     impossible,
     meta::RECEIPT,
     plan::literal,
-    statements::{Statements, counts},
+    statements::{StatementBatch, counts},
 };
 use crate::{connection::Session, sql};
 
 pub(super) struct PostgresChunkWriter {
     session: Session,
-    claimed: Arc<Claimed>,
+    claimed: Arc<ClaimContext>,
     /// The chunk that is open. Taken during each call, so that one that fails or is dropped voids it.
     open: Option<(u32, ExistingRows)>,
 }
 
 impl PostgresChunkWriter {
-    pub(super) fn new(session: Session, claimed: Arc<Claimed>) -> Self {
+    pub(super) fn new(session: Session, claimed: Arc<ClaimContext>) -> Self {
         Self {
             session,
             claimed,
@@ -74,7 +74,7 @@ impl ChunkWriter for PostgresChunkWriter {
                 .sum();
         }
         if written < all && existing == ExistingRows::Replace {
-            let mut statements = Statements::default();
+            let mut statements = StatementBatch::default();
             rows.iter().try_for_each(|row| statements.replace(plan, row))?;
             statements.send(&self.session).await?;
             written = all;
@@ -119,7 +119,7 @@ impl ChunkWriter for PostgresChunkWriter {
 }
 
 /// FROM and WHERE for the receipts of a source table.
-pub(super) fn of_table(holder: &Holder, table: &TableName) -> String {
+pub(super) fn of_table(holder: &ClaimHolder, table: &TableName) -> String {
     let (schema, name) = (sql::string(&table.database), sql::string(&table.table));
     format!(
         "FROM {RECEIPT} WHERE component = {} AND table_schema = {schema} AND table_name = {name}",
@@ -129,7 +129,7 @@ pub(super) fn of_table(holder: &Holder, table: &TableName) -> String {
 
 pub(super) async fn receipts(
     session: &Session,
-    holder: &Holder,
+    holder: &ClaimHolder,
     table: &TableName,
 ) -> Result<Vec<ChunkReceipt>, Failure> {
     let query = format!(

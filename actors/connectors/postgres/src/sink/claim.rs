@@ -1,4 +1,4 @@
-//! Taking over, and what the owner may do then.
+//! Claims a destination for a component, and opens the writers of that claim.
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
@@ -12,7 +12,7 @@ use super::{
     applier::PostgresApplier,
     chunk_writer::{self, PostgresChunkWriter},
     existing_tables,
-    fence::{self, Holder, OWN_ROW},
+    fence::{self, ClaimHolder, OWN_ROW},
     impossible, meta,
     plan::TablePlan,
     record, silence_triggers,
@@ -28,10 +28,10 @@ use crate::{
 /// Rows that one transaction of `clear_table` deletes at most.
 const CLEAR_ROWS: u64 = 5_000;
 
-/// What the writers of a claim share.
-pub(super) struct Claimed {
+/// The state that the writers of a claim share.
+pub(super) struct ClaimContext {
     pub(super) endpoint: Endpoint,
-    pub(super) holder: Holder,
+    pub(super) holder: ClaimHolder,
     pub(super) cascades: CascadeGraph,
     plans: Vec<TablePlan>,
     tables: Vec<Table>,
@@ -39,7 +39,7 @@ pub(super) struct Claimed {
 }
 
 /// The right to write to a database.
-pub(super) struct PostgresClaim(Arc<Claimed>);
+pub(super) struct PostgresClaim(Arc<ClaimContext>);
 
 impl fmt::Debug for PostgresClaim {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -76,7 +76,7 @@ pub(super) async fn take(
     let plans = plans.collect::<Result<_, _>>()?;
     meta::create(&session).await?;
     meta::publish_marker(&session, token.component.project()).await?;
-    Ok(PostgresClaim(Arc::new(Claimed {
+    Ok(PostgresClaim(Arc::new(ClaimContext {
         endpoint: endpoint.clone(),
         holder: fence::claim(&session, token).await?,
         cascades: CascadeGraph::of(&options.tables),
@@ -86,7 +86,7 @@ pub(super) async fn take(
     })))
 }
 
-impl Claimed {
+impl ClaimContext {
     pub(super) fn plan(&self, table: u32) -> Result<&TablePlan, Failure> {
         self.plans
             .get(table as usize)
@@ -161,7 +161,7 @@ impl Claim for PostgresClaim {
     }
 
     fn record_writer(&self) -> Result<Arc<dyn RecordWriter>, Failure> {
-        Ok(Arc::new(record::Writer::new(
+        Ok(Arc::new(record::PostgresRecordWriter::new(
             self.0.endpoint.clone(),
             self.0.holder.clone(),
         )))

@@ -1,7 +1,8 @@
-//! Who may write for a component.
+//! Fencing: only the latest claim of a component may write.
 //!
-//! Every transaction holds the component's advisory lock shared, and then checks that its claim is the latest. A claim takes the lock
-//! exclusively. So once a claim has committed, no transaction of an earlier one is open, and none passes the check.
+//! Every transaction holds the component's advisory lock shared, and then checks that its claim is the latest. A claim
+//! takes the lock exclusively. So once a claim has committed, no transaction of an earlier one is open, and none passes
+//! the check.
 
 use std::sync::{
     Arc,
@@ -29,7 +30,7 @@ const ATTEMPTS: usize = 10;
 
 /// The owner of a claim.
 #[derive(Clone, Debug)]
-pub(super) struct Holder {
+pub(super) struct ClaimHolder {
     pub(super) token: ClaimToken,
     pub(super) number: ClaimNumber,
     /// Acknowledged commits. A destination that counts fewer was restored.
@@ -84,7 +85,7 @@ async fn exclusively(
 }
 
 /// Takes over writing for a component.
-pub(super) async fn claim(session: &Session, token: ClaimToken) -> Result<Holder, Failure> {
+pub(super) async fn claim(session: &Session, token: ClaimToken) -> Result<ClaimHolder, Failure> {
     let (component, epoch) = (literal(&token.component), token.epoch.0);
     let in_order =
         format!("NOT EXISTS (SELECT 1 FROM {FENCE} WHERE component = {component} AND epoch > {epoch})");
@@ -102,7 +103,7 @@ pub(super) async fn claim(session: &Session, token: ClaimToken) -> Result<Holder
     exclusively(session, &token.component, &raise, &in_order).await?;
     let [number] = session.texts("SELECT current_setting('omsnode.claim')").await?;
     let number = ClaimNumber(number.parse().map_err(|_| fenced(&token))?);
-    Ok(Holder {
+    Ok(ClaimHolder {
         token,
         number,
         commits: Arc::default(),
@@ -154,7 +155,7 @@ pub(super) async fn checkpoint(
     Ok(ApplyCheckpoint::from_lanes(lanes))
 }
 
-impl Holder {
+impl ClaimHolder {
     pub(super) fn component(&self) -> String {
         literal(&self.token.component)
     }

@@ -1,4 +1,4 @@
-//! omsnode's own tables at a destination. They are stored: add columns with defaults, and change none.
+//! omsnode's metadata tables at a destination. Their format is persistent: add columns with defaults, and change none.
 
 use oms_core::{Failure, ProjectId};
 

@@ -26,11 +26,11 @@ pub(crate) use self::{
 use crate::{
     catalog::{self, Table},
     connection::{Endpoint, Session, Side},
-    snapshot::Reader,
+    snapshot::PostgresSnapshotReader,
     sql,
 };
 
-/// Every call opens a connection of its own; writers keep theirs.
+/// The PostgreSQL sink. Every call opens a connection of its own; writers keep theirs.
 #[derive(Debug)]
 pub(crate) struct PostgresSink {
     pub(crate) endpoint: Endpoint,
@@ -155,7 +155,7 @@ impl Sink for PostgresSink {
     }
 
     fn records(&self, component: &ComponentId) -> Option<Arc<dyn RecordReader>> {
-        Some(Arc::new(record::Reader::new(
+        Some(Arc::new(record::PostgresRecordReader::new(
             self.endpoint.clone(),
             component.clone(),
         )))
@@ -178,7 +178,7 @@ impl Sink for PostgresSink {
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         Ok(Box::new(
-            Reader::open(&self.endpoint, Side::Destination, None).await?,
+            PostgresSnapshotReader::open(&self.endpoint, Side::Destination, None).await?,
         ))
     }
 }

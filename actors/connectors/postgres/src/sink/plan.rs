@@ -1,4 +1,4 @@
-//! The parts of statements for one table, prepared once per claim.
+//! SQL fragments for writing to one table, prepared once per claim.
 
 use oms_core::{ColumnType, Failure, Key, KeyPart, Row, TableName, TablePair, TableSchema, codes};
 
@@ -6,7 +6,7 @@ use super::{impossible, value::exact_text};
 use crate::{
     catalog::{Attribute, RelationKind, Table},
     sql,
-    types::Kind,
+    types::TypeKind,
 };
 
 /// A table as a destination: with every unique index that is checked at once, by which changes must be ordered.
@@ -90,7 +90,7 @@ impl ColumnPlan {
         match (text, &self.to.ty.kind) {
             // `IS NULL` is also true of a composite whose fields are NULL.
             (None, _) => format!("num_nulls({name}) = 1"),
-            (Some(text), Kind::Text(_) | Kind::Array(_) | Kind::Point | Kind::PostGis) => {
+            (Some(text), TypeKind::Text(_) | TypeKind::Array(_) | TypeKind::Point | TypeKind::PostGis) => {
                 let value = format!("{}::{}", sql::string(text), self.to.ty.cast());
                 format!("num_nulls({name}) = 0 AND concat({name}) COLLATE \"C\" = concat({value})")
             }
@@ -169,7 +169,7 @@ impl TablePlan {
             .filter_map(|at| self.columns.get(*at))
             .map(|column| &column.to.ty);
         types
-            .filter(|ty| ty.schema != "pg_catalog" && !matches!(ty.kind, Kind::Enum(_)))
+            .filter(|ty| ty.schema != "pg_catalog" && !matches!(ty.kind, TypeKind::Enum(_)))
             .map(|ty| ty.schema.as_str())
     }
 

@@ -1,4 +1,4 @@
-//! The records of a component.
+//! Reads and writes the records that a component stores at the destination.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use oms_core::{ComponentId, Failure, Record, RecordReader, RecordWriter};
 use tokio::sync::Mutex;
 
 use super::{
-    fence::Holder,
+    fence::ClaimHolder,
     impossible,
     meta::{self, RECORD},
     statements::counts,
@@ -54,12 +54,12 @@ impl fmt::Debug for Kept {
 }
 
 #[derive(Debug)]
-pub(super) struct Reader {
+pub(super) struct PostgresRecordReader {
     connection: Kept,
     component: ComponentId,
 }
 
-impl Reader {
+impl PostgresRecordReader {
     pub(super) fn new(endpoint: Endpoint, component: ComponentId) -> Self {
         Self {
             connection: Kept::new(endpoint),
@@ -98,7 +98,7 @@ impl Reader {
 }
 
 #[async_trait]
-impl RecordReader for Reader {
+impl RecordReader for PostgresRecordReader {
     async fn read(&self, list: &str, from: u64, limit: u32) -> Result<Vec<Record>, Failure> {
         self.connection
             .with(async |session| self.select(session, list, from, limit).await)
@@ -107,13 +107,13 @@ impl RecordReader for Reader {
 }
 
 #[derive(Debug)]
-pub(super) struct Writer {
+pub(super) struct PostgresRecordWriter {
     connection: Kept,
-    holder: Holder,
+    holder: ClaimHolder,
 }
 
-impl Writer {
-    pub(super) fn new(endpoint: Endpoint, holder: Holder) -> Self {
+impl PostgresRecordWriter {
+    pub(super) fn new(endpoint: Endpoint, holder: ClaimHolder) -> Self {
         Self {
             connection: Kept::new(endpoint),
             holder,
@@ -142,7 +142,7 @@ impl Writer {
 }
 
 #[async_trait]
-impl RecordWriter for Writer {
+impl RecordWriter for PostgresRecordWriter {
     async fn put(&self, records: &[Record]) -> Result<(), Failure> {
         let upsert = |Record {
                           list,

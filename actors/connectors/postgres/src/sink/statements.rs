@@ -1,4 +1,4 @@
-//! Statements that are sent together, each with the number of rows that it must find.
+//! Batches DML statements into one request, each with the number of rows that it must affect.
 
 use std::pin::pin;
 
@@ -48,12 +48,12 @@ struct Expected<'p> {
 
 /// Collects the statements of changes, in their order.
 #[derive(Default)]
-pub(super) struct Statements<'p> {
+pub(super) struct StatementBatch<'p> {
     sql: String,
     expected: Vec<Expected<'p>>,
 }
 
-impl<'p> Statements<'p> {
+impl<'p> StatementBatch<'p> {
     fn push(&mut self, plan: &'p TablePlan, what: &'static str, rows: Option<u64>, statement: &str) {
         self.sql.push(';');
         self.sql.push_str(statement);

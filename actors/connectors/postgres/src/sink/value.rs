@@ -1,11 +1,12 @@
-//! A source's value as a literal for a column. PostgreSQL rounds and trims without a word, so what it would change is refused here.
+//! Converts a source value to a literal for a column. PostgreSQL rounds and trims silently, so a value that it would
+//! change is refused here.
 
 use std::sync::LazyLock;
 
 use oms_charset::{Charsets as _, ServerCharsets, is_utf8_family};
 use oms_core::{CivilDateTime, ColumnType, Value, enum_label, set_labels};
 
-use crate::types::{Kind, to_text};
+use crate::types::{TypeKind, to_text};
 
 static CHARSETS: LazyLock<ServerCharsets> = LazyLock::new(ServerCharsets::default);
 
@@ -15,7 +16,7 @@ static CHARSETS: LazyLock<ServerCharsets> = LazyLock::new(ServerCharsets::defaul
 /// Why a column of this kind cannot hold it exactly, without the value.
 pub(super) fn exact_text(
     from: &ColumnType,
-    to: &Kind,
+    to: &TypeKind,
     value: Value<'_>,
 ) -> Result<Option<String>, &'static str> {
     let decoded = match (value, from.charset()) {
@@ -29,7 +30,7 @@ pub(super) fn exact_text(
                 .ok_or("the value is no set of members")?
                 .join(","),
         ),
-        (Value::Text(bytes), Some(charset)) if !is_utf8_family(charset) && *to != Kind::Bytes => Some(
+        (Value::Text(bytes), Some(charset)) if !is_utf8_family(charset) && *to != TypeKind::Bytes => Some(
             CHARSETS
                 .decode(charset, bytes)
                 .ok_or("the text cannot be converted to UTF-8")?,
@@ -40,7 +41,7 @@ pub(super) fn exact_text(
         .as_ref()
         .map_or(value, |text| Value::Text(text.as_bytes()))
     {
-        Value::Text(bytes) if *to == Kind::Bytes => Value::Bytes(bytes),
+        Value::Text(bytes) if *to == TypeKind::Bytes => Value::Bytes(bytes),
         value => value,
     };
     if !is_kept(to, value) {
@@ -48,7 +49,7 @@ pub(super) fn exact_text(
     }
     let text = to_text(to, value)?;
     match (to, &text) {
-        (Kind::Text(Some(most)) | Kind::Padded(most), Some(text))
+        (TypeKind::Text(Some(most)) | TypeKind::Padded(most), Some(text))
             if text.chars().count() > *most as usize =>
         {
             Err("it is too long")
@@ -57,7 +58,7 @@ pub(super) fn exact_text(
     }
 }
 
-fn is_kept(to: &Kind, value: Value<'_>) -> bool {
+fn is_kept(to: &TypeKind, value: Value<'_>) -> bool {
     let has_digits =
         |micros: u64, digits: u8| micros.is_multiple_of(10u64.pow(6u32.saturating_sub(digits.into())));
     let fraction = |digits: &str| digits.split_once('.').map_or(0, |(_, fraction)| fraction.len());
@@ -65,23 +66,23 @@ fn is_kept(to: &Kind, value: Value<'_>) -> bool {
     match (to, value) {
         (_, Value::Null | Value::Absent) => true,
         (
-            Kind::Numeric {
+            TypeKind::Numeric {
                 scale, bounded: true, ..
             },
             Value::Decimal(digits),
         ) => fraction(digits.trim_end_matches('0')) <= usize::from(*scale),
-        (Kind::Numeric { bounded: true, .. }, value) => matches!(value, Value::Int(_) | Value::UInt(_)),
-        (Kind::Money { scale }, value) => {
+        (TypeKind::Numeric { bounded: true, .. }, value) => matches!(value, Value::Int(_) | Value::UInt(_)),
+        (TypeKind::Money { scale }, value) => {
             matches!(value, Value::Decimal(digits) if fraction(digits) == usize::from(*scale))
         }
-        (Kind::Float, value) => matches!(value, Value::Float(_)),
-        (Kind::Double, value) => matches!(value, Value::Float(_) | Value::Double(_)),
-        (Kind::Date, Value::DateTime(at)) => is_midnight(at),
-        (Kind::Date, value) => matches!(value, Value::Date(_)),
-        (Kind::Time(digits), value) => {
+        (TypeKind::Float, value) => matches!(value, Value::Float(_)),
+        (TypeKind::Double, value) => matches!(value, Value::Float(_) | Value::Double(_)),
+        (TypeKind::Date, Value::DateTime(at)) => is_midnight(at),
+        (TypeKind::Date, value) => matches!(value, Value::Date(_)),
+        (TypeKind::Time(digits), value) => {
             matches!(value, Value::Time(span) if has_digits(span.0.unsigned_abs(), *digits))
         }
-        (Kind::Timestamp(digits) | Kind::TimestampTz(digits), value) => match value {
+        (TypeKind::Timestamp(digits) | TypeKind::TimestampTz(digits), value) => match value {
             Value::DateTime(at) => has_digits(at.micros.into(), *digits),
             Value::Timestamp(micros) => has_digits(micros.unsigned_abs(), *digits),
             value => matches!(value, Value::Date(_)),
@@ -106,7 +107,7 @@ mod tests {
 
     #[test]
     fn what_the_server_would_change_silently_is_refused() {
-        let cents = Kind::Numeric {
+        let cents = TypeKind::Numeric {
             precision: 9,
             scale: 2,
             bounded: true,
@@ -114,10 +115,10 @@ mod tests {
         for (kind, value) in [
             (cents.clone(), Value::Decimal("1.005")),
             (cents.clone(), Value::Double(1.005)),
-            (Kind::Float, Value::Double(0.1)),
-            (Kind::Time(3), Value::Time(Duration(1_500))),
-            (Kind::TimestampTz(0), Value::Timestamp(1_000_001)),
-            (Kind::Text(Some(2)), Value::Text(b"ab ")),
+            (TypeKind::Float, Value::Double(0.1)),
+            (TypeKind::Time(3), Value::Time(Duration(1_500))),
+            (TypeKind::TimestampTz(0), Value::Timestamp(1_000_001)),
+            (TypeKind::Text(Some(2)), Value::Text(b"ab ")),
         ] {
             assert!(exact_text(&text("utf8mb4"), &kind, value).is_err(), "{kind:?}");
         }
@@ -131,11 +132,11 @@ mod tests {
     fn characters_are_converted_and_bytes_are_not() {
         let value = Value::Text(b"\xe9\\");
         assert_eq!(
-            exact_text(&text("latin1"), &Kind::Text(Some(2)), value),
+            exact_text(&text("latin1"), &TypeKind::Text(Some(2)), value),
             Ok(Some("é\\".into()))
         );
         assert_eq!(
-            exact_text(&text("latin1"), &Kind::Bytes, value),
+            exact_text(&text("latin1"), &TypeKind::Bytes, value),
             Ok(Some("\\xe95c".into()))
         );
     }

@@ -1,10 +1,10 @@
-//! How the columns of a table differ from the publication's record.
+//! Compares a table's columns with those recorded in the publication's comment.
 
 use oms_core::{Failure, TableName};
 
 use super::{
     Slot,
-    published::{self, Published, PublishedTable},
+    published::{self, PublicationRecord, PublishedTable},
 };
 use crate::{
     catalog::{self, Attribute, Table},
@@ -21,8 +21,11 @@ pub(crate) struct AlteredTable {
 
 impl Slot {
     /// The publication's record, and those of its tables that exist.
-    async fn recorded_and_present(&self, session: &Session) -> Result<(Published, Vec<Table>), Failure> {
-        let published = Published::read(session, self)
+    async fn recorded_and_present(
+        &self,
+        session: &Session,
+    ) -> Result<(PublicationRecord, Vec<Table>), Failure> {
+        let published = PublicationRecord::read(session, self)
             .await?
             .ok_or_else(|| self.publication_lost())?;
         let oids: Vec<u32> = published.tables.iter().map(|table| table.oid).collect();

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use oms_core::{Failure, LsnPosition, ProjectId, TableName, codes};
 
-use self::published::Published;
+use self::published::PublicationRecord;
 pub(crate) use self::{
     requirements::{identity_statement, server_problem, unidentified, unpublishable},
-    watch::{Redefined, Redefinition, Watch},
+    watch::{Redefinition, RedefinitionKind, SchemaWatcher},
 };
 use crate::{catalog, connection::Session, sql, wal};
 
@@ -124,7 +124,7 @@ impl Slot {
     /// Creates the publication and then the slot, each unless it was created before. What is gone since is not created again: it
     /// would lack changes, and keep WAL for a project that cannot go on.
     pub(crate) async fn create(&self, session: &Session, tables: &[TableName]) -> Result<(), Failure> {
-        let mut published = match Published::read(session, self).await? {
+        let mut published = match PublicationRecord::read(session, self).await? {
             Some(published) if published.has_slot => return Ok(()),
             Some(published) => published,
             None if self.state(session).await?.is_some() => return Err(self.publication_lost()),
@@ -132,7 +132,7 @@ impl Slot {
                 if let Some(problem) = server_problem(session).await? {
                     return Err(problem);
                 }
-                Published::create(session, self, &catalog::load(session, tables).await?).await?
+                PublicationRecord::create(session, self, &catalog::load(session, tables).await?).await?
             }
         };
         // A former owner may still wait in its creation, which ends with its connection.

@@ -1,4 +1,4 @@
-//! The tables of a publication as they were defined, kept in its comment so that every node finds them.
+//! The recorded definitions of a publication's tables, stored in its comment so that every node finds them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +12,9 @@ use crate::{
     sql,
 };
 
-/// The publication's comment. It is stored: add fields with defaults, and change none.
+/// The contents of the publication's comment. The format is persistent: add fields with defaults, and change none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Published {
+pub(super) struct PublicationRecord {
     /// Whether the slot has been created.
     pub(super) has_slot: bool,
     pub(super) tables: Vec<PublishedTable>,
@@ -64,7 +64,7 @@ pub(super) fn key(table: &Table) -> Vec<i16> {
         .collect()
 }
 
-impl Published {
+impl PublicationRecord {
     /// `None`: there is no such publication.
     pub(super) async fn read(session: &Session, slot: &Slot) -> Result<Option<Self>, Failure> {
         if session.version < crate::wal::FIRST_WITH_CAPTURE {

@@ -1,9 +1,10 @@
-//! What server and tables must be like before anything is published. The precheck and the Store both ask.
+//! Requirements that the server and tables must meet before anything is published. Both the precheck and the Store
+//! check them.
 
 use oms_core::{Failure, codes};
 
 use crate::{
-    catalog::{Identity, Relation, RelationKind, Table},
+    catalog::{Relation, RelationKind, ReplicaIdentity, Table},
     connection::Session,
     sql,
     wal::FIRST_WITH_CAPTURE,
@@ -36,7 +37,7 @@ pub(crate) async fn server_problem(session: &Session) -> Result<Option<Failure>,
 pub(crate) fn unidentified(table: &Table, needs_old_rows: bool) -> impl Iterator<Item = &Relation> {
     let needs_full = needs_old_rows || table.has_other_keys();
     table.leaves.iter().filter(move |leaf| match needs_full {
-        true => leaf.identity != Identity::Full,
+        true => leaf.identity != ReplicaIdentity::Full,
         false => !table.is_identified(leaf),
     })
 }
@@ -51,7 +52,7 @@ pub(crate) fn unpublishable(table: &Table) -> Option<String> {
     let is_virtual = table
         .columns
         .iter()
-        .any(|column| column.generated == Some(oms_core::Generated::Virtual));
+        .any(|column| column.generated == Some(oms_core::GeneratedKind::Virtual));
     let needs_full = unidentified(table, false).next().is_some();
     table.leaves.iter().find_map(|leaf| {
 let name = sql::table(&leaf.name);
@@ -59,7 +60,7 @@ if leaf.kind != RelationKind::Table {
 Some(format!("{name} is a foreign table"))
 } else if !leaf.is_logged {
 Some(format!("{name} is unlogged (ALTER TABLE {name} SET LOGGED;)"))
-} else if is_virtual && (needs_full || leaf.identity == Identity::Full) {
+} else if is_virtual && (needs_full || leaf.identity == ReplicaIdentity::Full) {
 Some(format!("{name} has a virtual generated column, so its updates would fail if it were published with REPLICA IDENTITY FULL"))
 } else {
 None

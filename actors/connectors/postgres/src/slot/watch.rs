@@ -1,4 +1,4 @@
-//! Finds changes of tables that pgoutput does not tell: it sends no DDL.
+//! Detects schema changes by polling the catalogue, because pgoutput sends no DDL.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Slot, columns,
-    published::{Published, PublishedTable},
+    published::{PublicationRecord, PublishedTable},
 };
 use crate::{
     catalog::{self, Relation, Table},
@@ -15,37 +15,38 @@ use crate::{
     sql, wal,
 };
 
-/// A table was changed.
+/// A schema change of a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Redefinition {
     pub(crate) table: TableName,
-    pub(crate) how: Redefined,
+    pub(crate) how: RedefinitionKind,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Redefined {
+pub(crate) enum RedefinitionKind {
     /// So that its rows at the destination cannot follow; words that continue its name.
     Incompatibly(String),
     /// Columns were added or dropped, which a definition that was read before this LSN may not show.
     Columns(u64),
 }
 
-/// Compares the catalogue with the publication's record, and keeps that up to date with what can be followed.
-pub(crate) struct Watch {
+/// Compares the catalogue with the publication's record, and updates the record with the changes that can be
+/// replicated.
+pub(crate) struct SchemaWatcher {
     slot: Slot,
-    published: Published,
+    published: PublicationRecord,
     /// The table of each leaf, by its place in `published`.
     tables: BTreeMap<u32, usize>,
     /// Changes whenever a row of the catalogue does that concerns the tables.
     fingerprint: String,
     /// The last that was given of each table.
-    told: BTreeMap<u32, Redefined>,
+    told: BTreeMap<u32, RedefinitionKind>,
 }
 
-impl Watch {
+impl SchemaWatcher {
     pub(crate) fn new(slot: Slot) -> Self {
-        let published = Published {
+        let published = PublicationRecord {
             has_slot: true,
             tables: Vec::new(),
         };
@@ -116,8 +117,8 @@ impl Watch {
         }
         let mut new = Vec::new();
         for table in &self.published.tables {
-            let how = table.redefined.clone().map(Redefined::Incompatibly);
-            if let Some(how) = how.or(table.columns_changed_at.map(Redefined::Columns))
+            let how = table.redefined.clone().map(RedefinitionKind::Incompatibly);
+            if let Some(how) = how.or(table.columns_changed_at.map(RedefinitionKind::Columns))
                 && self.told.insert(table.oid, how.clone()).as_ref() != Some(&how)
             {
                 new.push(Redefinition {
@@ -132,7 +133,7 @@ impl Watch {
     }
 
     async fn compare(&mut self, session: &Session) -> Result<(), Failure> {
-        let recorded = Published::read(session, &self.slot)
+        let recorded = PublicationRecord::read(session, &self.slot)
             .await?
             .ok_or_else(|| self.slot.publication_lost())?;
         let query = format!(

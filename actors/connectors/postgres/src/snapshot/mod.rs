@@ -11,17 +11,17 @@ use oms_core::{
     TableName, TableRead, TableSchema, codes,
 };
 
-use self::{query::Query, rows::CopyRows};
+use self::{query::TableQuery, rows::CopyRows};
 use crate::{
     catalog::{self, Table},
-    connection::{Endpoint, Replication, Session, Side},
+    connection::{Endpoint, ReplicationConnection, Session, Side},
     dialect,
     slot::Slot,
     sql, wal,
 };
 
 /// Reads rows over one connection.
-pub(crate) struct Reader {
+pub(crate) struct PostgresSnapshotReader {
     endpoint: Endpoint,
     session: Session,
     /// The project's slot: with one, a consistent snapshot must have an exact position.
@@ -35,7 +35,7 @@ pub(crate) struct Reader {
     in_snapshot: bool,
 }
 
-impl Reader {
+impl PostgresSnapshotReader {
     pub(crate) async fn open(endpoint: &Endpoint, side: Side, slot: Option<Slot>) -> Result<Self, Failure> {
         Ok(Self {
             endpoint: endpoint.clone(),
@@ -59,7 +59,7 @@ impl Reader {
         Ok(())
     }
 
-    async fn query(&mut self, schema: &TableSchema) -> Result<Query, Failure> {
+    async fn query(&mut self, schema: &TableSchema) -> Result<TableQuery, Failure> {
         self.stop_reading().await?;
         if !self.tables.contains_key(&schema.name) {
             let loaded = catalog::load(&self.session, std::slice::from_ref(&schema.name)).await?;
@@ -70,7 +70,7 @@ impl Reader {
             );
         }
         let missing = || Failure::new(codes::src::TABLE_MISSING, schema.name.to_string());
-        let query = Query::new(self.tables.get(&schema.name).ok_or_else(missing)?, schema)?;
+        let query = TableQuery::new(self.tables.get(&schema.name).ok_or_else(missing)?, schema)?;
         if query.search_path != self.search_path {
             self.session
                 .execute(&format!("SET search_path = pg_catalog{}", query.search_path))
@@ -82,7 +82,7 @@ impl Reader {
 
     async fn one_key(
         &self,
-        query: &Query,
+        query: &TableQuery,
         after: Option<&Row>,
         order: &str,
         skip: u64,
@@ -95,7 +95,7 @@ impl Reader {
     async fn start(
         &mut self,
         table: &TableName,
-        query: &Query,
+        query: &TableQuery,
         mut conditions: Vec<String>,
         order: KeyOrder,
     ) -> Result<(), Failure> {
@@ -111,7 +111,7 @@ impl Reader {
 
     /// Begins a transaction in the snapshot of a temporary slot, which is exactly that of the slot's LSN.
     async fn begin_at_slot(&self) -> Result<u64, Failure> {
-        let mut exporter = Replication::open(&self.endpoint, self.session.version).await?;
+        let mut exporter = ReplicationConnection::open(&self.endpoint, self.session.version).await?;
         let command = format!(
             "CREATE_REPLICATION_SLOT {} TEMPORARY LOGICAL pgoutput EXPORT_SNAPSHOT",
             Slot::temporary_name()
@@ -133,7 +133,7 @@ impl Reader {
 }
 
 #[async_trait]
-impl SnapshotReader for Reader {
+impl SnapshotReader for PostgresSnapshotReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
         let query = self.query(table).await?;
         let least = self.one_key(&query, None, "", 0).await?;

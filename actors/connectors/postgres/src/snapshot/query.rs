@@ -7,18 +7,18 @@ use oms_core::{ChunkRange, Failure, KeyOrder, Row, RowCondition, TableName, Tabl
 use crate::{
     catalog::{Attribute, Table},
     sql,
-    types::{Kind, to_text},
+    types::{TypeKind, to_text},
 };
 
 /// A query, and how its columns are read.
-pub(super) struct Select {
+pub(super) struct SelectStatement {
     pub(super) table: TableName,
     pub(super) sql: String,
-    pub(super) kinds: Vec<Kind>,
+    pub(super) kinds: Vec<TypeKind>,
 }
 
-/// The columns and the key that a [`TableSchema`] asks for.
-pub(super) struct Query {
+/// Builds queries for the columns and the key that a [`TableSchema`] names.
+pub(super) struct TableQuery {
     table: TableName,
     from: String,
     columns: Vec<Attribute>,
@@ -62,14 +62,14 @@ fn literal(column: &Attribute, value: Value<'_>) -> Option<String> {
     };
     match (&column.ty.kind, value) {
         // Without a cast, so that a number beyond the column's range is merely not found.
-        (Kind::Integer(_), Value::Int(_)) => Some(text),
-        (Kind::Uuid, _) if !is_uuid() => None,
-        (Kind::Enum(labels), _) if !labels.contains(&text) => None,
+        (TypeKind::Integer(_), Value::Int(_)) => Some(text),
+        (TypeKind::Uuid, _) if !is_uuid() => None,
+        (TypeKind::Enum(labels), _) if !labels.contains(&text) => None,
         _ => Some(format!("{}::{}", sql::string(&text), column.ty.cast())),
     }
 }
 
-impl Query {
+impl TableQuery {
     /// # Errors
     /// `OMS-SCHEMA-0005` when the table no longer has such columns.
     pub(super) fn new(table: &Table, schema: &TableSchema) -> Result<Self, Failure> {
@@ -90,7 +90,7 @@ impl Query {
         let key: Vec<Attribute> = places.iter().filter_map(|at| columns.get(*at).cloned()).collect();
         let schemas: BTreeSet<&str> = key
             .iter()
-            .filter(|c| c.ty.schema != "pg_catalog" && !matches!(c.ty.kind, Kind::Enum(_)))
+            .filter(|c| c.ty.schema != "pg_catalog" && !matches!(c.ty.kind, TypeKind::Enum(_)))
             .map(|c| c.ty.schema.as_str())
             .collect();
         let search_path = schemas
@@ -106,9 +106,9 @@ impl Query {
         })
     }
 
-    fn select(&self, columns: &[Attribute], rest: &str) -> Select {
+    fn select(&self, columns: &[Attribute], rest: &str) -> SelectStatement {
         let names = list(columns.iter().map(|column| sql::identifier(&column.name)));
-        Select {
+        SelectStatement {
             table: self.table.clone(),
             sql: format!("SELECT {names} FROM {}{rest}", self.from),
             kinds: columns.iter().map(|column| column.ty.kind.clone()).collect(),
@@ -145,11 +145,11 @@ impl Query {
                     c.name == *column
                         && matches!(
                             c.ty.kind,
-                            Kind::Integer(_)
-                                | Kind::Numeric { .. }
-                                | Kind::Date
-                                | Kind::Timestamp(_)
-                                | Kind::TimestampTz(_)
+                            TypeKind::Integer(_)
+                                | TypeKind::Numeric { .. }
+                                | TypeKind::Date
+                                | TypeKind::Timestamp(_)
+                                | TypeKind::TimestampTz(_)
                         )
                 })
             }
@@ -192,7 +192,7 @@ impl Query {
         }
     }
 
-    pub(super) fn rows(&self, conditions: &[String], order: KeyOrder) -> Select {
+    pub(super) fn rows(&self, conditions: &[String], order: KeyOrder) -> SelectStatement {
         let order = match order {
             KeyOrder::Ordered if !self.key.is_empty() => self.order(""),
             _ => String::new(),
@@ -201,7 +201,12 @@ impl Query {
     }
 
     /// The key that follows `skip` others behind `after`.
-    pub(super) fn key_at(&self, after: Option<&Row>, direction: &str, skip: u64) -> Result<Select, Failure> {
+    pub(super) fn key_at(
+        &self,
+        after: Option<&Row>,
+        direction: &str,
+        skip: u64,
+    ) -> Result<SelectStatement, Failure> {
         if self.key.is_empty() {
             return Err(Failure::new(
                 codes::import::KEY_NOT_USABLE,

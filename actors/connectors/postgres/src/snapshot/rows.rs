@@ -6,10 +6,10 @@ use futures::StreamExt as _;
 use oms_core::{Failure, Row, RowBatch, RowBuilder, TableName, Value, codes};
 use tokio_postgres::CopyOutStream;
 
-use super::query::Select;
+use super::query::SelectStatement;
 use crate::{
     connection::{Session, Side, failure},
-    types::{self, Kind},
+    types::{self, TypeKind},
 };
 
 pub(super) struct CopyRows {
@@ -17,14 +17,14 @@ pub(super) struct CopyRows {
     stream: Option<Pin<Box<CopyOutStream>>>,
     side: Side,
     table: TableName,
-    kinds: Vec<Kind>,
+    kinds: Vec<TypeKind>,
     builder: RowBuilder,
     unescaped: Vec<u8>,
     scratch: Vec<u8>,
 }
 
 impl CopyRows {
-    pub(super) async fn start(session: &Session, select: Select) -> Result<Self, Failure> {
+    pub(super) async fn start(session: &Session, select: SelectStatement) -> Result<Self, Failure> {
         let started = session
             .client
             .copy_out(&format!("COPY ({}) TO STDOUT", select.sql))

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use oms_connector::{ObjectsReport, ServerObjects};
 use oms_core::{Failure, TableName};
-use oms_mysql_control::FamilyDestination;
+use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::{SwitchoverScope, items};
 use oms_proto::v1::SwitchoverItem;
 
@@ -14,7 +14,7 @@ use crate::{catalog, connection::Side, database::PostgresDatabase};
 
 pub(crate) struct FromPostgresObjects {
     pub(crate) source: PostgresDatabase,
-    pub(crate) destination: FamilyDestination,
+    pub(crate) destination: MysqlFamilyDestination,
     pub(crate) scope: SwitchoverScope,
 }
 

@@ -1,4 +1,5 @@
-//! What a switchover moves besides rows. Sequences and AUTO_INCREMENT counters become each other; all else is the user's.
+//! Switchover of server objects. Sequences and AUTO_INCREMENT counters are carried over to each other; all other
+//! objects are left to the user.
 
 mod from_postgres;
 mod sequences;

@@ -1,4 +1,4 @@
-//! The sequences of some schemas, and the columns that take their numbers.
+//! Reads the sequences of the given schemas, and the columns that use them.
 
 use oms_core::{Failure, TableName};
 

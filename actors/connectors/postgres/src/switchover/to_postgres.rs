@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use oms_connector::{DataSource, ObjectsReport, ServerObjects};
 use oms_core::{Failure, TableName};
-use oms_mysql_control::FamilyDestination;
+use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::{SwitchoverScope, items};
 use oms_proto::v1::SwitchoverItem;
 
@@ -22,7 +22,7 @@ use crate::{
 
 pub(crate) struct ToPostgresObjects {
     pub(crate) source: DataSource,
-    pub(crate) family: FamilyDestination,
+    pub(crate) family: MysqlFamilyDestination,
     pub(crate) destination: Endpoint,
     pub(crate) scope: SwitchoverScope,
 }

@@ -5,10 +5,10 @@
 
 use serde_json::Value as Json;
 
-use super::Element;
+use super::ArrayElementKind;
 
 /// Appends the JSON of an array's text.
-pub(super) fn to_json(mut text: &[u8], element: Element, out: &mut Vec<u8>) -> Option<()> {
+pub(super) fn to_json(mut text: &[u8], element: ArrayElementKind, out: &mut Vec<u8>) -> Option<()> {
     if text.starts_with(b"[") {
         return string(text, out);
     }
@@ -35,9 +35,9 @@ pub(super) fn to_json(mut text: &[u8], element: Element, out: &mut Vec<u8>) -> O
                 let (item, rest) = text.split_at(text.iter().position(|b| matches!(b, b',' | b'}'))?);
                 match (item, element) {
                     (b"NULL", _) => out.extend_from_slice(b"null"),
-                    (b"t", Element::Boolean) => out.extend_from_slice(b"true"),
-                    (b"f", Element::Boolean) => out.extend_from_slice(b"false"),
-                    (_, Element::Integer) => out.extend_from_slice(item),
+                    (b"t", ArrayElementKind::Boolean) => out.extend_from_slice(b"true"),
+                    (b"f", ArrayElementKind::Boolean) => out.extend_from_slice(b"false"),
+                    (_, ArrayElementKind::Integer) => out.extend_from_slice(item),
                     _ => string(item, out)?,
                 }
                 rest

@@ -1,6 +1,6 @@
-//! PostgreSQL's types as omsnode's, and their values from and to the text that the server prints.
+//! Maps PostgreSQL types to omsnode's, and converts values from and to the server's text format.
 //!
-//! COPY and pgoutput both give that text, under the same session settings, so a row has the same bytes either way.
+//! COPY and pgoutput both produce that text, under the same session settings, so a row has the same bytes either way.
 
 mod array;
 mod geometry;
@@ -23,7 +23,7 @@ const DECIMAL: (u32, u32) = (65, 30);
 
 /// How the values of a type are read. Domains have the kind of their base type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Kind {
+pub(crate) enum TypeKind {
     Boolean,
     /// With its bytes.
     Integer(u8),
@@ -57,22 +57,22 @@ pub(crate) enum Kind {
     Bit(u8),
     Jsonb,
     /// As a JSON array.
-    Array(Element),
+    Array(ArrayElementKind),
     Point,
     /// `geometry` and `geography`.
     PostGis,
 }
 
-/// What the elements of an array are in JSON.
+/// How the elements of an array are represented in JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Element {
+pub(crate) enum ArrayElementKind {
     Boolean,
     Integer,
     /// Their text, which loses no digit.
     Text,
 }
 
-impl Kind {
+impl TypeKind {
     /// Of a type of `pg_catalog` with this modifier (`atttypmod`).
     pub(crate) fn built_in(name: &str, modifier: i32, money_scale: u8) -> Self {
         let given = u32::try_from(modifier).ok();

@@ -1,58 +1,58 @@
-//! From the server's text to a value.
+//! Parses values from the server's text format.
 
 use std::str::{FromStr, from_utf8};
 
 use oms_core::{CivilDate, CivilDateTime, Duration, RowBuilder, Value};
 
-use super::{Kind, array, geometry};
+use super::{TypeKind, array, geometry};
 
 /// Appends a value that is not NULL. One that its [`oms_core::ColumnType`] lacks, such as a numeric NaN, `infinity` or a date
 /// BC, is appended as its text: a filter may still leave it out, and otherwise the destination refuses it with its key.
-pub(crate) fn push(row: &mut RowBuilder, kind: &Kind, text: &[u8], scratch: &mut Vec<u8>) {
+pub(crate) fn push(row: &mut RowBuilder, kind: &TypeKind, text: &[u8], scratch: &mut Vec<u8>) {
     scratch.clear();
     row.push(value(kind, text, scratch).unwrap_or(Value::Text(text)));
 }
 
-fn value<'v>(kind: &Kind, text: &'v [u8], scratch: &'v mut Vec<u8>) -> Option<Value<'v>> {
+fn value<'v>(kind: &TypeKind, text: &'v [u8], scratch: &'v mut Vec<u8>) -> Option<Value<'v>> {
     Some(match kind {
-        Kind::Text(_) | Kind::Uuid | Kind::Enum(_) => Value::Text(text),
-        Kind::Padded(_) => {
+        TypeKind::Text(_) | TypeKind::Uuid | TypeKind::Enum(_) => Value::Text(text),
+        TypeKind::Padded(_) => {
             Value::Text(text.get(..text.iter().rposition(|b| *b != b' ').map_or(0, |last| last + 1))?)
         }
-        Kind::Boolean => match text {
+        TypeKind::Boolean => match text {
             b"t" => Value::Int(1),
             b"f" => Value::Int(0),
             _ => return None,
         },
-        Kind::Integer(_) => Value::Int(number(text)?),
-        Kind::Unsigned => Value::UInt(number(text)?),
-        Kind::Float => Value::Float(number(text)?),
-        Kind::Double => Value::Double(number(text)?),
-        Kind::Numeric { precision, scale, .. } => decimal(text, *precision, *scale, scratch)?,
-        Kind::Money { scale } => money(text, *scale, scratch)?,
-        Kind::Date => Value::Date(date(text)?),
-        Kind::Time(_) => {
+        TypeKind::Integer(_) => Value::Int(number(text)?),
+        TypeKind::Unsigned => Value::UInt(number(text)?),
+        TypeKind::Float => Value::Float(number(text)?),
+        TypeKind::Double => Value::Double(number(text)?),
+        TypeKind::Numeric { precision, scale, .. } => decimal(text, *precision, *scale, scratch)?,
+        TypeKind::Money { scale } => money(text, *scale, scratch)?,
+        TypeKind::Date => Value::Date(date(text)?),
+        TypeKind::Time(_) => {
             let (hour, minute, second, micros) = time(text)?;
             let seconds = (i64::from(hour) * 60 + i64::from(minute)) * 60 + i64::from(second);
             Value::Time(Duration(seconds * 1_000_000 + i64::from(micros)))
         }
-        Kind::Timestamp(_) => date_time(text)?,
-        Kind::TimestampTz(_) => date_time(text.strip_suffix(b"+00")?)?,
-        Kind::Bytes => {
+        TypeKind::Timestamp(_) => date_time(text)?,
+        TypeKind::TimestampTz(_) => date_time(text.strip_suffix(b"+00")?)?,
+        TypeKind::Bytes => {
             bytea(text, scratch)?;
             Value::Bytes(scratch)
         }
-        Kind::Bit(_) => Value::Bit(u64::from_str_radix(from_utf8(text).ok()?, 2).ok()?),
-        Kind::Jsonb => Value::Json(from_utf8(text).ok()?),
-        Kind::Array(element) => {
+        TypeKind::Bit(_) => Value::Bit(u64::from_str_radix(from_utf8(text).ok()?, 2).ok()?),
+        TypeKind::Jsonb => Value::Json(from_utf8(text).ok()?),
+        TypeKind::Array(element) => {
             array::to_json(text, *element, scratch)?;
             Value::Json(from_utf8(scratch).ok()?)
         }
-        Kind::Point => {
+        TypeKind::Point => {
             geometry::from_point(from_utf8(text).ok()?, scratch)?;
             Value::Geometry(scratch)
         }
-        Kind::PostGis => {
+        TypeKind::PostGis => {
             geometry::from_ewkb(&hex::decode(text).ok()?, scratch)?;
             Value::Geometry(scratch)
         }

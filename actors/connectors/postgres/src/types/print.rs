@@ -1,36 +1,36 @@
-//! From a value to text that the server reads.
+//! Prints values in the server's text format.
 
 use oms_core::{CivilDate, CivilDateTime, Value, json};
 
-use super::{Kind, array, geometry};
+use super::{TypeKind, array, geometry};
 
 /// The text of a value for a column of this kind, under the settings of [`crate::connection::Session`]; `None` for NULL. The
 /// inverse of [`super::push`]. Characters must be UTF-8, and members of ENUM and SET given as their labels.
 ///
 /// # Errors
 /// Why the column cannot have the value, without the value.
-pub(crate) fn to_text(kind: &Kind, value: Value<'_>) -> Result<Option<String>, &'static str> {
+pub(crate) fn to_text(kind: &TypeKind, value: Value<'_>) -> Result<Option<String>, &'static str> {
     const KIND: &str = "the value has no form in the column's type";
     let text = match (value, kind) {
         (Value::Null, _) => return Ok(None),
         (Value::Absent, _) => return Err("absent in the row image"),
-        (Value::Int(0) | Value::UInt(0) | Value::Bit(0), Kind::Boolean) => "f".to_owned(),
-        (Value::Int(1) | Value::UInt(1) | Value::Bit(1), Kind::Boolean) => "t".to_owned(),
-        (_, Kind::Boolean) => return Err("a boolean is 0 or 1"),
+        (Value::Int(0) | Value::UInt(0) | Value::Bit(0), TypeKind::Boolean) => "f".to_owned(),
+        (Value::Int(1) | Value::UInt(1) | Value::Bit(1), TypeKind::Boolean) => "t".to_owned(),
+        (_, TypeKind::Boolean) => return Err("a boolean is 0 or 1"),
         (Value::Int(number), _) => number.to_string(),
-        (Value::Bit(bits), Kind::Bit(width)) => format!("{bits:0width$b}", width = usize::from(*width)),
+        (Value::Bit(bits), TypeKind::Bit(width)) => format!("{bits:0width$b}", width = usize::from(*width)),
         (Value::UInt(number) | Value::Bit(number), _) => number.to_string(),
         (Value::Year(year), _) => year.to_string(),
-        (Value::Float(number), Kind::Float) if number.is_finite() => format!("{number:e}"),
+        (Value::Float(number), TypeKind::Float) if number.is_finite() => format!("{number:e}"),
         (Value::Float(number), _) => real(number.into()),
         (Value::Double(number), _) => real(number),
-        (Value::Decimal(digits), Kind::Money { .. }) => money(digits).ok_or(KIND)?,
-        (Value::Decimal(digits), Kind::Numeric { bounded: false, .. }) if digits.contains('.') => {
+        (Value::Decimal(digits), TypeKind::Money { .. }) => money(digits).ok_or(KIND)?,
+        (Value::Decimal(digits), TypeKind::Numeric { bounded: false, .. }) if digits.contains('.') => {
             digits.trim_end_matches('0').trim_end_matches('.').to_owned()
         }
         (Value::Decimal(digits), _) => digits.to_owned(),
         (Value::Date(day), _) => date(day)?,
-        (Value::DateTime(moment), Kind::TimestampTz(_)) => date_time(moment)? + "+00",
+        (Value::DateTime(moment), TypeKind::TimestampTz(_)) => date_time(moment)? + "+00",
         (Value::DateTime(moment), _) => date_time(moment)?,
         (Value::Timestamp(0), _) => return Err(NO_DATE),
         (Value::Timestamp(micros), _) => {
@@ -47,7 +47,7 @@ pub(crate) fn to_text(kind: &Kind, value: Value<'_>) -> Result<Option<String>, &
                 micros % 1_000_000
             )
         }
-        (Value::Json(document), Kind::Array(_)) => {
+        (Value::Json(document), TypeKind::Array(_)) => {
             array::from_json(document).ok_or("the document is no JSON array")?
         }
         (Value::Json(document), _) => json::unmarked(document).into_owned(),
@@ -55,15 +55,17 @@ pub(crate) fn to_text(kind: &Kind, value: Value<'_>) -> Result<Option<String>, &
             let text = std::str::from_utf8(bytes).map_err(|_| "bytes that are not UTF-8")?;
             match kind {
                 // MariaDB keeps JSON as text.
-                Kind::Array(_) => array::from_json(text).ok_or("the text is no JSON array")?,
+                TypeKind::Array(_) => array::from_json(text).ok_or("the text is no JSON array")?,
                 _ => text.to_owned(),
             }
         }
-        (Value::Bytes(bytes), Kind::Bytes) => format!("\\x{}", hex::encode(bytes)),
-        (Value::Geometry(bytes), Kind::Point) => {
+        (Value::Bytes(bytes), TypeKind::Bytes) => format!("\\x{}", hex::encode(bytes)),
+        (Value::Geometry(bytes), TypeKind::Point) => {
             geometry::to_point(bytes).ok_or("the geometry is no point")?
         }
-        (Value::Geometry(bytes), Kind::PostGis) => hex::encode_upper(geometry::to_ewkb(bytes).ok_or(KIND)?),
+        (Value::Geometry(bytes), TypeKind::PostGis) => {
+            hex::encode_upper(geometry::to_ewkb(bytes).ok_or(KIND)?)
+        }
         (Value::Bytes(_) | Value::Geometry(_) | Value::Enum(_) | Value::Set(_), _) => return Err(KIND),
     };
     match text.contains('\0') {

@@ -1,4 +1,4 @@
-//! A connection over which many requests are under way at a time.
+//! A multiplexed connection, with many requests in flight at a time.
 
 use std::{
     collections::HashMap,

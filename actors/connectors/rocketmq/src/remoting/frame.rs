@@ -1,7 +1,7 @@
-//! Requests and answers as bytes.
+//! Encodes request frames and decodes response frames.
 //!
-//! A frame is its length, the length of its header with the header's encoding in the highest byte, the header, and a body. The
-//! length in front is added and taken off by the connection.
+//! A frame consists of its length, the header's length with the header's encoding in the highest byte, the header,
+//! and a body. The connection adds and strips the leading length.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ const ENCODING: u32 = 0xff00_0000;
 /// The bit of `flag` that says that this is an answer.
 const ANSWER: i32 = 1;
 
-/// What is asked of a name server or broker.
+/// A request to a name server or broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Request {
     code: i32,
@@ -64,7 +64,7 @@ struct RequestHeader<'a> {
     version: i32,
 }
 
-/// What a server answered.
+/// A server's response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Response {
     pub(crate) code: i32,

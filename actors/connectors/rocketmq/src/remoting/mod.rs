@@ -7,5 +7,5 @@ mod signature;
 mod standard_json;
 
 pub(crate) use frame::{Request, Response, code};
-pub(crate) use network::Network;
+pub(crate) use network::ConnectionPool;
 pub(crate) use standard_json::standard_json;

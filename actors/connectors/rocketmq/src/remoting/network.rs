@@ -8,15 +8,15 @@ use parking_lot::Mutex;
 use super::{Request, Response, connection::Connection};
 use crate::Account;
 
-/// Connections to name servers and brokers, one to each, opened when they are needed.
+/// One connection to each name server and broker, opened on demand.
 #[derive(Debug)]
-pub(crate) struct Network {
+pub(crate) struct ConnectionPool {
     name_servers: Vec<String>,
     account: Option<Account>,
     open: Mutex<HashMap<String, Arc<Connection>>>,
 }
 
-impl Network {
+impl ConnectionPool {
     pub(crate) fn new(name_servers: Vec<String>, account: Option<Account>) -> Self {
         Self {
             name_servers,

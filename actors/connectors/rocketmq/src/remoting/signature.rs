@@ -1,4 +1,4 @@
-//! How a request shows who sends it.
+//! Signs requests with an access key (HMAC-SHA1).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! JSON as name servers write it.
+//! Converts the name servers' JSON, which has unquoted numeric keys, to standard JSON.
 
 /// Name servers write numbers as names of members without quotes, as in `{0:"10.0.0.1:10911"}`. Puts the quotes there.
 pub(crate) fn standard_json(text: &[u8]) -> Vec<u8> {

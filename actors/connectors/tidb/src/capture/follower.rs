@@ -1,4 +1,4 @@
-//! Following the topic, on a thread that may block.
+//! Consumes the changefeed's topic on a blocking thread.
 
 use std::{
     collections::HashSet,
@@ -9,12 +9,12 @@ use oms_core::{CapturedRecord, CapturedTables, Failure, TableName, codes};
 use oms_kafka::{TopicMessage, TopicReader};
 use tokio::{runtime::Handle, sync::mpsc::Sender};
 
-use super::{lookup::Lookup, sorter::Sorter};
+use super::{lookup::RowLookup, sorter::Sorter};
 use crate::{
     changefeed::Changefeed,
     continuity::proof_of,
     entry,
-    message::{self, Body, Event},
+    message::{self, Event, EventBody},
 };
 
 const POLL: Duration = Duration::from_millis(50);
@@ -25,27 +25,28 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 /// checkpoint stands still.
 const SILENCE: Duration = Duration::from_secs(15);
 
-/// How one partition is being read.
+/// The read state of one partition.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Reading {
+pub(super) struct PartitionReadState {
     paused: bool,
     /// For how long it was waited for since its last message. Time in which the Store takes nothing does not count.
     waited: Duration,
 }
 
-pub(super) struct Follower {
+/// Reads the changefeed's topic, passes its events through the sorter and sends the released records.
+pub(super) struct ChangefeedConsumer {
     pub(super) changefeed: Changefeed,
     pub(super) reader: TopicReader,
-    pub(super) partitions: Vec<Reading>,
+    pub(super) partitions: Vec<PartitionReadState>,
     pub(super) sorter: Sorter,
-    pub(super) lookup: Lookup,
+    pub(super) lookup: RowLookup,
     /// The captured tables, in lower case; `None`: all.
     pub(super) tables: Option<HashSet<TableName>>,
     pub(super) records: Sender<Result<CapturedRecord, Failure>>,
     pub(super) runtime: Handle,
 }
 
-/// The names of a fixed list of tables, as [`Follower::tables`] has them.
+/// The names of a fixed list of tables, as [`ChangefeedConsumer::tables`] has them.
 pub(super) fn folded(tables: &CapturedTables) -> Option<HashSet<TableName>> {
     match tables {
         CapturedTables::These(names) => Some(names.iter().map(crate::decoder::folded).collect()),
@@ -53,7 +54,7 @@ pub(super) fn folded(tables: &CapturedTables) -> Option<HashSet<TableName>> {
     }
 }
 
-impl Follower {
+impl ChangefeedConsumer {
     /// Returns when the capture was dropped, or has been told a failure.
     pub(super) fn run(mut self) {
         if let Err(failure) = self.follow() {
@@ -122,14 +123,14 @@ impl Follower {
 
     fn take(&mut self, partition: usize, Event { tso, body }: Event) -> Result<(), Failure> {
         let entries = match body {
-            Body::Resolved => {
+            EventBody::Resolved => {
                 self.sorter.resolve(partition, tso);
                 return Ok(());
             }
-            _ if !self.sorter.wants(tso, matches!(body, Body::Ddl { .. })) => return Ok(()),
-            Body::Ddl { table, statement } => vec![entry::of_ddl(&table, &statement)],
-            Body::Row(row) if !self.captures(&row.table) => vec![entry::of_foreign_table()],
-            Body::Row(mut row) => {
+            _ if !self.sorter.wants(tso, matches!(body, EventBody::Ddl { .. })) => return Ok(()),
+            EventBody::Ddl { table, statement } => vec![entry::of_ddl(&table, &statement)],
+            EventBody::Row(row) if !self.captures(&row.table) => vec![entry::of_foreign_table()],
+            EventBody::Row(mut row) => {
                 if row.is_incomplete {
                     self.runtime.block_on(async {
                         tokio::select! {

@@ -1,4 +1,4 @@
-//! Reading from TiDB what a message leaves out.
+//! Fetches from TiDB the column values that a message omits.
 
 use std::sync::Arc;
 
@@ -16,12 +16,12 @@ use crate::{
 
 /// Reads rows as they were at a commit time. Connects when it is first used.
 #[derive(Debug)]
-pub(super) struct Lookup {
+pub(super) struct RowLookup {
     endpoint: Endpoint,
     reader: Option<MysqlSnapshotReader>,
 }
 
-impl Lookup {
+impl RowLookup {
     pub(super) fn new(endpoint: Endpoint) -> Self {
         Self {
             endpoint,

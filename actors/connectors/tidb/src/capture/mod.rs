@@ -1,4 +1,4 @@
-//! Capture from a changefeed's topic. The argument is in `node/docs/design/tidb-source.md`.
+//! Captures changes from a changefeed's topic. See `node/docs/design/tidb-source.md` for the reasoning.
 
 mod follower;
 mod lookup;
@@ -8,8 +8,8 @@ mod spool;
 use std::path::PathBuf;
 
 use async_trait::async_trait;
-use follower::{Follower, Reading};
-use lookup::Lookup;
+use follower::{ChangefeedConsumer, PartitionReadState};
+use lookup::RowLookup;
 use oms_core::{Capture, CapturedRecord, CapturedTables, Failure, Position, TsoPosition, codes};
 use oms_mysql::connection::Endpoint;
 use sorter::Sorter;
@@ -23,7 +23,7 @@ const HELD_BYTES: usize = 32 << 20;
 /// Records between the thread that reads and the Store.
 const QUEUED_RECORDS: usize = 32;
 
-/// The records of a thread that follows the topic. The thread ends when this is dropped.
+/// Receives records from the thread that consumes the topic. The thread ends when this is dropped.
 pub(crate) struct TopicCapture {
     records: mpsc::Receiver<Result<CapturedRecord, Failure>>,
 }
@@ -51,10 +51,10 @@ impl TopicCapture {
                 Err(failure) => return drop(sender.blocking_send(Err(failure))),
             };
             let spool = Spool::new(HELD_BYTES, spill_dir);
-            let follower = Follower {
+            let follower = ChangefeedConsumer {
                 sorter: Sorter::new(from, changefeed.topic.name(), &offsets, spool),
-                partitions: vec![Reading::default(); offsets.len()],
-                lookup: Lookup::new(endpoint),
+                partitions: vec![PartitionReadState::default(); offsets.len()],
+                lookup: RowLookup::new(endpoint),
                 records: sender,
                 changefeed,
                 reader,

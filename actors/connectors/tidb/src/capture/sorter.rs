@@ -1,13 +1,13 @@
-//! From the events of all partitions to transactions in commit order.
+//! Merges the events of all partitions into transactions in commit order.
 
 use std::{collections::VecDeque, io};
 
 use bytes::Bytes;
-use oms_core::{CapturedRecord, Failure, MessageProof, Proof, RecordFlags, TsoPosition, codes};
+use oms_core::{CapturedRecord, ContinuityProof, Failure, MessageProof, RecordFlags, TsoPosition, codes};
 
 use super::spool::Spool;
 use crate::{
-    entry::{self, Kind},
+    entry::{self, EntryKind},
     tso,
 };
 
@@ -18,8 +18,8 @@ const MOST_OFFSETS: usize = 1_024;
 /// By how many microseconds a partition's mark may be ahead of the lowest before it is paused.
 const AHEAD_US: i64 = 10_000_000;
 
-/// Where released records go.
-pub(super) type Emit<'a> = &'a mut dyn FnMut(CapturedRecord) -> Result<(), Failure>;
+/// The callback that receives released records.
+pub(super) type EmitRecord<'a> = &'a mut dyn FnMut(CapturedRecord) -> Result<(), Failure>;
 
 #[derive(Debug, Default)]
 struct Partition {
@@ -148,7 +148,7 @@ impl Sorter {
     ///
     /// # Errors
     /// `OMS-TIDB-0003` when the topic begins behind the position; those of the disk and of `emit`.
-    pub(super) fn release(&mut self, emit: Emit<'_>) -> Result<(), Failure> {
+    pub(super) fn release(&mut self, emit: EmitRecord<'_>) -> Result<(), Failure> {
         let Some(complete) = self.complete() else {
             return Ok(());
         };
@@ -175,11 +175,11 @@ impl Sorter {
     /// The time of the least entry, and whether it is a statement.
     fn next_group(&self) -> Option<(u64, bool)> {
         let (tso, entry) = self.spool.peek()?;
-        Some((*tso, Kind::of(entry) == Some(Kind::Ddl)))
+        Some((*tso, EntryKind::of(entry) == Some(EntryKind::Ddl)))
     }
 
     /// Gives the rows of one commit time as a transaction, or its statements as one record.
-    fn release_group(&mut self, tso: u64, is_ddl: bool, emit: Emit<'_>) -> Result<(), Failure> {
+    fn release_group(&mut self, tso: u64, is_ddl: bool, emit: EmitRecord<'_>) -> Result<(), Failure> {
         let (mut flags, mut payload) = (RecordFlags::TXN_FIRST, Vec::new());
         while self.next_group() == Some((tso, is_ddl)) {
             if payload.len() >= RECORD_BYTES && !is_ddl {
@@ -207,7 +207,7 @@ impl Sorter {
             ddl_follows,
             topic: self.topic.clone(),
             offsets: self.partitions.iter_mut().map(offset).collect(),
-            proof: Proof(self.last_message),
+            proof: ContinuityProof(self.last_message),
         };
     }
 

@@ -13,13 +13,13 @@ const MOST_RUNS: usize = 32;
 const OVERHEAD: usize = 64;
 
 /// A commit time and an entry.
-pub(super) type Item = (u64, Vec<u8>);
+pub(super) type SpoolItem = (u64, Vec<u8>);
 
-/// Gives items in order, and equal ones once. Its files have no names, so a crash leaves none behind. Blocks. After an error it
-/// must not be used again.
+/// Yields items in order, without duplicates. Its files are unnamed, so a crash leaves none behind. Calls block. It
+/// must not be used after an error.
 #[derive(Debug)]
 pub(super) struct Spool {
-    memory: BTreeSet<Item>,
+    memory: BTreeSet<SpoolItem>,
     bytes: usize,
     budget: usize,
     folder: PathBuf,
@@ -43,7 +43,7 @@ impl Spool {
         self.bytes > self.budget / 2 || !self.runs.is_empty()
     }
 
-    pub(super) fn insert(&mut self, mut item: Item) -> io::Result<()> {
+    pub(super) fn insert(&mut self, mut item: SpoolItem) -> io::Result<()> {
         item.1.shrink_to_fit();
         let size = item.1.len() + OVERHEAD;
         if self.memory.insert(item) {
@@ -65,13 +65,13 @@ impl Spool {
     }
 
     /// The least item.
-    pub(super) fn peek(&self) -> Option<&Item> {
+    pub(super) fn peek(&self) -> Option<&SpoolItem> {
         let heads = self.runs.iter().filter_map(|run| run.head.as_ref());
         heads.chain(self.memory.first()).min()
     }
 
     /// Takes the least item, with all its copies.
-    pub(super) fn pop(&mut self) -> io::Result<Option<Item>> {
+    pub(super) fn pop(&mut self) -> io::Result<Option<SpoolItem>> {
         let on_disk = self.runs.iter().filter_map(|run| run.head.as_ref()).min();
         let least = match (self.memory.first(), on_disk) {
             (Some(first), _) if on_disk.is_none_or(|head| first <= head) => {
@@ -87,7 +87,7 @@ impl Spool {
         Ok(least)
     }
 
-    fn write_run(&mut self, items: impl Iterator<Item = io::Result<Item>>) -> io::Result<()> {
+    fn write_run(&mut self, items: impl Iterator<Item = io::Result<SpoolItem>>) -> io::Result<()> {
         std::fs::create_dir_all(&self.folder)?;
         let mut file = BufWriter::new(tempfile::tempfile_in(&self.folder)?);
         for item in items {
@@ -115,7 +115,7 @@ impl Spool {
 struct Run {
     file: BufReader<File>,
     /// The first that was not taken.
-    head: Option<Item>,
+    head: Option<SpoolItem>,
     /// Bytes behind it.
     left: u64,
 }
@@ -168,7 +168,7 @@ mod tests {
                 prop_assert_eq!(spool.peek(), model.first());
                 prop_assert!(spool.bytes <= budget && spool.runs.len() < MOST_RUNS);
             }
-            let rest: Vec<Item> = std::iter::from_fn(|| spool.pop().unwrap()).collect();
+            let rest: Vec<SpoolItem> = std::iter::from_fn(|| spool.pop().unwrap()).collect();
             prop_assert_eq!(rest, Vec::from_iter(model));
             prop_assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
         }

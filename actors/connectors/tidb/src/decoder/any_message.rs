@@ -1,4 +1,4 @@
-//! The whole way of a message without a server, for fuzzing.
+//! The fuzzing entry point: runs a Kafka message through parsing and decoding, without a server.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use oms_core::{
 use super::EntryDecoder;
 use crate::{
     entry,
-    message::{self, Body},
+    message::{self, EventBody},
 };
 
 /// Decodes a Kafka message as changes of the table `d`.`t`, whose columns `a` to `q` have all types. `a` is its key.
@@ -24,9 +24,9 @@ pub fn decode_any(key: &[u8], value: &[u8]) -> Result<Vec<LogEvent>, Failure> {
     let mut out = Vec::new();
     for event in message::events(key, value, &zone)? {
         let entries = match event.body {
-            Body::Resolved => continue,
-            Body::Ddl { table, statement } => vec![entry::of_ddl(&table, &statement)],
-            Body::Row(row) => entry::of_row(&row),
+            EventBody::Resolved => continue,
+            EventBody::Ddl { table, statement } => vec![entry::of_ddl(&table, &statement)],
+            EventBody::Row(row) => entry::of_row(&row),
         };
         let mut payload = Vec::new();
         entries.iter().for_each(|entry| entry::put(&mut payload, entry));

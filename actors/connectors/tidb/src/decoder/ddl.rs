@@ -1,4 +1,4 @@
-//! Which tables a DDL statement of TiCDC is about.
+//! Decides whether a DDL event from TiCDC may affect a table.
 
 use oms_core::TableName;
 use oms_sql::{Dialect, Lexer};

@@ -1,4 +1,4 @@
-//! From captured records to events.
+//! Decodes captured records into log events.
 
 mod any_message;
 mod ddl;
@@ -8,12 +8,12 @@ mod tests;
 use std::{collections::HashMap, sync::Arc};
 
 use oms_core::{
-    CapturedRecord, DdlContext, Failure, Generated, LogDecoder, LogEvent, LoggedDdl, Position, RecordFlags,
-    Row, RowBuilder, RowChange, TableMap, TableName, TableSchema, Value, codes,
+    CapturedRecord, DdlContext, Failure, GeneratedKind, LogDecoder, LogEvent, LoggedDdl, Position,
+    RecordFlags, Row, RowBuilder, RowChange, TableMap, TableName, TableSchema, Value, codes,
 };
 
 use crate::{
-    entry::{Fields, Kind, damaged},
+    entry::{EntryKind, FieldReader, damaged},
     value,
 };
 pub use any_message::decode_any;
@@ -59,10 +59,10 @@ impl EntryDecoder {
         }
     }
 
-    fn rows(&mut self, mut entries: Fields<'_>, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
+    fn rows(&mut self, mut entries: FieldReader<'_>, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
         while !entries.is_empty() {
             let (kind, mut fields) = split(entries.bytes()?)?;
-            if kind == Kind::Foreign {
+            if kind == EntryKind::Foreign {
                 continue;
             }
             let name = folded(&TableName::new(fields.text()?, fields.text()?));
@@ -79,7 +79,7 @@ impl EntryDecoder {
     }
 
     /// The statements of one commit time count as one.
-    fn statements(&self, mut entries: Fields<'_>, record: &CapturedRecord) -> Result<LogEvent, Failure> {
+    fn statements(&self, mut entries: FieldReader<'_>, record: &CapturedRecord) -> Result<LogEvent, Failure> {
         let (mut database, mut statements, mut unrelated) = ("", Vec::new(), true);
         while !entries.is_empty() {
             let (_, mut fields) = split(entries.bytes()?)?;
@@ -131,8 +131,8 @@ impl LogDecoder for EntryDecoder {
             });
             return Ok(());
         }
-        let entries = Fields(&record.payload);
-        if split({ entries }.bytes()?)?.0 == Kind::Ddl {
+        let entries = FieldReader(&record.payload);
+        if split({ entries }.bytes()?)?.0 == EntryKind::Ddl {
             out.push(self.statements(entries, record)?);
             return Ok(());
         }
@@ -157,9 +157,9 @@ fn position(record: &CapturedRecord) -> Result<Position, Failure> {
     record.position.clone().ok_or_else(damaged)
 }
 
-fn split(entry: &[u8]) -> Result<(Kind, Fields<'_>), Failure> {
-    let kind = Kind::of(entry).ok_or_else(damaged)?;
-    Ok((kind, Fields(entry.get(1..).unwrap_or_default())))
+fn split(entry: &[u8]) -> Result<(EntryKind, FieldReader<'_>), Failure> {
+    let kind = EntryKind::of(entry).ok_or_else(damaged)?;
+    Ok((kind, FieldReader(entry.get(1..).unwrap_or_default())))
 }
 
 fn differs(words: impl Into<String>) -> Failure {
@@ -170,28 +170,28 @@ impl Table {
     /// `None`: the other half of the update says all.
     fn change(
         &self,
-        kind: Kind,
-        mut images: Fields<'_>,
+        kind: EntryKind,
+        mut images: FieldReader<'_>,
         builder: &mut RowBuilder,
     ) -> Result<Option<RowChange>, Failure> {
         let key = self.key.as_ref().ok_or_else(|| {
             differs("the table has no key, so a replayed change cannot be told from another one")
         })?;
-        let mut next = || self.row(Fields(images.bytes()?), kind == Kind::Delete, builder);
+        let mut next = || self.row(FieldReader(images.bytes()?), kind == EntryKind::Delete, builder);
         let (before, after) = match kind {
-            Kind::Insert => (None, Some(next()?)),
-            Kind::Delete => (Some(next()?), None),
-            Kind::Update | Kind::MoveOut | Kind::MoveIn => {
+            EntryKind::Insert => (None, Some(next()?)),
+            EntryKind::Delete => (Some(next()?), None),
+            EntryKind::Update | EntryKind::MoveOut | EntryKind::MoveIn => {
                 let (before, after) = (next()?, next()?);
                 match (kind, key.iter().any(|i| before.cell(*i) != after.cell(*i))) {
-                    (Kind::MoveOut, true) => (Some(before), None),
-                    (Kind::MoveOut, false) => return Ok(None),
-                    (Kind::MoveIn, true) => (None, Some(after)),
+                    (EntryKind::MoveOut, true) => (Some(before), None),
+                    (EntryKind::MoveOut, false) => return Ok(None),
+                    (EntryKind::MoveIn, true) => (None, Some(after)),
                     (_, true) => return Err(differs("an update changes a key that TiCDC does not name")),
                     (_, false) => (Some(before), Some(after)),
                 }
             }
-            Kind::Foreign | Kind::Ddl => return Err(damaged()),
+            EntryKind::Foreign | EntryKind::Ddl => return Err(damaged()),
         };
         Ok(Some(RowChange {
             table: self.number,
@@ -202,7 +202,12 @@ impl Table {
     }
 
     /// Virtual columns are absent, and so is what a delete leaves out besides the key.
-    fn row(&self, mut image: Fields<'_>, is_delete: bool, builder: &mut RowBuilder) -> Result<Row, Failure> {
+    fn row(
+        &self,
+        mut image: FieldReader<'_>,
+        is_delete: bool,
+        builder: &mut RowBuilder,
+    ) -> Result<Row, Failure> {
         let columns = &self.schema.columns;
         let mut values = vec![None; columns.len()];
         while !image.is_empty() {
@@ -220,7 +225,9 @@ impl Table {
         for (index, (column, value)) in columns.iter().zip(values).enumerate() {
             let is_key = || self.key.iter().flatten().any(|i| *i == index);
             match value {
-                _ if column.generated == Some(Generated::Virtual) && !is_key() => builder.push(Value::Absent),
+                _ if column.generated == Some(GeneratedKind::Virtual) && !is_key() => {
+                    builder.push(Value::Absent)
+                }
                 Some(text) => value::push(builder, column, text)?,
                 None if is_delete && !is_key() => builder.push(Value::Absent),
                 None => {

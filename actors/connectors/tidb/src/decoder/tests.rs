@@ -74,7 +74,7 @@ fn a_timestamp_in_the_repeated_hour_is_not_guessed() {
         let event = crate::message::events(b"", message.as_bytes(), &zone)
             .unwrap()
             .remove(0);
-        let crate::message::Body::Row(row) = event.body else {
+        let crate::message::EventBody::Row(row) = event.body else {
             panic!()
         };
         assert_eq!(row.is_incomplete, wanted.is_none());

@@ -6,7 +6,7 @@ use jiff::tz::TimeZone;
 use oms_core::TableName;
 use serde::Deserialize;
 
-use super::{Body, Event, Image, RowEvent, Unreadable, completed, time_zone};
+use super::{Event, EventBody, Image, RowEvent, Unreadable, completed, time_zone};
 
 type Values = BTreeMap<String, Option<String>>;
 
@@ -50,18 +50,18 @@ pub(super) fn event(value: &[u8], zone: &TimeZone) -> Result<Event, Unreadable> 
         "a message of canal-json lacks the TiDB extension: the changefeed needs enable-tidb-extension=true",
     )?;
     if message.kind == "TIDB_WATERMARK" {
-        let (tso, body) = (extension.watermark_ts.ok_or(NO_TIME)?, Body::Resolved);
+        let (tso, body) = (extension.watermark_ts.ok_or(NO_TIME)?, EventBody::Resolved);
         return Ok(Event { tso, body });
     }
     let tso = extension.commit_ts.ok_or(NO_TIME)?;
     let body = match message.is_ddl {
-        true => Body::Ddl {
+        true => EventBody::Ddl {
             table: TableName::new(message.database, message.table),
             statement: message.sql,
         },
         false => {
             let key_only = extension.only_handle_key || !extension.claim_check_location.is_empty();
-            Body::Row(row(message, key_only, zone)?)
+            EventBody::Row(row(message, key_only, zone)?)
         }
     };
     Ok(Event { tso, body })

@@ -1,4 +1,4 @@
-//! The messages of TiCDC, as events that no longer depend on their protocol.
+//! Parses TiCDC messages into protocol-independent events.
 
 mod canal;
 mod go_string;
@@ -18,15 +18,16 @@ pub(crate) use time_zone::parse_zone;
 /// UTF-8, binary strings as they are. `None` is NULL.
 pub(crate) type Image = BTreeMap<String, Option<Vec<u8>>>;
 
-/// What a message tells, with its commit time.
+/// An event parsed from a message, with its commit time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Event {
     pub(crate) tso: u64,
-    pub(crate) body: Body,
+    pub(crate) body: EventBody,
 }
 
+/// The content of an event: a resolved mark, DDL or a row change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Body {
+pub(crate) enum EventBody {
     /// The partition has everything that was committed before.
     Resolved,
     /// A DDL statement. The table's name is empty in one about a database.

@@ -8,7 +8,7 @@ use oms_core::TableName;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::{Body, Event, Image, RowEvent, Unreadable, completed, go_string, time_zone};
+use super::{Event, EventBody, Image, RowEvent, Unreadable, completed, go_string, time_zone};
 
 /// What every key begins with.
 pub(super) const VERSION: [u8; 8] = 1u64.to_be_bytes();
@@ -71,13 +71,13 @@ pub(super) fn events(key: &[u8], value: &[u8], zone: &TimeZone) -> Result<Vec<Ev
         let body = match key.kind {
             1 => {
                 let key_only = key.only_handle_key || !key.claim_check_location.is_empty();
-                Body::Row(row(table, value, key_only, zone)?)
+                EventBody::Row(row(table, value, key_only, zone)?)
             }
             2 => {
                 let DdlValue { statement } = serde_json::from_slice(value).map_err(|_| NOT_JSON)?;
-                Body::Ddl { table, statement }
+                EventBody::Ddl { table, statement }
             }
-            3 => Body::Resolved,
+            3 => EventBody::Resolved,
             _ => return Err("an event of the open protocol is of an unknown type"),
         };
         Ok(Event { tso: key.ts, body })

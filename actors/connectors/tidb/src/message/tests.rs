@@ -36,10 +36,10 @@ fn samples_of_the_makers_pin_the_framing() {
         .into_iter()
         .map(|e| (e.tso, e.body))
         .collect();
-    assert_eq!(marks, [1, 2, 3].map(|tso| (tso, Body::Resolved)));
+    assert_eq!(marks, [1, 2, 3].map(|tso| (tso, EventBody::Resolved)));
     let statement = |tso, name: &str| Event {
         tso,
-        body: Body::Ddl {
+        body: EventBody::Ddl {
             table: TableName::new("a", "b"),
             statement: format!("create table {name}"),
         },
@@ -119,7 +119,7 @@ fn samples_of_canal_json_need_the_extension_and_are_read_with_it() {
         ("update", Some("10"), Some("11")),
         ("delete", Some("11"), None),
     ] {
-        let Body::Row(row) = read(name) else {
+        let EventBody::Row(row) = read(name) else {
             panic!("{name}")
         };
         let value =
@@ -134,7 +134,7 @@ fn samples_of_canal_json_need_the_extension_and_are_read_with_it() {
         );
     }
     for (name, wanted) in [("ddl_create", "readings"), ("ddl_query", "")] {
-        let Body::Ddl { table, statement } = read(name) else {
+        let EventBody::Ddl { table, statement } = read(name) else {
             panic!("{name}")
         };
         assert!(table.table == wanted && statement.starts_with("CREATE "));

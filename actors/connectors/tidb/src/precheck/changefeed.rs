@@ -1,4 +1,4 @@
-//! Whether the changefeed runs, in a protocol that can be read.
+//! Checks that the changefeed is running and uses a supported protocol.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use oms_kafka::TopicMessage;
 use super::{SIDE, warning};
 use crate::{
     changefeed::{self, Changefeed, blocking},
-    message::{self, Body, Protocol},
+    message::{self, EventBody, Protocol},
     tso,
 };
 
@@ -111,7 +111,10 @@ async fn look(changefeed: &Changefeed) -> Result<Seen, Failure> {
                     )
                 };
                 let events = message::events(m.key, m.value, &zone).map_err(|e| e.context(place()))?;
-                let marks = events.iter().filter(|e| e.body == Body::Resolved).map(|e| e.tso);
+                let marks = events
+                    .iter()
+                    .filter(|e| e.body == EventBody::Resolved)
+                    .map(|e| e.tso);
                 if let (Some(mark), Some(next)) = (seen.marks.get_mut(m.partition), next.get_mut(m.partition))
                 {
                     (*mark, *next) = (marks.max().max(*mark), m.offset + 1);

@@ -1,4 +1,4 @@
-//! Whether TiDB keeps a snapshot for as long as it is read.
+//! Checks that TiDB's garbage collection retains a snapshot for as long as it is read.
 
 use std::time::Duration;
 

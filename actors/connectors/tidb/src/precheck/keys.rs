@@ -1,4 +1,4 @@
-//! What TiDB and TiCDC ask of keys.
+//! Checks that every table has a usable key, and warns if the cluster compares text keys by their bytes.
 
 use mysql_async::Conn;
 use oms_core::{Failure, PrecheckItem, TableSchema, codes, listed};

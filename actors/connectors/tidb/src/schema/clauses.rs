@@ -1,11 +1,11 @@
-//! What `SHOW CREATE` of TiDB prints beyond MySQL's.
+//! Translates the TiDB-specific clauses of `SHOW CREATE` output to MySQL's SQL.
 
 use oms_schema::ConversionNote;
-use oms_sql::{Escapes, unquote};
+use oms_sql::{EscapeMode, unquote};
 
-/// A definition in MySQL's SQL.
+/// A DDL statement translated to MySQL's SQL.
 #[derive(Debug, Default)]
-pub(crate) struct Translated {
+pub(crate) struct TranslatedDdl {
     pub(crate) text: String,
     /// One for each clause that was converted or left out.
     pub(crate) notes: Vec<ConversionNote>,
@@ -14,7 +14,7 @@ pub(crate) struct Translated {
     auto_random_base: u128,
 }
 
-impl Translated {
+impl TranslatedDdl {
     /// The least number above all that AUTO_RANDOM has given; `None` without such a column.
     pub(crate) fn auto_random_ceiling(&self) -> Option<u128> {
         let (shard_bits, value_bits) = self.auto_random?;
@@ -91,8 +91,8 @@ fn part_of(line: &str, whole: &str) -> String {
 /// The string or name with which the text begins, in its quotes.
 fn quoted(text: &str) -> Option<&str> {
     let escapes = match text.chars().next()? {
-        '\'' => Escapes::Server,
-        '`' => Escapes::None,
+        '\'' => EscapeMode::Server,
+        '`' => EscapeMode::None,
         _ => return None,
     };
     text.get(..unquote(text, escapes)?.1)
@@ -121,8 +121,8 @@ fn comment(text: &str) -> Option<(&str, usize)> {
 
 /// Translates the definition of a table or a database; `whole` says which, for the notes. What is not understood stays, so that
 /// the reader of MySQL's definitions refuses it.
-pub(crate) fn translate(printed: &str, whole: &str) -> Translated {
-    let mut out = Translated::default();
+pub(crate) fn translate(printed: &str, whole: &str) -> TranslatedDdl {
+    let mut out = TranslatedDdl::default();
     let (mut rest, mut line_start) = (printed, 0);
     while let Some(first) = rest.chars().next() {
         let at = printed.len() - rest.len();

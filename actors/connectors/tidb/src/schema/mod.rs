@@ -1,4 +1,4 @@
-//! The definitions of TiDB in MySQL's SQL.
+//! Reads TiDB schemas as MySQL DDL.
 
 mod clauses;
 
@@ -19,13 +19,13 @@ use oms_schema::{
 use crate::source::open;
 pub(crate) use clauses::translate;
 
-/// The definitions of a cluster.
-pub(crate) struct Definitions(pub(crate) Endpoint);
+/// Reads the schemas of a cluster.
+pub(crate) struct TidbSchemaSource(pub(crate) Endpoint);
 
 #[async_trait]
-impl ForeignSource for Definitions {
-    fn logged_generated(&self) -> Vec<oms_core::Generated> {
-        vec![oms_core::Generated::Stored]
+impl ForeignSource for TidbSchemaSource {
+    fn logged_generated(&self) -> Vec<oms_core::GeneratedKind> {
+        vec![oms_core::GeneratedKind::Stored]
     }
 
     async fn definitions(

@@ -1,4 +1,4 @@
-//! The clauses of ALTER TABLE.
+//! Parses the clauses of ALTER TABLE.
 
 use super::{Reader, Result};
 use crate::{AlterClause, TableElement};

@@ -1,4 +1,4 @@
-//! The clauses of ALTER TABLE that are about partitions.
+//! Parses the partition clauses of ALTER TABLE.
 
 use super::{Reader, Result};
 use crate::{

@@ -1,6 +1,6 @@
-//! Columns.
+//! Parses column definitions.
 
-use oms_core::Generated;
+use oms_core::GeneratedKind;
 
 use super::{Reader, Result};
 use crate::{
@@ -141,10 +141,10 @@ impl Reader<'_> {
         }
         let expression = self.expression()?;
         let kept = if self.c.accept("STORED") || self.c.accept("PERSISTENT") {
-            Generated::Stored
+            GeneratedKind::Stored
         } else {
             self.c.accept("VIRTUAL");
-            Generated::Virtual
+            GeneratedKind::Virtual
         };
         spec.column.generated = Some(GeneratedColumn { expression, kept });
         Ok(())

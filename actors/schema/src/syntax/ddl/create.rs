@@ -1,4 +1,4 @@
-//! CREATE TABLE.
+//! Parses CREATE TABLE.
 
 use super::{Reader, Result};
 use crate::{CreateTable, CreateTableLike, DdlStatement, PeriodDefinition, TableElement};

@@ -1,4 +1,4 @@
-//! Types in all their spellings.
+//! Parses data types, including their synonyms.
 
 use super::{Reader, Result};
 use crate::{

@@ -1,4 +1,4 @@
-//! DEFAULT.
+//! Parses a column's DEFAULT clause.
 
 use super::{Reader, Result};
 use crate::{

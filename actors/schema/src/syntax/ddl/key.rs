@@ -1,4 +1,4 @@
-//! Keys and constraints.
+//! Parses keys and constraints.
 
 use super::{Reader, Result};
 use crate::{
@@ -22,14 +22,14 @@ pub(super) fn empty(kind: IndexKind, name: String) -> IndexDefinition {
 }
 
 /// A key or constraint, and whether it says IF NOT EXISTS.
-pub(super) struct Constraint {
+pub(super) struct ParsedConstraint {
     pub(super) element: TableElement,
     pub(super) if_not_exists: bool,
 }
 
 impl Reader<'_> {
     /// A key or constraint, if one begins here.
-    pub(super) fn constraint(&mut self) -> Result<Option<Constraint>> {
+    pub(super) fn constraint(&mut self) -> Result<Option<ParsedConstraint>> {
         let mut if_not_exists = false;
         let mut symbol = None;
         let mut is_constraint = false;
@@ -46,7 +46,7 @@ impl Reader<'_> {
         }
         if self.c.is_word(0, "CHECK") && (is_constraint || self.c.is_symbol(1, "(")) {
             let element = TableElement::Check(self.check(symbol)?);
-            return Ok(Some(Constraint {
+            return Ok(Some(ParsedConstraint {
                 element,
                 if_not_exists,
             }));
@@ -76,7 +76,7 @@ impl Reader<'_> {
         self.index_type(&mut index)?;
         self.key_parts(&mut index)?;
         self.index_options(&mut index)?;
-        Ok(Some(Constraint {
+        Ok(Some(ParsedConstraint {
             element: TableElement::Index(index),
             if_not_exists,
         }))
@@ -110,7 +110,7 @@ impl Reader<'_> {
         Ok(key)
     }
 
-    fn foreign_key(&mut self, symbol: Option<String>, mut if_not_exists: bool) -> Result<Constraint> {
+    fn foreign_key(&mut self, symbol: Option<String>, mut if_not_exists: bool) -> Result<ParsedConstraint> {
         if_not_exists |= self.if_not_exists();
         let index = if self.c.is_symbol(0, "(") {
             None
@@ -119,7 +119,7 @@ impl Reader<'_> {
         };
         let columns = self.c.names_in_parentheses()?;
         let key = self.references(symbol.unwrap_or_default(), columns)?;
-        Ok(Constraint {
+        Ok(ParsedConstraint {
             element: TableElement::ForeignKey(ForeignKeySpec {
                 key,
                 index,

@@ -15,7 +15,7 @@ mod statement;
 mod view;
 
 use oms_core::TableName;
-use oms_sql::{Comments, Dialect};
+use oms_sql::{CommentSyntax, Dialect};
 
 use super::cursor::Cursor;
 use crate::{DdlStatement, Flavor, SchemaError, StatementContext};
@@ -27,7 +27,7 @@ type Result<T> = std::result::Result<T, SchemaError>;
 /// Reads one statement.
 pub(crate) fn parse_ddl(source: &str, context: &StatementContext) -> Result<DdlStatement> {
     let dialect = Dialect {
-        comments: Comments::ExecutedBy {
+        comments: CommentSyntax::ExecutedBy {
             mariadb: context.flavor == Flavor::MariaDb,
             version: context.version,
         },

@@ -1,4 +1,4 @@
-//! Options of tables.
+//! Parses table options.
 
 use super::{Reader, Result};
 use crate::{

@@ -1,115 +1,115 @@
-//! Statements of which only the kind matters.
+//! Classifies statements for which only the kind is needed, without parsing them fully.
 
 use std::collections::BTreeSet;
 
 use super::Reader;
-use crate::{OtherKind, OtherStatement, Trigger, syntax::token::TokenKind};
+use crate::{OtherStatement, OtherStatementKind, TriggerSummary, syntax::token::TokenKind};
 
 /// First words and what the statement is about. `*` stands for any word.
-const KINDS: &[(&str, OtherKind)] = &[
-    ("GRANT", OtherKind::Account),
-    ("REVOKE", OtherKind::Account),
-    ("CREATE USER", OtherKind::Account),
-    ("ALTER USER", OtherKind::Account),
-    ("DROP USER", OtherKind::Account),
-    ("RENAME USER", OtherKind::Account),
-    ("CREATE ROLE", OtherKind::Account),
-    ("DROP ROLE", OtherKind::Account),
-    ("SET PASSWORD", OtherKind::Account),
-    ("SET ROLE", OtherKind::Account),
-    ("SET DEFAULT ROLE", OtherKind::Account),
-    ("ALTER FUNCTION", OtherKind::Routine),
-    ("DROP FUNCTION", OtherKind::Routine),
-    ("ALTER PROCEDURE", OtherKind::Routine),
-    ("DROP PROCEDURE", OtherKind::Routine),
-    ("DROP PACKAGE", OtherKind::Routine),
-    ("ALTER LIBRARY", OtherKind::Routine),
-    ("DROP LIBRARY", OtherKind::Routine),
-    ("DROP TRIGGER", OtherKind::Trigger),
-    ("DROP EVENT", OtherKind::Event),
-    ("CREATE SERVER", OtherKind::Server),
-    ("ALTER SERVER", OtherKind::Server),
-    ("DROP SERVER", OtherKind::Server),
-    ("CREATE TABLESPACE", OtherKind::Server),
-    ("ALTER TABLESPACE", OtherKind::Server),
-    ("DROP TABLESPACE", OtherKind::Server),
-    ("CREATE UNDO TABLESPACE", OtherKind::Server),
-    ("ALTER UNDO TABLESPACE", OtherKind::Server),
-    ("DROP UNDO TABLESPACE", OtherKind::Server),
-    ("CREATE LOGFILE GROUP", OtherKind::Server),
-    ("ALTER LOGFILE GROUP", OtherKind::Server),
-    ("DROP LOGFILE GROUP", OtherKind::Server),
-    ("CREATE RESOURCE GROUP", OtherKind::Server),
-    ("ALTER RESOURCE GROUP", OtherKind::Server),
-    ("DROP RESOURCE GROUP", OtherKind::Server),
-    ("CREATE SPATIAL REFERENCE SYSTEM", OtherKind::Server),
-    ("DROP SPATIAL REFERENCE SYSTEM", OtherKind::Server),
-    ("ALTER INSTANCE", OtherKind::Server),
-    ("INSTALL", OtherKind::Server),
-    ("UNINSTALL", OtherKind::Server),
-    ("CHANGE MASTER", OtherKind::Server),
-    ("CHANGE REPLICATION", OtherKind::Server),
-    ("START SLAVE", OtherKind::Server),
-    ("STOP SLAVE", OtherKind::Server),
-    ("START REPLICA", OtherKind::Server),
-    ("STOP REPLICA", OtherKind::Server),
-    ("SHUTDOWN", OtherKind::Server),
-    ("RESTART", OtherKind::Server),
-    ("KILL", OtherKind::Server),
-    ("SET", OtherKind::Setting),
-    ("USE", OtherKind::Setting),
-    ("ANALYZE", OtherKind::Maintenance),
-    ("OPTIMIZE", OtherKind::Maintenance),
-    ("REPAIR", OtherKind::Maintenance),
-    ("CHECK", OtherKind::Maintenance),
-    ("CHECKSUM", OtherKind::Maintenance),
-    ("FLUSH", OtherKind::Maintenance),
-    ("RESET", OtherKind::Maintenance),
-    ("PURGE", OtherKind::Maintenance),
-    ("CACHE INDEX", OtherKind::Maintenance),
-    ("LOAD INDEX", OtherKind::Maintenance),
-    ("LOCK", OtherKind::Maintenance),
-    ("UNLOCK", OtherKind::Maintenance),
-    ("BACKUP", OtherKind::Maintenance),
-    ("BINLOG", OtherKind::Rows),
-    ("BEGIN", OtherKind::Transaction),
-    ("START TRANSACTION", OtherKind::Transaction),
-    ("COMMIT", OtherKind::Transaction),
-    ("ROLLBACK", OtherKind::Transaction),
-    ("SAVEPOINT", OtherKind::Transaction),
-    ("RELEASE SAVEPOINT", OtherKind::Transaction),
-    ("XA", OtherKind::Transaction),
-    ("INSERT", OtherKind::Rows),
-    ("UPDATE", OtherKind::Rows),
-    ("DELETE", OtherKind::Rows),
-    ("REPLACE", OtherKind::Rows),
-    ("LOAD DATA", OtherKind::Rows),
-    ("LOAD XML", OtherKind::Rows),
-    ("CALL", OtherKind::Rows),
-    ("DO", OtherKind::Rows),
-    ("EXECUTE", OtherKind::Rows),
-    ("IMPORT TABLE", OtherKind::Rows),
-    ("SELECT", OtherKind::Query),
-    ("SHOW", OtherKind::Query),
-    ("DESCRIBE", OtherKind::Query),
-    ("DESC", OtherKind::Query),
-    ("EXPLAIN", OtherKind::Query),
-    ("HELP", OtherKind::Query),
+const KINDS: &[(&str, OtherStatementKind)] = &[
+    ("GRANT", OtherStatementKind::Account),
+    ("REVOKE", OtherStatementKind::Account),
+    ("CREATE USER", OtherStatementKind::Account),
+    ("ALTER USER", OtherStatementKind::Account),
+    ("DROP USER", OtherStatementKind::Account),
+    ("RENAME USER", OtherStatementKind::Account),
+    ("CREATE ROLE", OtherStatementKind::Account),
+    ("DROP ROLE", OtherStatementKind::Account),
+    ("SET PASSWORD", OtherStatementKind::Account),
+    ("SET ROLE", OtherStatementKind::Account),
+    ("SET DEFAULT ROLE", OtherStatementKind::Account),
+    ("ALTER FUNCTION", OtherStatementKind::Routine),
+    ("DROP FUNCTION", OtherStatementKind::Routine),
+    ("ALTER PROCEDURE", OtherStatementKind::Routine),
+    ("DROP PROCEDURE", OtherStatementKind::Routine),
+    ("DROP PACKAGE", OtherStatementKind::Routine),
+    ("ALTER LIBRARY", OtherStatementKind::Routine),
+    ("DROP LIBRARY", OtherStatementKind::Routine),
+    ("DROP TRIGGER", OtherStatementKind::Trigger),
+    ("DROP EVENT", OtherStatementKind::Event),
+    ("CREATE SERVER", OtherStatementKind::Server),
+    ("ALTER SERVER", OtherStatementKind::Server),
+    ("DROP SERVER", OtherStatementKind::Server),
+    ("CREATE TABLESPACE", OtherStatementKind::Server),
+    ("ALTER TABLESPACE", OtherStatementKind::Server),
+    ("DROP TABLESPACE", OtherStatementKind::Server),
+    ("CREATE UNDO TABLESPACE", OtherStatementKind::Server),
+    ("ALTER UNDO TABLESPACE", OtherStatementKind::Server),
+    ("DROP UNDO TABLESPACE", OtherStatementKind::Server),
+    ("CREATE LOGFILE GROUP", OtherStatementKind::Server),
+    ("ALTER LOGFILE GROUP", OtherStatementKind::Server),
+    ("DROP LOGFILE GROUP", OtherStatementKind::Server),
+    ("CREATE RESOURCE GROUP", OtherStatementKind::Server),
+    ("ALTER RESOURCE GROUP", OtherStatementKind::Server),
+    ("DROP RESOURCE GROUP", OtherStatementKind::Server),
+    ("CREATE SPATIAL REFERENCE SYSTEM", OtherStatementKind::Server),
+    ("DROP SPATIAL REFERENCE SYSTEM", OtherStatementKind::Server),
+    ("ALTER INSTANCE", OtherStatementKind::Server),
+    ("INSTALL", OtherStatementKind::Server),
+    ("UNINSTALL", OtherStatementKind::Server),
+    ("CHANGE MASTER", OtherStatementKind::Server),
+    ("CHANGE REPLICATION", OtherStatementKind::Server),
+    ("START SLAVE", OtherStatementKind::Server),
+    ("STOP SLAVE", OtherStatementKind::Server),
+    ("START REPLICA", OtherStatementKind::Server),
+    ("STOP REPLICA", OtherStatementKind::Server),
+    ("SHUTDOWN", OtherStatementKind::Server),
+    ("RESTART", OtherStatementKind::Server),
+    ("KILL", OtherStatementKind::Server),
+    ("SET", OtherStatementKind::Setting),
+    ("USE", OtherStatementKind::Setting),
+    ("ANALYZE", OtherStatementKind::Maintenance),
+    ("OPTIMIZE", OtherStatementKind::Maintenance),
+    ("REPAIR", OtherStatementKind::Maintenance),
+    ("CHECK", OtherStatementKind::Maintenance),
+    ("CHECKSUM", OtherStatementKind::Maintenance),
+    ("FLUSH", OtherStatementKind::Maintenance),
+    ("RESET", OtherStatementKind::Maintenance),
+    ("PURGE", OtherStatementKind::Maintenance),
+    ("CACHE INDEX", OtherStatementKind::Maintenance),
+    ("LOAD INDEX", OtherStatementKind::Maintenance),
+    ("LOCK", OtherStatementKind::Maintenance),
+    ("UNLOCK", OtherStatementKind::Maintenance),
+    ("BACKUP", OtherStatementKind::Maintenance),
+    ("BINLOG", OtherStatementKind::Rows),
+    ("BEGIN", OtherStatementKind::Transaction),
+    ("START TRANSACTION", OtherStatementKind::Transaction),
+    ("COMMIT", OtherStatementKind::Transaction),
+    ("ROLLBACK", OtherStatementKind::Transaction),
+    ("SAVEPOINT", OtherStatementKind::Transaction),
+    ("RELEASE SAVEPOINT", OtherStatementKind::Transaction),
+    ("XA", OtherStatementKind::Transaction),
+    ("INSERT", OtherStatementKind::Rows),
+    ("UPDATE", OtherStatementKind::Rows),
+    ("DELETE", OtherStatementKind::Rows),
+    ("REPLACE", OtherStatementKind::Rows),
+    ("LOAD DATA", OtherStatementKind::Rows),
+    ("LOAD XML", OtherStatementKind::Rows),
+    ("CALL", OtherStatementKind::Rows),
+    ("DO", OtherStatementKind::Rows),
+    ("EXECUTE", OtherStatementKind::Rows),
+    ("IMPORT TABLE", OtherStatementKind::Rows),
+    ("SELECT", OtherStatementKind::Query),
+    ("SHOW", OtherStatementKind::Query),
+    ("DESCRIBE", OtherStatementKind::Query),
+    ("DESC", OtherStatementKind::Query),
+    ("EXPLAIN", OtherStatementKind::Query),
+    ("HELP", OtherStatementKind::Query),
 ];
 
 /// What may stand after CREATE or ALTER with its attributes.
-const DEFINED: &[(&str, OtherKind)] = &[
-    ("AGGREGATE FUNCTION", OtherKind::Routine),
-    ("FUNCTION", OtherKind::Routine),
-    ("PROCEDURE", OtherKind::Routine),
-    ("PACKAGE", OtherKind::Routine),
-    ("LIBRARY", OtherKind::Routine),
-    ("TRIGGER", OtherKind::Trigger),
-    ("EVENT", OtherKind::Event),
-    ("USER", OtherKind::Account),
-    ("ROLE", OtherKind::Account),
-    ("SERVER", OtherKind::Server),
-    ("SPATIAL REFERENCE SYSTEM", OtherKind::Server),
+const DEFINED: &[(&str, OtherStatementKind)] = &[
+    ("AGGREGATE FUNCTION", OtherStatementKind::Routine),
+    ("FUNCTION", OtherStatementKind::Routine),
+    ("PROCEDURE", OtherStatementKind::Routine),
+    ("PACKAGE", OtherStatementKind::Routine),
+    ("LIBRARY", OtherStatementKind::Routine),
+    ("TRIGGER", OtherStatementKind::Trigger),
+    ("EVENT", OtherStatementKind::Event),
+    ("USER", OtherStatementKind::Account),
+    ("ROLE", OtherStatementKind::Account),
+    ("SERVER", OtherStatementKind::Server),
+    ("SPATIAL REFERENCE SYSTEM", OtherStatementKind::Server),
 ];
 
 impl Reader<'_> {
@@ -121,7 +121,7 @@ impl Reader<'_> {
         if self.c.is_end() {
             // Only comments, or only what the server did not execute.
             return Some(OtherStatement {
-                kind: OtherKind::Query,
+                kind: OtherStatementKind::Query,
                 words: String::new(),
                 trigger: None,
             });
@@ -145,7 +145,7 @@ impl Reader<'_> {
         let at = self.behind_attributes(1);
         let (words, kind) = DEFINED.iter().find(|(words, _)| begins(self, at, words))?;
         let mut other = said(*kind, &format!("{verb} {words}"))?;
-        if *kind == OtherKind::Trigger {
+        if *kind == OtherStatementKind::Trigger {
             other.trigger = self.trigger();
         }
         Some(other)
@@ -153,7 +153,7 @@ impl Reader<'_> {
 
     /// What is known of the trigger that is created: its table stands after the first ON. Its name cannot be ON
     /// without quotes.
-    fn trigger(&mut self) -> Option<Trigger> {
+    fn trigger(&mut self) -> Option<TriggerSummary> {
         let mark = self.c.mark();
         while !self.c.is_end() && !self.c.is_word(0, "ON") {
             self.c.advance();
@@ -168,7 +168,7 @@ impl Reader<'_> {
             }
         }
         self.c.back_to(mark);
-        table.map(|table| Trigger { table, names })
+        table.map(|table| TriggerSummary { table, names })
     }
 
     /// `SET STATEMENT a=1, b=2 FOR statement` of MariaDB: the settings are over with the statement.

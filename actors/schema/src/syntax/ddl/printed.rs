@@ -1,4 +1,4 @@
-//! `SHOW CREATE TABLE`.
+//! Parses the output of `SHOW CREATE TABLE`.
 
 use super::{Reader, Result};
 use crate::{

@@ -1,4 +1,4 @@
-//! Which statement it is, and the short ones.
+//! Dispatches on the kind of statement, and parses the short statements.
 
 use super::{Reader, Result};
 use crate::{AlterClause, AlterTable, DatabaseOptions, DdlStatement, IndexKind};

@@ -1,4 +1,4 @@
-//! CREATE VIEW and ALTER VIEW.
+//! Parses CREATE VIEW and ALTER VIEW.
 
 use super::{Reader, Result};
 use crate::{CreateView, DdlStatement, ViewDefinition, syntax::view::split_check};

@@ -6,23 +6,23 @@ use oms_apply::EventSource;
 use oms_core::{Failure, Position, TableName, codes};
 use oms_schema::DdlSelection as _;
 
-use super::Parts;
+use super::DdlReplicatorDeps;
 use crate::components::definitions::{
-    archive::Snapshot,
-    backlog::Backlog,
+    archive::SchemaSnapshot,
+    backlog::DdlBacklog,
     baseline::{databases_of, for_each_ddl},
-    followed::Followed,
+    followed::HistoryState,
     selection::TakenNames,
-    verdict::Judge,
+    verdict::DdlPlanner,
 };
 
 /// Reads the definitions for the first time.
 pub(super) async fn first(
-    parts: &Parts,
-    judge: &Judge,
+    parts: &DdlReplicatorDeps,
+    judge: &DdlPlanner,
     log: &dyn EventSource,
     from: &Position,
-) -> Result<Snapshot, Failure> {
+) -> Result<SchemaSnapshot, Failure> {
     let databases: Vec<String> = parts.selection.databases.keys().cloned().collect();
     let mut read = parts.ports.read_source(&databases, None).await?;
     let mut born = BTreeSet::new();
@@ -54,10 +54,10 @@ pub(super) async fn first(
         .chain(read.unreadable.iter().map(|(name, _)| name.clone()))
         .filter(unselected)
         .collect();
-    Ok(Snapshot {
+    Ok(SchemaSnapshot {
         born,
         excluded,
-        ..Snapshot::new(read.tracker, read.read_at)
+        ..SchemaSnapshot::new(read.tracker, read.read_at)
     })
 }
 
@@ -66,8 +66,8 @@ pub(super) async fn first(
 /// # Errors
 /// `OMS-SCHEMA-0004` for a definition that cannot be parsed, `OMS-SCHEMA-0010` for one that has changed since `from`.
 pub(super) async fn complete(
-    parts: &Parts,
-    state: &mut Followed,
+    parts: &DdlReplicatorDeps,
+    state: &mut HistoryState,
     tables: BTreeSet<TableName>,
     log: &dyn EventSource,
     from: &Position,
@@ -95,7 +95,7 @@ pub(super) async fn complete(
         return Err(Failure::new(codes::schema::STATEMENT_NOT_UNDERSTOOD, words));
     }
     let lacking = Vec::from_iter(lacking);
-    let backlog = Backlog::read(state, log, (from, &read.read_at), &lacking).await?;
+    let backlog = DdlBacklog::read(state, log, (from, &read.read_at), &lacking).await?;
     if let Some(refusal) = lacking.iter().find_map(|name| backlog.refusal(name)) {
         return Err(Failure::new(refusal.code, refusal.detail));
     }

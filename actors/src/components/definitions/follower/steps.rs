@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::{Announcement, Definer, DefinitionKind, Failure, TableName, codes};
+use oms_core::{DdlAnnouncement, DdlExecutor, DdlStatementKind, Failure, TableName, codes};
 use oms_schema::{DdlSelection as _, DdlSession, DdlStatement};
 
 use super::{
@@ -12,10 +12,10 @@ use super::{
         selection::TakenNames,
         verdict::{kind, shortened},
     },
-    Follower,
+    DdlReplicator,
 };
 
-impl Follower {
+impl DdlReplicator {
     /// The tables that a statement is about, at the source and at the destination.
     fn concerned(&self, entry: &DdlEntry) -> Vec<(TableName, TableName)> {
         let concerned = self.judge_entry(entry).concerned;
@@ -34,7 +34,7 @@ impl Follower {
         let empties = |kind| {
             matches!(
                 kind,
-                DefinitionKind::TruncateTable | DefinitionKind::TruncatePartition
+                DdlStatementKind::TruncateTable | DdlStatementKind::TruncatePartition
             )
         };
         if entry.begun || statement.is_ok_and(|s| empties(kind(&s))) {
@@ -49,9 +49,9 @@ impl Follower {
         let claim = self.claim.lock().clone();
         let tables = self.concerned(&entry);
         let statement = DdlStatement::parse(without_phase(&entry.statement), &entry.context);
-        let mut announcement = Announcement {
+        let mut announcement = DdlAnnouncement {
             number: (entry.number, 0),
-            kind: statement.as_ref().map_or(DefinitionKind::Other, kind),
+            kind: statement.as_ref().map_or(DdlStatementKind::Other, kind),
             statement: String::new(),
             tables,
             position: entry.position.clone(),
@@ -147,7 +147,7 @@ impl Follower {
     async fn refused(
         &self,
         entry: DdlEntry,
-        definer: Box<dyn Definer>,
+        definer: Box<dyn DdlExecutor>,
         what: &str,
         failure: Failure,
     ) -> Failure {

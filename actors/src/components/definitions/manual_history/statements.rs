@@ -13,7 +13,7 @@ use crate::{
     components::definitions::{
         archive::SAVE_AFTER,
         entry::{DdlEntry, EntryState, ManualEntry},
-        followed::Followed,
+        followed::HistoryState,
         parsed_ddl::{ParsedDdl, recoded_column},
         verdict::shortened,
     },
@@ -75,7 +75,7 @@ impl ManualHistory {
     }
 
     /// The tables of the history that a statement may redefine.
-    fn affected(&self, state: &Followed, ddl: &ParsedDdl) -> BTreeSet<TableName> {
+    fn affected(&self, state: &HistoryState, ddl: &ParsedDdl) -> BTreeSet<TableName> {
         let run = self.tables.lock();
         let known = state
             .tracker()
@@ -155,7 +155,7 @@ impl ManualHistory {
 }
 
 /// Whether the parsed definition has the columns that the catalog showed.
-fn agrees_with_catalog(state: &Followed, name: &TableName) -> bool {
+fn agrees_with_catalog(state: &HistoryState, name: &TableName) -> bool {
     let (Some(shown), Some(parsed)) = (state.snapshot.catalog.get(name), state.tracker().table(name)) else {
         return true;
     };

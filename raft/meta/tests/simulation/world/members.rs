@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oms_meta::{Liveness, Members, MetaState, VoterChange};
+use oms_meta::{Liveness, MetaState, RaftMembers, VoterChange};
 use oms_proto::v1::NodeState;
 
 use super::World;
@@ -72,7 +72,7 @@ impl World {
             [former @ .., voters] => (voters.clone(), former.to_vec()),
             [] => (BTreeSet::new(), Vec::new()),
         };
-        let members = Members {
+        let members = RaftMembers {
             voters,
             former,
             learners: config.learners.clone(),

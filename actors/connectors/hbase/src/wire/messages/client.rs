@@ -1,4 +1,4 @@
-//! The client service of region servers.
+//! Protobuf messages of the region servers' client service.
 
 use bytes::Bytes;
 use prost::Message;

@@ -1,4 +1,4 @@
-//! Tables, regions and servers, as the master, `hbase:meta` and ZooKeeper tell them.
+//! Protobuf messages that describe tables, regions and servers, from the master, `hbase:meta` and ZooKeeper.
 
 use bytes::Bytes;
 use prost::Message;

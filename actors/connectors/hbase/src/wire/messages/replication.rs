@@ -1,4 +1,4 @@
-//! Replication peers, and what they are sent.
+//! Protobuf messages that manage replication peers and carry WAL entries.
 
 use bytes::Bytes;
 use prost::Message;

@@ -1,20 +1,20 @@
-//! Claims.
+//! A claim on a component, recorded in its journal.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use oms_core::{ApplyCheckpoint, ClaimNumber, Failure, LaneId, MessageClaim, MessageProducer, codes};
-use oms_publish::journal::{Book, checkpoint, notes};
+use oms_publish::journal::{JournalWriter, checkpoint, notes};
 
 use super::producer::PlainProducer;
-use crate::client::{clients::Clients, connect, producer::Lane, sink::blocking};
+use crate::client::{clients::Clients, connect, producer::RdkafkaProducer, sink::blocking};
 
 /// A claim on a component.
 pub(super) struct JournalClaim {
-    book: Arc<Book>,
+    book: Arc<JournalWriter>,
     checkpoint: Option<ApplyCheckpoint>,
     notes: BTreeMap<String, Bytes>,
-    lanes: Vec<Arc<Lane>>,
+    lanes: Vec<Arc<RdkafkaProducer>>,
 }
 
 impl std::fmt::Debug for JournalClaim {
@@ -24,7 +24,7 @@ impl std::fmt::Debug for JournalClaim {
 }
 
 impl JournalClaim {
-    pub(super) async fn new(clients: Clients, book: Book, lanes: u32) -> Result<Self, Failure> {
+    pub(super) async fn new(clients: Clients, book: JournalWriter, lanes: u32) -> Result<Self, Failure> {
         let entries = book.entries().await;
         let lanes = blocking(move || {
             let config = connect::plain_producer(&clients.settings);

@@ -1,4 +1,4 @@
-//! The partition in which a component's journal lies.
+//! Stores a component's journal in a Kafka partition.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{Failure, Message};
 use oms_proto::v1::MessageCompression;
-use oms_publish::journal::{Partition, Stamp};
+use oms_publish::journal::{ClaimStamp, Partition};
 use rdkafka::{Message as _, producer::Producer as _};
 
 use crate::client::{
@@ -14,7 +14,7 @@ use crate::client::{
     connect,
     failure::failure,
     positions::scan,
-    producer::{CALL_BOUND, Lane, place},
+    producer::{CALL_BOUND, RdkafkaProducer, place},
     sink::blocking,
 };
 
@@ -22,7 +22,7 @@ use crate::client::{
 pub(super) struct Journal {
     clients: Clients,
     topic: Arc<str>,
-    writer: Arc<Lane>,
+    writer: Arc<RdkafkaProducer>,
 }
 
 impl std::fmt::Debug for Journal {
@@ -89,7 +89,7 @@ impl Partition for Journal {
         .await
     }
 
-    async fn append(&self, by: Stamp, at: i64, record: Bytes) -> Result<i64, Failure> {
+    async fn append(&self, by: ClaimStamp, at: i64, record: Bytes) -> Result<i64, Failure> {
         let message = Message {
             topic: self.topic.clone(),
             partition: 0,

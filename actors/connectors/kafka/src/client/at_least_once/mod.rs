@@ -1,4 +1,5 @@
-//! Brokers without transactions: 0.9 and 0.10. Checkpoints lie in a journal, and are written after the messages they cover.
+//! At-least-once delivery to brokers without transactions (0.9 and 0.10). Checkpoints are stored in a journal, and
+//! are written after the messages they cover.
 
 mod claim;
 mod journal;

@@ -1,18 +1,18 @@
-//! Writing messages, and then what covers them.
+//! The non-transactional producer: writes messages, then the checkpoint that covers them.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{Failure, LaneId, LaneState, Message, MessageProducer, codes};
-use oms_publish::journal::{Book, lane_entry, note_entry};
+use oms_publish::journal::{JournalWriter, lane_entry, note_entry};
 use rdkafka::producer::{Producer as _, PurgeConfig};
 
 use crate::client::{
     failure::failure,
     handover::hand_over,
     native::settle,
-    producer::{CALL_BOUND, Lane},
+    producer::{CALL_BOUND, RdkafkaProducer},
     sink::blocking,
 };
 
@@ -20,10 +20,11 @@ const DOING: &str = "writing messages";
 /// What the names of Debezium's headers begin with. They repeat the key of another message, so nothing is lost without them.
 const DISPENSABLE: &str = "__debezium.";
 
-/// The writer of a lane. Its transactions are none to readers: they see messages when they are sent.
+/// The producer of one apply worker. Its transactions give no isolation: consumers see messages as soon as they are
+/// sent.
 pub(super) struct PlainProducer {
-    book: Arc<Book>,
-    lane: Arc<Lane>,
+    book: Arc<JournalWriter>,
+    lane: Arc<RdkafkaProducer>,
     id: LaneId,
     /// Whether a call has failed.
     void: bool,
@@ -37,7 +38,7 @@ fn no_headers(what: String) -> Failure {
 }
 
 impl PlainProducer {
-    pub(super) fn new(book: Arc<Book>, lane: Arc<Lane>, id: LaneId) -> Self {
+    pub(super) fn new(book: Arc<JournalWriter>, lane: Arc<RdkafkaProducer>, id: LaneId) -> Self {
         Self {
             book,
             lane,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use oms_core::{
     ApplyCheckpoint, ClaimToken, ComponentId, Failure, MessageClaim, MessageSink, ProjectId, TopicPlan, codes,
 };
-use oms_publish::journal::{self, Book, Kept};
+use oms_publish::journal::{self, JournalState, JournalWriter};
 use rdkafka::error::RDKafkaErrorCode;
 
 use super::{claim::JournalClaim, journal::Journal};
@@ -40,8 +40,8 @@ const JOURNAL_SETTINGS: [(&str, &str); 5] = [
 
 /// A cluster of Kafka 0.9 or 0.10. Cheap to share.
 ///
-/// Of the contract of [`MessageSink`] it cannot keep that messages and state are there together: a state is there only if all
-/// messages before it are, so what is not covered by a state when somebody claims is sent again.
+/// It cannot commit messages and state atomically, as [`MessageSink`] requires. A state is stored only after all
+/// messages before it, so messages that no state covers at the next claim are sent again.
 #[derive(Clone, Debug)]
 pub struct AtLeastOnceSink {
     topics: KafkaSink,
@@ -123,7 +123,7 @@ impl AtLeastOnceSink {
     }
 
     /// The journal in a topic that exists, and what it says.
-    async fn open(&self, topic: &str) -> Result<(Arc<Journal>, Kept), Failure> {
+    async fn open(&self, topic: &str) -> Result<(Arc<Journal>, JournalState), Failure> {
         let journal = Journal::open(self.topics.clients.clone(), topic).await?;
         let kept = journal::read(&journal).await.map_err(|failure| {
             match failure.code() == codes::message::TOPIC_MISSING {
@@ -135,7 +135,7 @@ impl AtLeastOnceSink {
         Ok((Arc::new(journal), kept))
     }
 
-    async fn find(&self, component: &ComponentId) -> Result<Option<(Arc<Journal>, Kept)>, Failure> {
+    async fn find(&self, component: &ComponentId) -> Result<Option<(Arc<Journal>, JournalState)>, Failure> {
         let topic = topic_of(component);
         match self.partitions(&topic).await? {
             Some(_) => self.open(&topic).await.map(Some),
@@ -174,7 +174,7 @@ impl MessageSink for AtLeastOnceSink {
             self.begin_journal(&topic).await?;
         }
         let (journal, kept) = self.open(&topic).await?;
-        let book = Book::claim(journal, kept, token.epoch).await?;
+        let book = JournalWriter::claim(journal, kept, token.epoch).await?;
         Ok(Arc::new(
             JournalClaim::new(self.topics.clients.clone(), book, lanes).await?,
         ))
@@ -202,7 +202,7 @@ impl MessageSink for AtLeastOnceSink {
         let epoch = kept.by.epoch;
         kept.entries.clear();
         // A claim that is overtaken takes over what the other wrote.
-        let book = Book::claim(journal, kept, epoch).await?;
+        let book = JournalWriter::claim(journal, kept, epoch).await?;
         let left = book.entries().await.into_keys().map(|name| (name, None));
         book.write(left.collect()).await
     }

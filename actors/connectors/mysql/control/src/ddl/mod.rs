@@ -1,4 +1,4 @@
-//! Both servers, as DDL replication asks them.
+//! Queries the source and destination schemas for DDL replication.
 
 mod outline;
 mod time_zone;
@@ -22,8 +22,8 @@ use oms_schema::{
 
 use crate::traits::{destination_traits, dialect, source_traits};
 
-/// Reads definitions of both ends of a project.
-pub(crate) struct Definitions {
+/// Reads the schemas of a project's source and destination.
+pub(crate) struct DdlSchemaReader {
     pub(crate) source: Endpoint,
     /// `None`: a queue.
     pub(crate) destination: Option<Endpoint>,
@@ -40,7 +40,7 @@ pub fn schema_reader(
     log: Arc<dyn Source>,
     translate: fn(String) -> String,
 ) -> Arc<dyn SchemaReader> {
-    Arc::new(Definitions {
+    Arc::new(DdlSchemaReader {
         source,
         destination: None,
         log,
@@ -64,7 +64,7 @@ fn logs_explicit_timestamps(version: u32) -> bool {
     matches!(version, 100_517..100_600 | 100_609..100_700 | 100_705..100_800 | 100_804..100_900 | 100_902..)
 }
 
-impl Definitions {
+impl DdlSchemaReader {
     async fn at_source(&self) -> Result<(Conn, ServerInfo), Failure> {
         let mut conn = connect(&self.source, Side::Source).await?;
         let info = ServerInfo::probe(&mut conn, Side::Source).await?;
@@ -91,7 +91,7 @@ impl Definitions {
 }
 
 #[async_trait]
-impl SchemaReader for Definitions {
+impl SchemaReader for DdlSchemaReader {
     async fn facts(&self) -> Result<SourceFacts, Failure> {
         let (mut conn, info) = self.at_source().await?;
         let traits = source_traits(&mut conn, &info).await?;
@@ -185,7 +185,7 @@ impl SchemaReader for Definitions {
 }
 
 #[async_trait]
-impl DdlPorts for Definitions {
+impl DdlPorts for DdlSchemaReader {
     async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure> {
         let (mut conn, info) = self.at_source().await?;
         let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);

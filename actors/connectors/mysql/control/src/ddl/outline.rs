@@ -1,4 +1,4 @@
-//! A table of the destination as far as DDL replication looks at it.
+//! Converts a destination table's outline to the partial definition that DDL replication needs.
 
 use oms_core::TableName;
 use oms_schema::{
@@ -7,7 +7,7 @@ use oms_schema::{
 };
 
 /// A definition with names only.
-pub(super) fn definition(name: &TableName, outline: oms_mysql::catalog::Outline) -> TableDefinition {
+pub(super) fn definition(name: &TableName, outline: oms_mysql::catalog::TableOutline) -> TableDefinition {
     let mut table = TableDefinition {
         name: name.table.clone(),
         ..TableDefinition::default()

@@ -1,4 +1,4 @@
-//! What a time zone of the source's sessions means. Only the source knows its zone tables and its `SYSTEM` zone.
+//! Resolves the time zone of a source session. Only the source knows its zone tables and its `SYSTEM` zone.
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 

@@ -1,4 +1,5 @@
-//! Existing tables of the destination that would compute stored columns in another time zone than the source did.
+//! Precheck for existing destination tables that would compute stored generated columns in a different time zone than
+//! the source did.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The prechecks of a migration between two servers of the family.
+//! Prechecks for a migration between two MySQL-family servers.
 
 mod generated_columns;
 mod reference_systems;
@@ -6,12 +6,12 @@ mod reference_systems;
 use oms_core::{PrecheckItem, PrecheckPlan, PrecheckSide, TableName, are_connected};
 use oms_mysql::precheck::run;
 
-use crate::{database::FamilyDatabase, loop_test};
+use crate::{database::MysqlFamilyDatabase, loop_test};
 
 /// As [`oms_connector::Route::precheck`].
 pub(crate) async fn items(
-    source: &FamilyDatabase,
-    destination: &FamilyDatabase,
+    source: &MysqlFamilyDatabase,
+    destination: &MysqlFamilyDatabase,
     plan: &PrecheckPlan,
     reverse: bool,
 ) -> Vec<PrecheckItem> {

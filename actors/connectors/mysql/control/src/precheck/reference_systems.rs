@@ -1,4 +1,4 @@
-//! Geometries in spatial reference systems that the destination does not have.
+//! Precheck for geometries in spatial reference systems that the destination lacks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

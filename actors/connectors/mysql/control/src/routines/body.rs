@@ -1,4 +1,4 @@
-//! Names, character sets and collations in the text of a routine, as the destination has them.
+//! Rewrites the names, character sets and collations in a stored routine's text for the destination.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use oms_core::TableName;
 use oms_mysql::catalog::ProgramDefinition;
 use oms_sql::{Dialect, Token, TokenKind, quote_identifier};
 
-use super::{Target, parts::names_charset, tokens::is_at};
+use super::{RoutineTarget, parts::names_charset, tokens::is_at};
 
 /// Words after which a name is that of a table.
 const BEFORE_TABLES: [&str; 6] = ["FROM", "JOIN", "INTO", "UPDATE", "TABLE", "TRUNCATE"];
@@ -17,16 +17,16 @@ const CHARSETS: [&str; 21] = [
 ];
 
 /// Rewrites the text of one routine.
-pub(super) struct Rewriter<'a> {
+pub(super) struct RoutineRewriter<'a> {
     program: &'a ProgramDefinition,
-    target: &'a Target,
+    target: &'a RoutineTarget,
     /// The routine's database at the destination.
     database: &'a str,
     notes: BTreeSet<String>,
 }
 
-impl<'a> Rewriter<'a> {
-    pub(super) fn new(program: &'a ProgramDefinition, target: &'a Target, database: &'a str) -> Self {
+impl<'a> RoutineRewriter<'a> {
+    pub(super) fn new(program: &'a ProgramDefinition, target: &'a RoutineTarget, database: &'a str) -> Self {
         Self {
             program,
             target,
@@ -242,7 +242,7 @@ fn names_table(tokens: &[Token<'_>], name: &str) -> bool {
 /// The first table that the text reads or writes and the destination does not have.
 pub(super) fn absent_name(
     program: &ProgramDefinition,
-    target: &Target,
+    target: &RoutineTarget,
     tokens: &[Token<'_>],
 ) -> Option<String> {
     let before_tables = (0..tokens.len()).filter(|at| {

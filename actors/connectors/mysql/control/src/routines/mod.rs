@@ -1,6 +1,7 @@
-//! From a trigger, routine or event of the source to the statement that creates it at the destination. Pure.
+//! Renders the statement that creates a source's trigger, stored routine or event at the destination. No I/O.
 //!
-//! A body is not parsed: names, character sets and collations are replaced in its text, and the destination judges the rest.
+//! A body is not parsed: names, character sets and collations are replaced in its text, and the destination validates
+//! the rest.
 
 mod body;
 mod parts;
@@ -10,21 +11,21 @@ mod tokens;
 
 use std::collections::BTreeSet;
 
-use body::Rewriter;
+use body::RoutineRewriter;
 use oms_core::TableName;
 use oms_mysql::{
     catalog::{ProgramDefinition, TRIGGER_GUARD},
     connection::{Flavor, ServerInfo},
     precheck::account_name,
 };
-use oms_schema::Renames;
+use oms_schema::NameMapping;
 use oms_sql::quote_identifier;
-use parts::Parts;
+use parts::RoutineParts;
 
-/// What the destination calls things, and what it knows.
+/// The destination's names, character sets and collations, for which routines are rendered.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Target {
-    renames: Renames,
+pub(crate) struct RoutineTarget {
+    renames: NameMapping,
     source_folds: bool,
     destination_folds: bool,
     charsets: BTreeSet<String>,
@@ -37,8 +38,8 @@ pub(crate) struct Target {
     pub(crate) absent: Vec<TableName>,
 }
 
-impl Target {
-    pub(crate) fn new(renames: &Renames, source: &ServerInfo, destination: &ServerInfo) -> Self {
+impl RoutineTarget {
+    pub(crate) fn new(renames: &NameMapping, source: &ServerInfo, destination: &ServerInfo) -> Self {
         Self {
             renames: renames.clone(),
             source_folds: source.lower_case_table_names != 0,
@@ -77,9 +78,9 @@ impl Target {
     }
 }
 
-/// How a routine is created at the destination.
+/// The statements that create a routine at the destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Rendered {
+pub(crate) struct RenderedRoutine {
     /// To be executed before it. They change the session's database, `sql_mode`, collation and time zone.
     pub(crate) session: Vec<String>,
     /// What was replaced because the destination does not know it.
@@ -90,7 +91,7 @@ pub(crate) struct Rendered {
     rest: String,
 }
 
-impl Rendered {
+impl RenderedRoutine {
     /// The CREATE statement, with a definer (`user@host`) or as the account that executes it. An event is created disabled.
     pub(crate) fn statement(&self, definer: Option<&str>) -> String {
         match definer {
@@ -112,10 +113,10 @@ fn literal(text: &str) -> String {
 ///
 /// # Errors
 /// Why only a user can port it.
-pub(crate) fn render(program: &ProgramDefinition, target: &Target) -> Result<Rendered, String> {
-    let parts = Parts::of(program).ok_or("its definition is not understood")?;
+pub(crate) fn render(program: &ProgramDefinition, target: &RoutineTarget) -> Result<RenderedRoutine, String> {
+    let parts = RoutineParts::of(program).ok_or("its definition is not understood")?;
     let database = target.database_of(program);
-    let mut rewriter = Rewriter::new(program, target, &database);
+    let mut rewriter = RoutineRewriter::new(program, target, &database);
     let mut rest = format!("{} {}", parts.keywords, quote_identifier(&program.name));
     let mut probe = None;
     match program.kind.as_str() {
@@ -155,7 +156,7 @@ pub(crate) fn render(program: &ProgramDefinition, target: &Target) -> Result<Ren
     if !program.time_zone.is_empty() {
         session.push(format!("SET SESSION time_zone = {}", literal(&program.time_zone)));
     }
-    Ok(Rendered {
+    Ok(RenderedRoutine {
         session,
         notes: rewriter.into_notes(),
         probe,
@@ -165,7 +166,7 @@ pub(crate) fn render(program: &ProgramDefinition, target: &Target) -> Result<Ren
 
 /// The same trigger, but that it does nothing for rows that omsnode writes.
 pub(crate) fn guarded(trigger: &ProgramDefinition) -> Option<ProgramDefinition> {
-    let parts = Parts::of(trigger)?;
+    let parts = RoutineParts::of(trigger)?;
     let last = parts.body().iter().rev().find(|t| !t.is(";"))?;
     let (header, body) = trigger
         .statement
@@ -181,12 +182,16 @@ pub(crate) fn guarded(trigger: &ProgramDefinition) -> Option<ProgramDefinition> 
 }
 
 /// Whether a routine of the destination does what `rendered`, made of `routine`, would. Spelling and character sets do not count.
-pub(crate) fn is_same(program: &ProgramDefinition, rendered: &Rendered, there: &ProgramDefinition) -> bool {
+pub(crate) fn is_same(
+    program: &ProgramDefinition,
+    rendered: &RenderedRoutine,
+    there: &ProgramDefinition,
+) -> bool {
     let wanted = ProgramDefinition {
         statement: rendered.statement(None),
         ..program.clone()
     };
-    match (Parts::of(&wanted), Parts::of(there)) {
+    match (RoutineParts::of(&wanted), RoutineParts::of(there)) {
         (Some(wanted), Some(there)) => wanted.essence() == there.essence(),
         _ => false,
     }
@@ -194,10 +199,10 @@ pub(crate) fn is_same(program: &ProgramDefinition, rendered: &Rendered, there: &
 
 /// When a trigger fires, as in `BEFORE INSERT`.
 pub(crate) fn timing(trigger: &ProgramDefinition) -> String {
-    Parts::of(trigger).map(|p| p.timing()).unwrap_or_default()
+    RoutineParts::of(trigger).map(|p| p.timing()).unwrap_or_default()
 }
 
 /// A table or database that the routine names and the destination does not have.
-pub(crate) fn absent_name(program: &ProgramDefinition, target: &Target) -> Option<String> {
-    body::absent_name(program, target, Parts::of(program)?.body())
+pub(crate) fn absent_name(program: &ProgramDefinition, target: &RoutineTarget) -> Option<String> {
+    body::absent_name(program, target, RoutineParts::of(program)?.body())
 }

@@ -1,4 +1,4 @@
-//! Where the name, the header and the body are in what `SHOW CREATE` prints of a routine.
+//! Splits a stored routine's `SHOW CREATE` output into name, header and body.
 
 use oms_mysql::catalog::ProgramDefinition;
 use oms_sql::{Token, TokenKind};
@@ -24,8 +24,8 @@ const CHARACTERISTICS: [&str; 13] = [
 /// Words that the body of a function begins with, after its label.
 const FUNCTION_BODIES: [&str; 7] = ["RETURN", "BEGIN", "IF", "CASE", "LOOP", "WHILE", "REPEAT"];
 
-/// A CREATE statement without its definer.
-pub(super) struct Parts<'t> {
+/// A routine's CREATE statement without its definer, split into parts.
+pub(super) struct RoutineParts<'t> {
     /// `TRIGGER`, `AGGREGATE FUNCTION` and so on.
     pub(super) keywords: String,
     statement: &'t str,
@@ -35,7 +35,7 @@ pub(super) struct Parts<'t> {
     body: usize,
 }
 
-impl<'t> Parts<'t> {
+impl<'t> RoutineParts<'t> {
     pub(super) fn of(program: &'t ProgramDefinition) -> Option<Self> {
         let all = tokens(&program.statement, &program.sql_mode)?;
         let is = |at: usize, word: &str| is_at(&all, Some(at), &[word]);

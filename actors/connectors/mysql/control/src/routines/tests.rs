@@ -1,10 +1,10 @@
 use super::*;
 
-fn target() -> Target {
+fn target() -> RoutineTarget {
     let set = |names: &[&str]| names.iter().map(|n| (*n).to_owned()).collect();
     let moved = |from, to| (TableName::new("shop", from), TableName::new("store", to));
-    Target {
-        renames: Renames {
+    RoutineTarget {
+        renames: NameMapping {
             databases: [("shop".to_owned(), "store".to_owned())].into(),
             tables: vec![
                 moved("shop", "shop"),
@@ -16,7 +16,7 @@ fn target() -> Target {
         charsets: set(&["utf8mb4"]),
         collations: set(&["utf8mb4_general_ci", "utf8mb4_bin"]),
         lacks_auto_create_user: true,
-        ..Target::default()
+        ..RoutineTarget::default()
     }
 }
 
@@ -159,7 +159,7 @@ fn a_trigger_is_guarded_once() {
     );
     let once = guarded(&trigger).unwrap();
     assert_eq!(
-        render(&once, &Target::default()).unwrap().statement(None),
+        render(&once, &RoutineTarget::default()).unwrap().statement(None),
         "CREATE TRIGGER `p` BEFORE INSERT ON `orders` FOR EACH ROW IF @omsnode_writes IS NULL THEN SET NEW.n = 1; END IF"
     );
     assert_eq!(guarded(&once), Some(once));

@@ -1,6 +1,6 @@
 //! The tokens of a stored routine, trigger or event.
 
-use oms_sql::{Comments, Dialect, Lexer, Token};
+use oms_sql::{CommentSyntax, Dialect, Lexer, Token};
 
 /// Whether the token at this place is one of these keywords or symbols.
 pub(super) fn is_at(tokens: &[Token<'_>], at: Option<usize>, words: &[&str]) -> bool {
@@ -12,7 +12,7 @@ pub(super) fn is_at(tokens: &[Token<'_>], at: Option<usize>, words: &[&str]) -> 
 pub(super) fn tokens<'t>(statement: &'t str, sql_mode: &str) -> Option<Vec<Token<'t>>> {
     let has = |mode: &str| sql_mode.split(',').any(|m| m == mode);
     let dialect = Dialect {
-        comments: Comments::Skipped,
+        comments: CommentSyntax::Skipped,
         ..Dialect::CLIENT.with_modes(has("ANSI_QUOTES"), has("NO_BACKSLASH_ESCAPES"))
     };
     let mut lexer = Lexer::new(statement, dialect);

@@ -1,8 +1,8 @@
-//! A planned object as the API shows it.
+//! Converts a planned schema object to its API representation.
 
 use oms_core::ObjectKind;
 use oms_proto::v1::{self, ErrorInfo, ObjectState, SchemaObject};
-use oms_schema::{ConversionNote, ObjectState as PlanState, PlannedObject, Severity};
+use oms_schema::{ConversionNote, NoteSeverity, ObjectState as PlanState, PlannedObject};
 
 fn kind_of(kind: ObjectKind) -> v1::ObjectKind {
     match kind {
@@ -38,10 +38,10 @@ fn conversion(note: &ConversionNote) -> v1::Conversion {
         from: note.from.clone(),
         to: note.to.clone(),
         severity: match note.severity() {
-            Severity::Exact => v1::ConversionSeverity::Exact,
-            Severity::Equivalent => v1::ConversionSeverity::Equivalent,
-            Severity::Lossy => v1::ConversionSeverity::Lossy,
-            Severity::NotMoved => v1::ConversionSeverity::NotMoved,
+            NoteSeverity::Exact => v1::ConversionSeverity::Exact,
+            NoteSeverity::Equivalent => v1::ConversionSeverity::Equivalent,
+            NoteSeverity::Lossy => v1::ConversionSeverity::Lossy,
+            NoteSeverity::NotMoved => v1::ConversionSeverity::NotMoved,
         } as i32,
     }
 }

@@ -1,4 +1,4 @@
-//! Why a statement at the destination does not end.
+//! Detects a killed session that the destination fails to end and that blocks DDL.
 
 use mysql_async::{Row, prelude::Queryable as _};
 use oms_core::{Failure, codes};

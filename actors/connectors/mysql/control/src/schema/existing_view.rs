@@ -1,4 +1,4 @@
-//! Whether a view of the destination is the one that would be created.
+//! Checks whether an existing destination view equals the one that would be created.
 
 use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
 use oms_core::{Failure, TableName};

@@ -1,25 +1,25 @@
-//! The stored functions that views call: a view cannot be created without them.
+//! Adds the stored functions that views call to the migration plan: a view cannot be created without them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{Failure, ObjectKind, TableName, codes};
 use oms_mysql::{
-    catalog::{Catalog, Program},
+    catalog::{Catalog, StoredProgram},
     precheck::Grants,
 };
 use oms_schema::{ConversionNote, MigrationPlan, ObjectError, ObjectRecord, ObjectState, ViewDefinition};
 use oms_sql::quote_identifier;
 
-use crate::routines::{Target, render};
+use crate::routines::{RoutineTarget, render};
 
 /// A function or procedure of the source, as (kind, name).
 type Routine = (String, TableName);
 
-/// Both ends, and what was read of them.
-pub(super) struct Routines<'a, 'c> {
+/// Plans the stored functions that views call, using the catalogues of both servers.
+pub(super) struct FunctionPlanner<'a, 'c> {
     pub(super) source: &'a mut Catalog<'c>,
     pub(super) destination: &'a mut Catalog<'c>,
-    pub(super) target: Target,
+    pub(super) target: RoutineTarget,
     /// Of the destination's account.
     pub(super) grants: Grants,
     /// The project's databases at the source. Routines of others are not created.
@@ -50,7 +50,7 @@ pub(super) fn are_called(plan: &MigrationPlan) -> bool {
 
 /// Whether a routine's text calls a routine of this name. A call in a comment or a text counts, too: that routine is then
 /// created before the switchover, which does no harm.
-fn calls(statement: &str, routine: &Program) -> bool {
+fn calls(statement: &str, routine: &StoredProgram) -> bool {
     let (text, name) = (
         statement.replace('`', "").to_lowercase(),
         routine.name.to_lowercase(),
@@ -70,7 +70,7 @@ fn calls(statement: &str, routine: &Program) -> bool {
     })
 }
 
-impl Routines<'_, '_> {
+impl FunctionPlanner<'_, '_> {
     /// Puts the statements that create missing routines before those of each view that needs them. A view whose routines
     /// cannot be read or created fails with the reason.
     pub(super) async fn add_to(mut self, plan: &mut MigrationPlan) -> Result<(), Failure> {
@@ -101,7 +101,7 @@ impl Routines<'_, '_> {
     async fn needed(
         &mut self,
         functions: Vec<TableName>,
-        here: &BTreeMap<String, Vec<Program>>,
+        here: &BTreeMap<String, Vec<StoredProgram>>,
         there: &BTreeSet<Routine>,
         notes: &mut Vec<ConversionNote>,
     ) -> Result<Vec<String>, Failure> {
@@ -191,7 +191,7 @@ mod tests {
             "CREATE FUNCTION f() RETURNS INT BEGIN CALL d.`Prepare`; RETURN `Tax` (net) + subtotal(1); END";
         let is_called = |kind: &str, name: &str| {
             let (kind, name) = (kind.to_owned(), name.to_owned());
-            calls(text, &Program { kind, name })
+            calls(text, &StoredProgram { kind, name })
         };
         assert!(is_called("function", "tax") && is_called("procedure", "prepare"));
         assert!(

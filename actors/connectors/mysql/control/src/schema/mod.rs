@@ -14,5 +14,5 @@ pub use api_object::api_object;
 pub(crate) use blocking_session::killed_session;
 pub(crate) use planning::{SchemaPlanning, existing};
 pub(crate) use running_ddl::wait_for_ddl;
-pub(crate) use session::Session;
+pub(crate) use session::MysqlSchemaSession;
 pub(crate) use triggers::triggers;

@@ -1,4 +1,4 @@
-//! What schema migration would do, from the definitions of both sides.
+//! Plans a schema migration from the source and destination schemas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,14 +10,14 @@ use oms_mysql::{
 };
 use oms_plan::options::schema::convert_options;
 use oms_proto::{meta::SelectedObject, v1::ProjectSpec};
-use oms_schema::{MigrationPlan, ObjectError, PlanRequest, Renames, SourceObject, plan};
+use oms_schema::{MigrationPlan, NameMapping, ObjectError, PlanRequest, SourceObject, plan};
 
 use super::{
-    functions::{self, Routines},
+    functions::{self, FunctionPlanner},
     sequences,
 };
 use crate::{
-    routines::Target,
+    routines::RoutineTarget,
     traits::{destination_traits, source_traits},
 };
 
@@ -88,11 +88,11 @@ impl SchemaPlanning {
         .await?;
         if functions::are_called(&plan) {
             let grants = Grants::of(&mut destination).await;
-            let routines = Routines {
+            let routines = FunctionPlanner {
                 grants: grants.map_err(|e| failure(e, Side::Destination))?,
                 source: &mut Catalog::new(&mut source, info.flavor, Side::Source),
                 destination: &mut Catalog::new(&mut destination, to_info.flavor, Side::Destination),
-                target: Target::new(&options.renames, &info, &to_info),
+                target: RoutineTarget::new(&options.renames, &info, &to_info),
                 databases,
                 restore: to.settings().map(str::to_owned).into(),
             };
@@ -129,7 +129,7 @@ fn source_object(
 pub(crate) async fn existing(
     catalog: &mut Catalog<'_>,
     selection: &[SelectedObject],
-    renames: &Renames,
+    renames: &NameMapping,
 ) -> Result<(BTreeMap<TableName, TableSchema>, BTreeSet<ObjectName>), Failure> {
     let there: BTreeSet<String> = catalog.databases().await?.into_iter().map(|d| d.name).collect();
     let wanted: BTreeSet<String> = selection

@@ -1,4 +1,4 @@
-//! Waiting for DDL that OceanBase still runs for a client that is gone.
+//! Waits for DDL that OceanBase is still running for a disconnected client.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -1,10 +1,10 @@
-//! The sequences that defaults of columns take their numbers from: a table cannot be created without them.
+//! Adds the sequences that column defaults use to the migration plan: a table cannot be created without them.
 
 use std::collections::BTreeSet;
 
 use oms_core::{Failure, ObjectKind, TableName, codes};
 use oms_mysql::catalog::Catalog;
-use oms_schema::{MigrationPlan, ObjectError, ObjectState, Renames, TableDefinition};
+use oms_schema::{MigrationPlan, NameMapping, ObjectError, ObjectState, TableDefinition};
 
 /// Puts the statements that create a table's sequences before its own. The switchover advances the sequences of the
 /// project's `databases`; a table that needs another one fails.
@@ -12,7 +12,7 @@ pub(super) async fn add_to(
     plan: &mut MigrationPlan,
     source: &mut Catalog<'_>,
     databases: &BTreeSet<String>,
-    renames: &Renames,
+    renames: &NameMapping,
 ) -> Result<(), Failure> {
     for object in &mut plan.objects {
         let record = &mut object.record;
@@ -41,7 +41,7 @@ async fn statement(
     source: &mut Catalog<'_>,
     sequence: &TableName,
     databases: &BTreeSet<String>,
-    renames: &Renames,
+    renames: &NameMapping,
 ) -> Result<String, Failure> {
     if !databases.contains(&sequence.database) {
         let words =

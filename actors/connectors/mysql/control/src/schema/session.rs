@@ -1,4 +1,4 @@
-//! The connection that creates objects.
+//! The destination session that executes the DDL of a schema migration.
 
 use async_trait::async_trait;
 use mysql_async::{Conn, Error, prelude::Queryable as _};
@@ -9,7 +9,7 @@ use oms_plan::label;
 use oms_proto::v1::SchemaObject;
 
 use super::existing_view;
-use crate::{server::Server, traits::destination_traits};
+use crate::{server::ServerSession, traits::destination_traits};
 
 /// What servers say of an object that is there: `ER_DB_CREATE_EXISTS`, `ER_TABLE_EXISTS_ERROR`, `ER_DUP_KEYNAME`, `ER_FK_DUP_NAME`.
 const EXISTS: [u16; 4] = [1007, 1050, 1061, 1826];
@@ -21,11 +21,12 @@ const ROUTINE_EXISTS: u16 = 1304;
 const NOTHING_TO_DROP: u16 = 1091;
 
 /// A connection with the settings that converted definitions expect.
-pub(crate) struct Session(Conn);
+pub(crate) struct MysqlSchemaSession(Conn);
 
-impl Session {
+impl MysqlSchemaSession {
     pub(crate) async fn open(destination: &Endpoint) -> Result<Self, Failure> {
-        let Server { mut conn, info, .. } = Server::open(destination, Side::Destination).await?;
+        let ServerSession { mut conn, info, .. } =
+            ServerSession::open(destination, Side::Destination).await?;
         for statement in destination_traits(&mut conn, &info).await?.session_statements() {
             set(&mut conn, statement).await?;
         }
@@ -34,7 +35,7 @@ impl Session {
 }
 
 #[async_trait]
-impl SchemaSession for Session {
+impl SchemaSession for MysqlSchemaSession {
     async fn create(&mut self, object: &SchemaObject) -> Result<(), CreateError> {
         execute(&mut self.0, object).await
     }

@@ -1,24 +1,26 @@
-//! How a table at the destination differs from its converted definition.
+//! Compares a destination table with the converted definition of its source table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use mysql_async::prelude::Queryable as _;
 use oms_core::{ColumnType, Failure, TableName, TableSchema};
 use oms_mysql::connection::failure;
-use oms_schema::{ColumnDefinition, DefaultValue, Difference, TableDefinition, compatible, differences};
+use oms_schema::{
+    ColumnDefinition, DefaultValue, SchemaDifference, TableDefinition, compatible, differences,
+};
 
-use super::Server;
+use super::ServerSession;
 
-/// Differences in words.
+/// Descriptions of how a destination table differs from its expected definition.
 #[derive(Debug, Default)]
-pub(super) struct Differences {
+pub(super) struct TableDifferences {
     /// A statement of the application would fail, succeed or store something where it does not at the source.
     pub(super) harmful: Vec<String>,
     /// Wider types, other collations, further columns.
     pub(super) harmless: Vec<String>,
 }
 
-/// What a column gets by itself, as `information_schema` prints it.
+/// A column's default and ON UPDATE setting, as `information_schema` prints them.
 #[derive(Debug)]
 pub(super) struct ColumnDefault {
     /// Without quotes; `None`: none, or NULL.
@@ -26,18 +28,18 @@ pub(super) struct ColumnDefault {
     on_update: bool,
 }
 
-/// By the column's name in lower case.
-pub(super) type Defaults = BTreeMap<String, ColumnDefault>;
+/// A table's column defaults, by lower-case column name.
+pub(super) type ColumnDefaults = BTreeMap<String, ColumnDefault>;
 
 /// The defaults of all tables in the databases of these, by one query for each database.
 pub(super) async fn defaults(
-    server: &mut Server,
+    server: &mut ServerSession,
     tables: &[TableName],
-) -> Result<BTreeMap<TableName, Defaults>, Failure> {
+) -> Result<BTreeMap<TableName, ColumnDefaults>, Failure> {
     const QUERY: &str = "SELECT table_name AS a, column_name AS b, column_default AS c, extra AS d \
                          FROM information_schema.columns WHERE table_schema = ?";
     type Found = (String, String, Option<Vec<u8>>, Option<String>);
-    let mut all: BTreeMap<TableName, Defaults> = BTreeMap::new();
+    let mut all: BTreeMap<TableName, ColumnDefaults> = BTreeMap::new();
     for database in tables
         .iter()
         .map(|t| t.database.as_str())
@@ -75,10 +77,10 @@ pub(super) async fn defaults(
 pub(super) fn compare(
     (definition, wanted): (&TableDefinition, &TableSchema),
     existing: &TableSchema,
-    defaults: Option<&Defaults>,
-) -> Differences {
+    defaults: Option<&ColumnDefaults>,
+) -> TableDifferences {
     let (wanted, existing) = (comparable(wanted), comparable(existing));
-    let mut found = Differences::default();
+    let mut found = TableDifferences::default();
     let unfit = compatible(&wanted, &existing);
     found
         .harmful
@@ -123,7 +125,7 @@ pub(super) fn compare(
 }
 
 /// The reason of a difference, with plain words in place of two types.
-fn reason(difference: &Difference, wanted: &TableSchema, existing: &TableSchema) -> String {
+fn reason(difference: &SchemaDifference, wanted: &TableSchema, existing: &TableSchema) -> String {
     let ty = |table: &TableSchema| {
         Some(
             table

@@ -1,14 +1,14 @@
-//! Members of ENUM and SET as an application reads them.
+//! Compares the labels of ENUM and SET members as an application reads them.
 //!
-//! Catalogues print characters beyond U+FFFF as `?`, and rows are compared by the numbers of members. So where a definition shows a
-//! question mark, the label is read from a row of each side.
+//! Catalogues print characters beyond U+FFFF as `?`, and rows are compared by member number. So where a definition
+//! shows a question mark, the label is read from a row of each side.
 
 use mysql_async::prelude::Queryable as _;
 use oms_core::{ColumnType, Failure, TableName, TableSchema};
 use oms_mysql::connection::failure;
-use oms_schema::ColumnChoice;
+use oms_schema::ColumnProjection;
 
-use super::Server;
+use super::ServerSession;
 
 /// Members that one query asks for.
 const MEMBERS_PER_QUERY: usize = 200;
@@ -23,9 +23,9 @@ fn members(ty: &ColumnType) -> &[String] {
 /// The members that have question marks at one side where the other has characters, in words. `wanted` has the destination's names of
 /// columns. Reads nothing of a table whose members show no question mark.
 pub(super) async fn compare(
-    (source, table, wanted): (&mut Server, &TableName, &TableSchema),
-    (destination, existing): (&mut Server, &TableSchema),
-    choice: Option<&ColumnChoice>,
+    (source, table, wanted): (&mut ServerSession, &TableName, &TableSchema),
+    (destination, existing): (&mut ServerSession, &TableSchema),
+    choice: Option<&ColumnProjection>,
 ) -> Result<Vec<String>, Failure> {
     let mut found = Vec::new();
     for column in &wanted.columns {
@@ -61,7 +61,7 @@ pub(super) async fn compare(
 
 /// The labels of the members at these places; `None` for one that no row has.
 async fn labels(
-    server: &mut Server,
+    server: &mut ServerSession,
     table: &TableName,
     (column, ty): (&str, &ColumnType),
     places: &[usize],

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use oms_connector::{SchemaCheck, SchemaFindings};
-use oms_core::{Failure, Mapping, ObjectKind, TableName, TableSchema};
+use oms_core::{Failure, ObjectKind, TableName, TableNameMapping, TableSchema};
 use oms_mysql::{
     catalog::ObjectType,
     connection::{Endpoint, Side},
@@ -20,11 +20,11 @@ use oms_proto::{
 };
 use oms_schema::{OnlineTable, TableDefinition};
 
-use crate::{FamilyDestination, schema::SchemaPlanning, server::Server};
+use crate::{MysqlFamilyDestination, schema::SchemaPlanning, server::ServerSession};
 pub(crate) use source::CheckedSource;
 use source::OpenSource;
 
-/// The check of one project.
+/// The schema check of one project.
 pub(crate) struct ProjectSchemaCheck {
     source: CheckedSource,
     destination: Endpoint,
@@ -32,7 +32,7 @@ pub(crate) struct ProjectSchemaCheck {
     /// The tables whose definitions of now are converted, as schema migration would.
     selection: Vec<SelectedObject>,
     /// The tables whose rows are compared.
-    tables: Vec<Mapping>,
+    tables: Vec<TableNameMapping>,
     /// Tables that the project lists, also those that the user removed.
     listed: BTreeSet<TableName>,
     /// Tables that the user defined at the destination; `None`: all.
@@ -67,7 +67,7 @@ impl ProjectSchemaCheck {
     async fn new_tables(
         &self,
         source: &mut OpenSource<'_>,
-        destination: &mut Server,
+        destination: &mut ServerSession,
         found: &mut SchemaFindings,
     ) -> Result<(), Failure> {
         let spec = &self.spec;
@@ -104,7 +104,7 @@ impl ProjectSchemaCheck {
                 // A table of the project that has this name holds other rows.
                 let arrived =
                     !taken.contains(&folded) && there.get(&to.database).is_some_and(|t| t.contains(&folded));
-                let mapping = Mapping {
+                let mapping = TableNameMapping {
                     source: name,
                     destination: to,
                 };
@@ -124,7 +124,7 @@ impl ProjectSchemaCheck {
     async fn definitions(
         &self,
         source: &mut OpenSource<'_>,
-        destination: &mut Server,
+        destination: &mut ServerSession,
         found: &mut SchemaFindings,
     ) -> Result<(), Failure> {
         let (plan, present) = match &self.source {
@@ -138,7 +138,7 @@ impl ProjectSchemaCheck {
                 planning.plan().await?
             }
             CheckedSource::Foreign(source) => {
-                FamilyDestination(self.destination.clone())
+                MysqlFamilyDestination(self.destination.clone())
                     .plan(&**source, &self.spec, &self.selection)
                     .await?
             }
@@ -150,7 +150,7 @@ impl ProjectSchemaCheck {
             .tables
             .iter()
             .filter(|m| present.contains(&destination.folded(&m.destination)));
-        let compared: Vec<&Mapping> = compared.collect();
+        let compared: Vec<&TableNameMapping> = compared.collect();
         let names: Vec<TableName> = compared
             .iter()
             .map(|m| destination.folded(&m.destination))
@@ -220,7 +220,7 @@ fn is_of_a_tool(table: &TableName, all: &BTreeSet<TableName>) -> bool {
 impl SchemaCheck for ProjectSchemaCheck {
     async fn compare(&self) -> Result<SchemaFindings, Failure> {
         let mut source = self.source.open().await?;
-        let mut destination = Server::open(&self.destination, Side::Destination).await?;
+        let mut destination = ServerSession::open(&self.destination, Side::Destination).await?;
         let mut found = SchemaFindings::default();
         self.new_tables(&mut source, &mut destination, &mut found).await?;
         match Box::pin(self.definitions(&mut source, &mut destination, &mut found)).await {
@@ -235,7 +235,7 @@ impl SchemaCheck for ProjectSchemaCheck {
 }
 
 /// Everything in a database that holds rows.
-async fn tables_of(server: &mut Server, database: &str) -> Result<BTreeSet<TableName>, Failure> {
+async fn tables_of(server: &mut ServerSession, database: &str) -> Result<BTreeSet<TableName>, Failure> {
     let database = server.folded(&TableName::new(database, "")).database;
     let objects = server.catalog().objects(&database).await?.into_iter();
     let tables = objects.filter(|object| match &object.object_type {

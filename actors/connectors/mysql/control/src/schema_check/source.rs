@@ -1,4 +1,4 @@
-//! The source of a comparison of definitions.
+//! The source side of a schema check: a MySQL-family server or a [`ForeignSource`].
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -6,7 +6,7 @@ use oms_core::{Failure, TableName};
 use oms_mysql::connection::{Endpoint, Side};
 
 use super::tables_of;
-use crate::{ForeignSource, server::Server};
+use crate::{ForeignSource, server::ServerSession};
 
 /// Where the source's definitions come from.
 pub(crate) enum CheckedSource {
@@ -16,7 +16,7 @@ pub(crate) enum CheckedSource {
 
 /// A [`CheckedSource`] during one comparison.
 pub(super) enum OpenSource<'a> {
-    Family(Box<Server>),
+    Family(Box<ServerSession>),
     Foreign(&'a dyn ForeignSource),
 }
 
@@ -24,7 +24,7 @@ impl CheckedSource {
     pub(super) async fn open(&self) -> Result<OpenSource<'_>, Failure> {
         Ok(match self {
             Self::Family(endpoint) => {
-                OpenSource::Family(Box::new(Server::open(endpoint, Side::Source).await?))
+                OpenSource::Family(Box::new(ServerSession::open(endpoint, Side::Source).await?))
             }
             Self::Foreign(source) => OpenSource::Foreign(&**source),
         })

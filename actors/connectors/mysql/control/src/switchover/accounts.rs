@@ -1,4 +1,5 @@
-//! The accounts that have privileges on what moves. Password hashes go from one server to the other and nowhere else.
+//! Migrates the accounts that have privileges on the migrated objects. Password hashes go from one server to the other
+//! and nowhere else.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +10,11 @@ use oms_mysql::{
 };
 use oms_plan::items;
 use oms_proto::v1::{SwitchoverAccount, SwitchoverItem};
-use oms_schema::Renames;
+use oms_schema::NameMapping;
 use oms_sql::quote_identifier;
 
-use super::{Ends, inventory};
-use crate::server::Server;
+use super::{SwitchoverServers, inventory};
+use crate::server::ServerSession;
 
 /// Of the privileges on everything, those that can be granted on a database.
 const ON_DATABASES: [&str; 19] = [
@@ -65,9 +66,9 @@ impl Account {
 }
 
 /// The accounts, or why they cannot be listed.
-pub(super) struct Listed(Result<Vec<Account>, String>);
+pub(super) struct AccountList(Result<Vec<Account>, String>);
 
-impl Listed {
+impl AccountList {
     pub(super) fn shown(&self) -> Vec<SwitchoverAccount> {
         let shown = |a: &Account| SwitchoverAccount {
             name: account_name(&a.plain),
@@ -85,7 +86,11 @@ impl Listed {
 }
 
 /// Reads the accounts, but for omsnode's own and those of the server.
-pub(super) async fn list(ends: &Ends, source: &mut Server, destination: &Server) -> Result<Listed, Failure> {
+pub(super) async fn list(
+    ends: &SwitchoverServers,
+    source: &mut ServerSession,
+    destination: &ServerSession,
+) -> Result<AccountList, Failure> {
     let renames = inventory::renames(ends, destination);
     let own = source
         .value("SELECT CURRENT_USER()", 0)
@@ -93,7 +98,7 @@ pub(super) async fn list(ends: &Ends, source: &mut Server, destination: &Server)
         .unwrap_or_default();
     let hidden = |refusal| {
         let grant = format!("GRANT SELECT ON `mysql`.* TO {}", account_name(&own));
-        Listed(Err(format!(
+        AccountList(Err(format!(
             "accounts cannot be listed ({refusal}); at the source: {grant}"
         )))
     };
@@ -145,11 +150,11 @@ pub(super) async fn list(ends: &Ends, source: &mut Server, destination: &Server)
             listed.push(account);
         }
     }
-    Ok(Listed(Ok(listed)))
+    Ok(AccountList(Ok(listed)))
 }
 
 /// The statements that grant at the destination what these lines grant on the objects that move, and no more.
-fn grants(lines: &[String], renames: &Renames, account: &str, flavor: Flavor) -> Vec<String> {
+fn grants(lines: &[String], renames: &NameMapping, account: &str, flavor: Flavor) -> Vec<String> {
     let (revoked, granted): (Vec<_>, Vec<_>) = lines
         .iter()
         .filter_map(|l| GrantLine::parse(l))
@@ -228,23 +233,23 @@ fn portable(created: &str, account: &str, flavor: Flavor) -> Option<String> {
     Some(statement)
 }
 
-/// What became of creating each account, by the name of its item.
-pub(super) type Created = BTreeMap<String, Result<(), String>>;
+/// The result of creating each account, by the name of its switchover item.
+pub(super) type AccountCreationResults = BTreeMap<String, Result<(), String>>;
 
 /// Creates the accounts, without privileges. One that the destination has keeps its password.
 pub(super) async fn create(
-    ends: &Ends,
-    listed: &Listed,
-    source: &mut Server,
-    destination: &mut Server,
-) -> Result<Created, Failure> {
+    ends: &SwitchoverServers,
+    listed: &AccountList,
+    source: &mut ServerSession,
+    destination: &mut ServerSession,
+) -> Result<AccountCreationResults, Failure> {
     // Hashes of MySQL 8 are bytes. Other servers do not know the setting.
     source
         .execute("SET SESSION print_identified_with_as_hex = ON")
         .await?
         .ok();
     let there = destination.accounts().await?.unwrap_or_default();
-    let mut created = Created::new();
+    let mut created = AccountCreationResults::new();
     for account in listed.0.iter().flatten() {
         if items::is_done_by_user(ends.items(), &account.item()) {
             continue;
@@ -264,9 +269,9 @@ pub(super) async fn create(
 
 /// Grants the accounts their privileges, once the routines that these may name are there.
 pub(super) async fn grant(
-    listed: &Listed,
-    mut created: Created,
-    destination: &mut Server,
+    listed: &AccountList,
+    mut created: AccountCreationResults,
+    destination: &mut ServerSession,
 ) -> Result<Vec<SwitchoverItem>, Failure> {
     let mut all = Vec::new();
     if let Err(why) = &listed.0 {
@@ -298,8 +303,8 @@ pub(super) async fn grant(
 
 async fn create_user(
     account: &str,
-    source: &mut Server,
-    destination: &mut Server,
+    source: &mut ServerSession,
+    destination: &mut ServerSession,
 ) -> Result<Result<(), String>, Failure> {
     let created = match source.value(&format!("SHOW CREATE USER {account}"), 0).await? {
         Ok(created) => created,
@@ -334,7 +339,7 @@ mod tests {
 
     #[test]
     fn only_privileges_on_what_moves_are_granted() {
-        let renames = Renames {
+        let renames = NameMapping {
             databases: [("a_b".to_owned(), "c_d".to_owned())].into(),
             tables: vec![(TableName::new("a_b", "t"), TableName::new("c_d", "u"))],
             lower_case: false,

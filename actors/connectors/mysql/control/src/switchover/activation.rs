@@ -1,4 +1,5 @@
-//! Triggers and events change sides. Only what the metadata has saved is replaced or disabled, and all of it may be done again.
+//! Hands triggers and events over from the source to the destination. Only objects saved in the metadata are replaced
+//! or disabled, and every step is idempotent.
 
 use oms_connector::ObjectsReport;
 use oms_core::{Failure, TableName};
@@ -6,20 +7,23 @@ use oms_mysql::{connection::Side, precheck::account_name};
 use oms_plan::items;
 use oms_proto::v1::{SavedProgram, SwitchoverItem};
 
-use super::{Ends, triggers};
-use crate::server::{Answer, Server};
+use super::{SwitchoverServers, triggers};
+use crate::server::{ServerSession, StatementResult};
 
 /// `ER_EVENT_DOES_NOT_EXIST`.
 const NO_EVENT: u16 = 1539;
 
 /// The saved routines of a kind, with their items.
-pub(super) fn saved<'e>(ends: &'e Ends, kind: &str) -> Vec<(&'e SwitchoverItem, &'e SavedProgram)> {
+pub(super) fn saved<'e>(
+    ends: &'e SwitchoverServers,
+    kind: &str,
+) -> Vec<(&'e SwitchoverItem, &'e SavedProgram)> {
     let all = ends.items().iter().filter_map(|i| Some((i, i.program.as_ref()?)));
     all.filter(|(_, p)| p.kind == kind).collect()
 }
 
 /// The events that ran at the source.
-fn running_events(ends: &Ends) -> Vec<&SavedProgram> {
+fn running_events(ends: &SwitchoverServers) -> Vec<&SavedProgram> {
     let events = saved(ends, "event").into_iter().map(|(_, p)| p);
     events.filter(|p| p.enabled && !p.database.is_empty()).collect()
 }
@@ -30,7 +34,12 @@ fn alter_event(database: &str, name: &str, enabled: bool) -> String {
 }
 
 /// Enables or disables an event, unless it is so already.
-async fn set_event(server: &mut Server, database: &str, name: &str, enabled: bool) -> Answer<()> {
+async fn set_event(
+    server: &mut ServerSession,
+    database: &str,
+    name: &str,
+    enabled: bool,
+) -> StatementResult<()> {
     let alter = alter_event(database, name, enabled);
     match server.catalog().create_program(database, "event", name).await {
         Ok(now) if now.enabled == enabled => return Ok(Ok(())),
@@ -51,12 +60,12 @@ async fn set_event(server: &mut Server, database: &str, name: &str, enabled: boo
 }
 
 /// Disables the source's events for the stop of writes. One that cannot be disabled becomes an item later.
-pub(super) async fn pause_events(ends: &Ends) -> Result<(), Failure> {
+pub(super) async fn pause_events(ends: &SwitchoverServers) -> Result<(), Failure> {
     let events = running_events(ends);
     if events.is_empty() {
         return Ok(());
     }
-    let mut source = Server::open(&ends.source, Side::Source).await?;
+    let mut source = ServerSession::open(&ends.source, Side::Source).await?;
     for event in events {
         if let Err(refusal) = set_event(&mut source, &event.database, &event.name, false).await? {
             tracing::warn!(event = event.name, %refusal, "an event of the source stays enabled");
@@ -66,12 +75,12 @@ pub(super) async fn pause_events(ends: &Ends) -> Result<(), Failure> {
 }
 
 /// Undoes [`pause_events`]; what was done, in words that continue a sentence.
-pub(super) async fn resume_events(ends: &Ends) -> Result<String, Failure> {
+pub(super) async fn resume_events(ends: &SwitchoverServers) -> Result<String, Failure> {
     let events = running_events(ends);
     if events.is_empty() {
         return Ok(String::new());
     }
-    let mut source = Server::open(&ends.source, Side::Source).await?;
+    let mut source = ServerSession::open(&ends.source, Side::Source).await?;
     let mut words = "; events that were enabled are enabled".to_owned();
     for event in events {
         if let Err(refusal) = set_event(&mut source, &event.database, &event.name, true).await? {
@@ -85,9 +94,9 @@ pub(super) async fn resume_events(ends: &Ends) -> Result<String, Failure> {
 }
 
 /// Keeps the source's triggers from firing for rows that come back, disables its events, and enables those of the destination.
-pub(super) async fn activate(ends: &Ends) -> Result<ObjectsReport, Failure> {
-    let mut source = Server::open(&ends.source, Side::Source).await?;
-    let mut destination = Server::open(&ends.destination, Side::Destination).await?;
+pub(super) async fn activate(ends: &SwitchoverServers) -> Result<ObjectsReport, Failure> {
+    let mut source = ServerSession::open(&ends.source, Side::Source).await?;
+    let mut destination = ServerSession::open(&ends.destination, Side::Destination).await?;
     let mut left = Vec::new();
     let (guarded, dropped) = match ends.has_reverse() {
         true if triggers::drops_triggers(&source) => (0, triggers::guard(ends, &mut left).await?),
@@ -141,7 +150,7 @@ pub(super) async fn activate(ends: &Ends) -> Result<ObjectsReport, Failure> {
     })
 }
 
-async fn runs_events(server: &mut Server) -> Result<bool, Failure> {
+async fn runs_events(server: &mut ServerSession) -> Result<bool, Failure> {
     let value = server.value("SELECT @@GLOBAL.event_scheduler", 0).await?;
     Ok(matches!(value.as_deref(), Ok("ON" | "1")))
 }

@@ -1,4 +1,5 @@
-//! AUTO_INCREMENT counters and sequences. Rows do not carry them: a number may have been given to a row that is gone.
+//! Advances the destination's AUTO_INCREMENT counters and sequences. Replicating rows is not enough: a number may have
+//! been given to a row that was since deleted.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +11,8 @@ use oms_mysql::{
 use oms_plan::items;
 use oms_proto::v1::SwitchoverItem;
 
-use super::{Ends, inventory};
-use crate::server::{Answer, Server};
+use super::{SwitchoverServers, inventory};
+use crate::server::{ServerSession, StatementResult};
 
 /// What `SHOW CREATE TABLE` says of a table's counter. MySQL caches the one in `information_schema`; OceanBase has none there.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -52,7 +53,7 @@ impl Counter {
         counter
     }
 
-    async fn read(server: &mut Server, table: &TableName) -> Answer<Self> {
+    async fn read(server: &mut ServerSession, table: &TableName) -> StatementResult<Self> {
         let definition = server.value(&format!("SHOW CREATE TABLE {table}"), 1).await?;
         Ok(definition.map(|text| Self::of(&text)))
     }
@@ -76,8 +77,8 @@ fn without_quoted(line: &str) -> String {
 
 /// Raises the destination's counters to those of the source, never lowers one, and says how many were raised.
 pub(super) async fn raise(
-    ends: &Ends,
-    source: &mut Server,
+    ends: &SwitchoverServers,
+    source: &mut ServerSession,
     left: &mut Vec<SwitchoverItem>,
 ) -> Result<usize, Failure> {
     // Of tables that are merged, the highest.
@@ -114,7 +115,7 @@ pub(crate) async fn read_counters(
     side: Side,
     tables: &[TableName],
 ) -> Result<BTreeMap<TableName, (String, u128)>, Failure> {
-    let mut server = Server::open(endpoint, side).await?;
+    let mut server = ServerSession::open(endpoint, side).await?;
     let mut found = BTreeMap::new();
     for table in tables {
         let counter = Counter::read(&mut server, table).await?.map_err(|refusal| {
@@ -142,7 +143,7 @@ pub(crate) async fn raise_to(
     wanted: BTreeMap<TableName, u128>,
     left: &mut Vec<SwitchoverItem>,
 ) -> Result<usize, Failure> {
-    let mut destination = Server::open(endpoint, Side::Destination).await?;
+    let mut destination = ServerSession::open(endpoint, Side::Destination).await?;
     let mut raised = 0;
     for (table, next) in wanted {
         match raise_one(is_read_back, &mut destination, &table, next).await? {
@@ -165,7 +166,7 @@ fn alter(table: &TableName, next: u128) -> String {
 /// Whether it had to be raised, or why it could not be.
 async fn raise_one(
     is_read_back: bool,
-    server: &mut Server,
+    server: &mut ServerSession,
     table: &TableName,
     next: u128,
 ) -> Result<Result<bool, String>, Failure> {
@@ -204,9 +205,9 @@ async fn raise_one(
 
 /// Creates the sequences of the project's databases at the destination, after every number that the source may have given.
 pub(super) async fn advance_sequences(
-    ends: &Ends,
-    source: &mut Server,
-    destination: &mut Server,
+    ends: &SwitchoverServers,
+    source: &mut ServerSession,
+    destination: &mut ServerSession,
     all: &mut Vec<SwitchoverItem>,
 ) -> Result<(), Failure> {
     if source.info.flavor != Flavor::MariaDb {
@@ -239,7 +240,7 @@ pub(super) async fn advance_sequences(
 }
 
 /// Where the sequence is there already, SETVAL alone is enough, and the account need not be allowed to create it.
-async fn advance(destination: &mut Server, statements: &[String]) -> Answer<()> {
+async fn advance(destination: &mut ServerSession, statements: &[String]) -> StatementResult<()> {
     if let [_, set] = statements
         && destination.execute(set).await?.is_ok()
     {
@@ -250,11 +251,11 @@ async fn advance(destination: &mut Server, statements: &[String]) -> Answer<()> 
 
 /// The statements that create a sequence and advance it. SETVAL never goes back.
 async fn sequence(
-    source: &mut Server,
+    source: &mut ServerSession,
     from: &TableName,
     to: &TableName,
     flavor: Flavor,
-) -> Answer<Vec<String>> {
+) -> StatementResult<Vec<String>> {
     let columns = "next_not_cached_value, minimum_value, maximum_value, start_value, increment, cache_size, cycle_option, cycle_count";
     let rows = source.rows(&format!("SELECT {columns} FROM {from}")).await?;
     Ok(rows.map(|rows| {

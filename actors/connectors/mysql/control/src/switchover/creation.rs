@@ -1,6 +1,6 @@
-//! Makes the destination ready for applications, once nothing is applied there any more: counters, accounts and routines.
+//! Prepares the destination for applications once replication to it has stopped: counters, accounts and routines.
 //!
-//! The source is only read. All of it may be done again: what is there already is recognized.
+//! The source is only read. Every step is idempotent: objects that already exist are recognized.
 
 use std::collections::BTreeSet;
 
@@ -11,19 +11,19 @@ use oms_plan::items;
 use oms_proto::v1::SwitchoverItem;
 
 use super::{
-    Ends, accounts, counters,
-    inventory::{self, Planned},
+    SwitchoverServers, accounts, counters,
+    inventory::{self, PlannedRoutine},
     listing,
     triggers::{drop_trigger, probe},
 };
 use crate::{
-    routines::{Rendered, is_same, timing},
-    server::Server,
+    routines::{RenderedRoutine, is_same, timing},
+    server::ServerSession,
 };
 
-pub(super) async fn create(ends: &Ends) -> Result<ObjectsReport, Failure> {
-    let mut source = Server::open(&ends.source, Side::Source).await?;
-    let mut destination = Server::open(&ends.destination, Side::Destination).await?;
+pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Failure> {
+    let mut source = ServerSession::open(&ends.source, Side::Source).await?;
+    let mut destination = ServerSession::open(&ends.destination, Side::Destination).await?;
     let mut items = Vec::new();
     let raised = counters::raise(ends, &mut source, &mut items).await?;
     counters::advance_sequences(ends, &mut source, &mut destination, &mut items).await?;
@@ -37,7 +37,7 @@ pub(super) async fn create(ends: &Ends) -> Result<ObjectsReport, Failure> {
     drop_guarded(ends, &programs, &mut destination).await?;
     let accounts = destination.accounts().await?.unwrap_or_default();
     let mut creator = Creator {
-        session: Server::open(&ends.destination, Side::Destination).await?,
+        session: ServerSession::open(&ends.destination, Side::Destination).await?,
         destination,
         accounts: accounts
             .into_iter()
@@ -70,7 +70,11 @@ pub(super) async fn create(ends: &Ends) -> Result<ObjectsReport, Failure> {
 }
 
 /// When switching back: drops the guarded triggers that the earlier switchover has left at what is now the destination.
-async fn drop_guarded(ends: &Ends, programs: &[Planned], destination: &mut Server) -> Result<(), Failure> {
+async fn drop_guarded(
+    ends: &SwitchoverServers,
+    programs: &[PlannedRoutine],
+    destination: &mut ServerSession,
+) -> Result<(), Failure> {
     let saved = ends.earlier.iter().filter_map(|i| i.program.as_ref());
     let mut triggers: BTreeSet<(&str, &str)> = saved
         .filter(|p| p.kind == "trigger" && !p.database.is_empty())
@@ -84,7 +88,7 @@ async fn drop_guarded(ends: &Ends, programs: &[Planned], destination: &mut Serve
     if triggers.is_empty() {
         return Ok(());
     }
-    let mut session = Server::open(&ends.destination, Side::Destination).await?;
+    let mut session = ServerSession::open(&ends.destination, Side::Destination).await?;
     for database in triggers
         .iter()
         .map(|(database, _)| *database)
@@ -115,7 +119,7 @@ async fn drop_guarded(ends: &Ends, programs: &[Planned], destination: &mut Serve
 }
 
 /// Open items of the precheck or of an earlier attempt that were not met again.
-fn settle_former(ends: &Ends, items: &mut Vec<SwitchoverItem>) {
+fn settle_former(ends: &SwitchoverServers, items: &mut Vec<SwitchoverItem>) {
     let met: BTreeSet<String> = items.iter().map(|i| i.name.clone()).collect();
     for former in ends
         .items()
@@ -143,9 +147,9 @@ fn settle_former(ends: &Ends, items: &mut Vec<SwitchoverItem>) {
 
 struct Creator {
     /// For reading.
-    destination: Server,
+    destination: ServerSession,
     /// Gets the settings of each routine.
-    session: Server,
+    session: ServerSession,
     /// Those of the destination, as `user@host`.
     accounts: BTreeSet<String>,
     /// Database, table and timing of triggers that are left to the user.
@@ -153,7 +157,7 @@ struct Creator {
 }
 
 impl Creator {
-    async fn create(&mut self, planned: &Planned) -> Result<SwitchoverItem, Failure> {
+    async fn create(&mut self, planned: &PlannedRoutine) -> Result<SwitchoverItem, Failure> {
         let program = &planned.program;
         let group = (program.kind == "trigger").then(|| {
             (
@@ -185,8 +189,8 @@ impl Creator {
     /// What was done, or why not.
     async fn execute(
         &mut self,
-        planned: &Planned,
-        rendered: &Rendered,
+        planned: &PlannedRoutine,
+        rendered: &RenderedRoutine,
     ) -> Result<Result<String, String>, Failure> {
         let program = &planned.program;
         // With a definer that does not exist it would be created, and fail when it runs.

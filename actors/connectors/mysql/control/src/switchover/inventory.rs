@@ -1,24 +1,24 @@
-//! The triggers, routines and events that belong to what moves, and what is to become of each. Changes nothing.
+//! Finds the triggers, stored routines and events of the migrated objects, and plans the switchover of each. Read-only.
 
 use std::collections::BTreeSet;
 
 use oms_core::{Failure, TableName};
-use oms_mysql::catalog::{Program, ProgramDefinition};
+use oms_mysql::catalog::{ProgramDefinition, StoredProgram};
 use oms_plan::{items, transforms};
 use oms_proto::{
     meta::QualifiedName,
     v1::{SavedProgram, SwitchoverItem},
 };
-use oms_schema::Renames;
+use oms_schema::NameMapping;
 
-use super::Ends;
+use super::SwitchoverServers;
 use crate::{
-    routines::{Rendered, Target, absent_name, is_same, render},
-    server::Server,
+    routines::{RenderedRoutine, RoutineTarget, absent_name, is_same, render},
+    server::ServerSession,
 };
 
-/// One routine.
-pub(super) struct Planned {
+/// The switchover plan for one trigger, stored routine or event.
+pub(super) struct PlannedRoutine {
     /// The name of its item.
     pub(super) name: String,
     /// What is created: the source's, or the one that the destination had before it was switched away from.
@@ -26,12 +26,12 @@ pub(super) struct Planned {
     /// Its database at the destination.
     pub(super) database: String,
     /// How it is created, or why only the user can.
-    pub(super) rendered: Result<Rendered, String>,
+    pub(super) rendered: Result<RenderedRoutine, String>,
     /// Of a trigger or an event: what is needed to take it out of the way at the source.
     pub(super) saved: Option<SavedProgram>,
 }
 
-impl Planned {
+impl PlannedRoutine {
     /// Its item, as one that is left to the user.
     pub(super) fn left(&self, error: String) -> SwitchoverItem {
         let (kind, name) = (&self.program.kind, &self.program.name);
@@ -53,7 +53,7 @@ impl Planned {
 }
 
 /// What the databases, tables and views of the project are called at the destination.
-pub(super) fn renames(ends: &Ends, destination: &Server) -> Renames {
+pub(super) fn renames(ends: &SwitchoverServers, destination: &ServerSession) -> NameMapping {
     let name = |n: &QualifiedName| TableName::new(&n.database, &n.table);
     let views = ends.record.selection.iter().filter(|o| o.view && !o.gone);
     let mut tables = ends.all_tables();
@@ -63,7 +63,7 @@ pub(super) fn renames(ends: &Ends, destination: &Server) -> Renames {
         .iter()
         .rev()
         .map(|(s, d)| (s.database.clone(), d.database.clone()));
-    Renames {
+    NameMapping {
         databases: databases.collect(),
         tables,
         lower_case: destination.info.lower_case_table_names == 1,
@@ -71,12 +71,12 @@ pub(super) fn renames(ends: &Ends, destination: &Server) -> Renames {
 }
 
 async fn target(
-    ends: &Ends,
-    renames: &Renames,
-    source: &mut Server,
-    destination: &mut Server,
-) -> Result<Target, Failure> {
-    let mut target = Target::new(renames, &source.info, &destination.info);
+    ends: &SwitchoverServers,
+    renames: &NameMapping,
+    source: &mut ServerSession,
+    destination: &mut ServerSession,
+) -> Result<RoutineTarget, Failure> {
+    let mut target = RoutineTarget::new(renames, &source.info, &destination.info);
     let spec = ends.record.public.as_ref().and_then(|p| p.spec.as_ref());
     for (table, shape) in spec
         .map(|s| transforms(s, &ends.record.selection))
@@ -115,10 +115,10 @@ async fn target(
 
 /// The routines, in the order in which they are created.
 pub(super) async fn programs(
-    ends: &Ends,
-    source: &mut Server,
-    destination: &mut Server,
-) -> Result<Vec<Planned>, Failure> {
+    ends: &SwitchoverServers,
+    source: &mut ServerSession,
+    destination: &mut ServerSession,
+) -> Result<Vec<PlannedRoutine>, Failure> {
     let renames = renames(ends, destination);
     let target = target(ends, &renames, source, destination).await?;
     let mut all = Vec::new();
@@ -136,7 +136,7 @@ pub(super) async fn programs(
     }
     restore(
         ends,
-        &Target::new(&Renames::default(), &destination.info, &destination.info),
+        &RoutineTarget::new(&NameMapping::default(), &destination.info, &destination.info),
         &mut all,
     );
     // Routines before what calls them, and triggers in the order in which they fire.
@@ -150,12 +150,12 @@ pub(super) async fn programs(
 }
 
 async fn read(
-    ends: &Ends,
-    source: &mut Server,
-    target: &Target,
+    ends: &SwitchoverServers,
+    source: &mut ServerSession,
+    target: &RoutineTarget,
     database: &str,
-    listed: Program,
-) -> Result<Planned, Failure> {
+    listed: StoredProgram,
+) -> Result<PlannedRoutine, Failure> {
     let name = format!("{}/{database}.{}", listed.kind, listed.name);
     let read = source
         .catalog()
@@ -165,7 +165,7 @@ async fn read(
         Ok(program) => program,
         Err(failure) if failure.is_transient() => return Err(failure),
         Err(failure) => {
-            return Ok(Planned {
+            return Ok(PlannedRoutine {
                 name,
                 program: ProgramDefinition {
                     kind: listed.kind,
@@ -208,7 +208,7 @@ async fn read(
             ..super::saved::record(program.clone(), database.clone())
         }
     });
-    Ok(Planned {
+    Ok(PlannedRoutine {
         name,
         program,
         database,
@@ -219,14 +219,14 @@ async fn read(
 
 /// When switching back, the destination gets the triggers and events that it had, with their own text and definer. The
 /// source's take their place only where omsnode created them there and somebody has changed or dropped them since.
-fn restore(ends: &Ends, unchanged: &Target, all: &mut Vec<Planned>) {
+fn restore(ends: &SwitchoverServers, unchanged: &RoutineTarget, all: &mut Vec<PlannedRoutine>) {
     for item in &ends.earlier {
         let Some(saved) = item.program.clone().filter(|p| !p.database.is_empty()) else {
             continue;
         };
         let original = super::saved::definition(saved.clone());
         let rendered = render(&original, unchanged);
-        let same = |p: &&mut Planned| {
+        let same = |p: &&mut PlannedRoutine| {
             p.program.kind == original.kind
                 && p.program.name == original.name
                 && p.database.eq_ignore_ascii_case(&original.database)
@@ -242,7 +242,7 @@ fn restore(ends: &Ends, unchanged: &Target, all: &mut Vec<Planned>) {
                 }
             }
             None if item.automatic => {}
-            None => all.push(Planned {
+            None => all.push(PlannedRoutine {
                 name: format!("{}/{}.{}", original.kind, original.database, original.name),
                 database: original.database.clone(),
                 saved: Some(SavedProgram {

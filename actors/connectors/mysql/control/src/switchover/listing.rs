@@ -1,4 +1,5 @@
-//! What there is to move besides rows, and what may be hidden from the accounts.
+//! Lists the objects that a switchover migrates besides rows, and reports those that the project's accounts may lack
+//! the privileges to see.
 
 use std::collections::BTreeSet;
 
@@ -12,19 +13,19 @@ use oms_plan::items;
 use oms_proto::v1::SwitchoverItem;
 
 use super::{
-    Ends, accounts,
-    inventory::{self, Planned},
+    SwitchoverServers, accounts,
+    inventory::{self, PlannedRoutine},
     triggers,
 };
-use crate::server::Server;
+use crate::server::ServerSession;
 
 /// Lists routines and accounts, so that the user can take any of them over before writes are stopped.
-pub(super) async fn list(ends: &Ends) -> Result<ObjectsReport, Failure> {
-    let mut source = Server::open(&ends.source, Side::Source).await?;
-    let mut destination = Server::open(&ends.destination, Side::Destination).await?;
+pub(super) async fn list(ends: &SwitchoverServers) -> Result<ObjectsReport, Failure> {
+    let mut source = ServerSession::open(&ends.source, Side::Source).await?;
+    let mut destination = ServerSession::open(&ends.destination, Side::Destination).await?;
     let programs = inventory::programs(ends, &mut source, &mut destination).await?;
     let accounts = accounts::list(ends, &mut source, &destination).await?;
-    let item = |planned: &Planned| match &planned.rendered {
+    let item = |planned: &PlannedRoutine| match &planned.rendered {
         Ok(_) => SwitchoverItem {
             name: planned.name.clone(),
             what: "omsnode creates it at the destination, unless you complete this item before".to_owned(),
@@ -47,9 +48,9 @@ pub(super) async fn list(ends: &Ends) -> Result<ObjectsReport, Failure> {
 }
 
 /// Predicts the changes to the source's triggers and events, and whether both ends would create triggers.
-pub(super) async fn preview(ends: &Ends, reverse: bool) -> Result<ObjectsPreview, Failure> {
-    let mut source = Server::open(&ends.source, Side::Source).await?;
-    let mut destination = Server::open(&ends.destination, Side::Destination).await?;
+pub(super) async fn preview(ends: &SwitchoverServers, reverse: bool) -> Result<ObjectsPreview, Failure> {
+    let mut source = ServerSession::open(&ends.source, Side::Source).await?;
+    let mut destination = ServerSession::open(&ends.destination, Side::Destination).await?;
     let (mut source_changes, mut replaced, mut created) = (Vec::new(), Vec::new(), Vec::new());
     for planned in inventory::programs(ends, &mut source, &mut destination).await? {
         if planned.program.kind == "trigger" && planned.rendered.is_ok() {
@@ -82,7 +83,7 @@ pub(super) async fn preview(ends: &Ends, reverse: bool) -> Result<ObjectsPreview
 
 /// Why the server would refuse to create these triggers, with the remedy.
 async fn trigger_refusal(
-    server: &mut Server,
+    server: &mut ServerSession,
     end: &str,
     names: &[TableName],
 ) -> Result<Option<String>, Failure> {
@@ -101,7 +102,7 @@ async fn trigger_refusal(
 
 /// For each end where routines may be hidden from the account: what is missing, and the GRANT. Nothing where the project's
 /// spec skips that item.
-pub(super) async fn hidden_programs(ends: &Ends) -> Result<Vec<String>, Failure> {
+pub(super) async fn hidden_programs(ends: &SwitchoverServers) -> Result<Vec<String>, Failure> {
     let spec = ends.record.public.as_ref().and_then(|p| p.spec.as_ref());
     let mut skipped = spec
         .and_then(|s| s.precheck.as_ref())
@@ -116,7 +117,7 @@ pub(super) async fn hidden_programs(ends: &Ends) -> Result<Vec<String>, Failure>
         ("source", &ends.source, Side::Source, from),
         ("destination", &ends.destination, Side::Destination, to),
     ] {
-        let mut server = Server::open(connector, side).await?;
+        let mut server = ServerSession::open(connector, side).await?;
         let hidden =
             oms_mysql::precheck::hidden_programs(&mut server.conn, &server.info, &tables, side).await?;
         if !hidden.is_empty() {
@@ -128,7 +129,7 @@ pub(super) async fn hidden_programs(ends: &Ends) -> Result<Vec<String>, Failure>
 }
 
 /// Where the precheck was skipped for another reason, the user has not been told yet that routines may be hidden.
-pub(super) async fn hidden_item(ends: &Ends) -> Result<Option<SwitchoverItem>, Failure> {
+pub(super) async fn hidden_item(ends: &SwitchoverServers) -> Result<Option<SwitchoverItem>, Failure> {
     let mut skips = ends.switchover().into_iter().flat_map(|s| &s.skips);
     if skips.any(|skip| {
         skip.error
@@ -149,10 +150,10 @@ pub(super) async fn hidden_item(ends: &Ends) -> Result<Option<SwitchoverItem>, F
 }
 
 /// The routines that belong to what moves, for a switchover that began below feature level 7 and moves none itself.
-pub(super) async fn items_for_user(ends: &Ends) -> Result<Vec<SwitchoverItem>, Failure> {
+pub(super) async fn items_for_user(ends: &SwitchoverServers) -> Result<Vec<SwitchoverItem>, Failure> {
     let tables = ends.tables();
     let databases: BTreeSet<&str> = tables.iter().map(|t| t.database.as_str()).collect();
-    let mut source = Server::open(&ends.source, Side::Source).await?;
+    let mut source = ServerSession::open(&ends.source, Side::Source).await?;
     let mut catalog = source.catalog();
     let mut items = Vec::new();
     let comes_back = ends.has_reverse();

@@ -1,4 +1,4 @@
-//! What a switchover moves besides rows.
+//! Switchover of server objects: accounts, counters, stored routines, triggers and events.
 
 mod accounts;
 mod activation;
@@ -18,14 +18,14 @@ use oms_mysql::connection::Endpoint;
 use oms_plan::SwitchoverScope;
 use oms_proto::v1::SwitchoverItem;
 
-/// Both servers of a switchover, and what it covers.
-pub(crate) struct Ends {
+/// The source and destination of a switchover, and its scope.
+pub(crate) struct SwitchoverServers {
     pub(crate) source: Endpoint,
     pub(crate) destination: Endpoint,
     pub(crate) scope: SwitchoverScope,
 }
 
-impl Deref for Ends {
+impl Deref for SwitchoverServers {
     type Target = SwitchoverScope;
 
     fn deref(&self) -> &SwitchoverScope {
@@ -34,7 +34,7 @@ impl Deref for Ends {
 }
 
 #[async_trait]
-impl ServerObjects for Ends {
+impl ServerObjects for SwitchoverServers {
     async fn hidden(&self) -> Result<Vec<String>, Failure> {
         listing::hidden_programs(self).await
     }

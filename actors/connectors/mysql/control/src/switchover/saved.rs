@@ -1,4 +1,4 @@
-//! Triggers and events as the metadata keeps them.
+//! Converts triggers and events to and from the form saved in the metadata.
 
 use oms_mysql::catalog::ProgramDefinition;
 use oms_proto::v1::SavedProgram;

@@ -6,12 +6,12 @@ use oms_core::{Failure, TableName};
 use oms_mysql::connection::{Flavor, Side};
 use oms_plan::items;
 use oms_proto::v1::{SavedProgram, SwitchoverItem};
-use oms_schema::Renames;
+use oms_schema::NameMapping;
 
-use super::{Ends, activation::saved, saved::definition};
+use super::{SwitchoverServers, activation::saved, saved::definition};
 use crate::{
-    routines::{PROBE_TRIGGER, Rendered, Target, guarded, render},
-    server::{Answer, Server},
+    routines::{PROBE_TRIGGER, RenderedRoutine, RoutineTarget, guarded, render},
+    server::{ServerSession, StatementResult},
 };
 
 /// `ER_NO_SUCH_TABLE`.
@@ -22,7 +22,11 @@ const ONE_TRIGGER_ONLY: u16 = 1235;
 const NO_TRIGGER: u16 = 1360;
 
 /// Drops a trigger if it exists.
-pub(super) async fn drop_trigger(server: &mut Server, database: &str, name: &str) -> Answer<()> {
+pub(super) async fn drop_trigger(
+    server: &mut ServerSession,
+    database: &str,
+    name: &str,
+) -> StatementResult<()> {
     let statement = format!("DROP TRIGGER {}", TableName::new(database, name));
     Ok(match server.execute(&statement).await? {
         Err(refusal) if refusal.code == NO_TRIGGER => Ok(()),
@@ -31,7 +35,7 @@ pub(super) async fn drop_trigger(server: &mut Server, database: &str, name: &str
 }
 
 /// Whether the server's binary log keeps this account from creating triggers. Changes nothing and locks no table.
-pub(super) async fn needs_trust(server: &mut Server, database: &str) -> Result<bool, Failure> {
+pub(super) async fn needs_trust(server: &mut ServerSession, database: &str) -> Result<bool, Failure> {
     let distrusts = "SELECT @@GLOBAL.log_bin AND NOT @@GLOBAL.log_bin_trust_function_creators";
     if server.info.flavor == Flavor::OceanBase
         || !server.value(distrusts, 0).await?.is_ok_and(|value| value == "1")
@@ -51,7 +55,11 @@ pub(super) async fn needs_trust(server: &mut Server, database: &str) -> Result<b
 }
 
 /// Tests whether the server accepts a trigger, by creating and dropping an inert copy. Changes the session's settings.
-pub(super) async fn probe(server: &mut Server, database: &str, trigger: &Rendered) -> Answer<()> {
+pub(super) async fn probe(
+    server: &mut ServerSession,
+    database: &str,
+    trigger: &RenderedRoutine,
+) -> StatementResult<()> {
     // A killed owner may have left one. If it cannot be dropped, the CREATE is refused.
     drop_trigger(server, database, PROBE_TRIGGER).await?.ok();
     let statements: Vec<String> = trigger.session.iter().chain(&trigger.probe).cloned().collect();
@@ -65,7 +73,7 @@ pub(super) async fn probe(server: &mut Server, database: &str, trigger: &Rendere
 }
 
 /// Whether triggers stay dropped until switching back: OceanBase writes several times slower to a table that has one.
-pub(super) fn drops_triggers(source: &Server) -> bool {
+pub(super) fn drops_triggers(source: &ServerSession) -> bool {
     source.info.flavor == Flavor::OceanBase
 }
 
@@ -73,12 +81,12 @@ pub(super) fn drops_triggers(source: &Server) -> bool {
 struct Replacement<'e> {
     item: &'e SwitchoverItem,
     trigger: &'e SavedProgram,
-    successor: Result<Rendered, String>,
+    successor: Result<RenderedRoutine, String>,
 }
 
 impl Replacement<'_> {
     /// Why the server would not create it again.
-    async fn obstacle(&self, source: &mut Server) -> Result<Option<String>, Failure> {
+    async fn obstacle(&self, source: &mut ServerSession) -> Result<Option<String>, Failure> {
         let reason = match &self.successor {
             Ok(successor) => probe(source, &self.trigger.database, successor)
                 .await?
@@ -95,7 +103,7 @@ impl Replacement<'_> {
     }
 
     /// Replaces the trigger; the reason if that fails.
-    async fn apply(&self, source: &mut Server) -> Result<Option<String>, Failure> {
+    async fn apply(&self, source: &mut ServerSession) -> Result<Option<String>, Failure> {
         let SavedProgram {
             database,
             name,
@@ -113,7 +121,7 @@ impl Replacement<'_> {
     }
 
     /// The item that leaves it to the user.
-    fn left(&self, source: &Server, error: String) -> SwitchoverItem {
+    fn left(&self, source: &ServerSession, error: String) -> SwitchoverItem {
         let name = TableName::new(&self.trigger.database, &self.trigger.name);
         let mut statements = vec![format!("DROP TRIGGER IF EXISTS {name}")];
         let mut verb = "drop";
@@ -129,9 +137,12 @@ impl Replacement<'_> {
 }
 
 /// Replaces the source's triggers by guarded ones, or drops them at OceanBase. Returns how many; the others are added to `left`.
-pub(super) async fn guard(ends: &Ends, left: &mut Vec<SwitchoverItem>) -> Result<usize, Failure> {
-    let mut source = Server::open(&ends.source, Side::Source).await?;
-    let unchanged = Target::new(&Renames::default(), &source.info, &source.info);
+pub(super) async fn guard(
+    ends: &SwitchoverServers,
+    left: &mut Vec<SwitchoverItem>,
+) -> Result<usize, Failure> {
+    let mut source = ServerSession::open(&ends.source, Side::Source).await?;
+    let unchanged = RoutineTarget::new(&NameMapping::default(), &source.info, &source.info);
     let mut triggers = saved(ends, "trigger");
     triggers.retain(|(_, p)| !p.database.is_empty());
     triggers.sort_by_key(|(_, p)| p.order);

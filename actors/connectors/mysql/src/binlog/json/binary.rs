@@ -1,10 +1,10 @@
-//! Reading the binary form (`json_binary.h` of the server describes it).
+//! Parses MySQL's binary JSON format (described in the server's `json_binary.h`).
 
 use super::{
-    document::Document,
+    document::JsonDocument,
     text::{Scalar, write_scalar, write_string},
 };
-use crate::binlog::{bytes_reader::Reader, error::EventError};
+use crate::binlog::{bytes_reader::BytesReader, error::EventError};
 
 /// The server's own limit.
 const MAX_DEPTH: usize = 100;
@@ -24,22 +24,22 @@ const DOUBLE: u8 = 11;
 const STRING: u8 = 12;
 const OPAQUE: u8 = 15;
 
-/// A value: its type and the bytes from its start to the end of what holds it.
+/// An unparsed value: its type and the bytes from its start to the end of its container.
 #[derive(Clone, Copy)]
-pub(crate) struct Node<'a> {
+pub(crate) struct JsonNode<'a> {
     kind: u8,
     bytes: &'a [u8],
 }
 
-/// What a value is.
-pub(crate) enum Content<'a> {
+/// A parsed value: a scalar, an array or an object.
+pub(crate) enum JsonContent<'a> {
     Scalar(Scalar<'a>),
-    Array(Container<'a>),
-    Object(Container<'a>),
+    Array(JsonContainer<'a>),
+    Object(JsonContainer<'a>),
 }
 
 /// An array or an object.
-pub(crate) struct Container<'a> {
+pub(crate) struct JsonContainer<'a> {
     bytes: &'a [u8],
     pub(crate) count: usize,
     /// Bytes of offsets and counts.
@@ -51,7 +51,7 @@ fn corrupt() -> EventError {
     EventError::corrupt("a JSON value is damaged")
 }
 
-impl<'a> Node<'a> {
+impl<'a> JsonNode<'a> {
     /// The value a column holds. No bytes at all stand for `null`, as for the server.
     pub(crate) fn root(bytes: &'a [u8]) -> Self {
         match bytes.split_first() {
@@ -63,8 +63,8 @@ impl<'a> Node<'a> {
         }
     }
 
-    pub(crate) fn content(self) -> Result<Content<'a>, EventError> {
-        let mut r = Reader::new(self.bytes);
+    pub(crate) fn content(self) -> Result<JsonContent<'a>, EventError> {
+        let mut r = BytesReader::new(self.bytes);
         let scalar = match self.kind {
             SMALL_OBJECT | LARGE_OBJECT | SMALL_ARRAY | LARGE_ARRAY => return self.container(),
             LITERAL => match r.u8()? {
@@ -90,21 +90,21 @@ impl<'a> Node<'a> {
             }
             other => return Err(EventError::unknown(format!("JSON type {other}"))),
         };
-        Ok(Content::Scalar(scalar))
+        Ok(JsonContent::Scalar(scalar))
     }
 
-    fn container(self) -> Result<Content<'a>, EventError> {
+    fn container(self) -> Result<JsonContent<'a>, EventError> {
         let is_object = matches!(self.kind, SMALL_OBJECT | LARGE_OBJECT);
         let width = if matches!(self.kind, LARGE_OBJECT | LARGE_ARRAY) {
             4
         } else {
             2
         };
-        let mut r = Reader::new(self.bytes);
+        let mut r = BytesReader::new(self.bytes);
         let count = r.uint(width)? as usize;
         let size = r.uint(width)? as usize;
         let bytes = self.bytes.get(..size).ok_or_else(corrupt)?;
-        let container = Container {
+        let container = JsonContainer {
             bytes,
             count,
             width,
@@ -114,14 +114,14 @@ impl<'a> Node<'a> {
             return Err(corrupt());
         }
         Ok(if is_object {
-            Content::Object(container)
+            JsonContent::Object(container)
         } else {
-            Content::Array(container)
+            JsonContent::Array(container)
         })
     }
 }
 
-impl<'a> Container<'a> {
+impl<'a> JsonContainer<'a> {
     fn keys_length(&self) -> usize {
         if self.is_object {
             self.count.saturating_mul(self.width + 2)
@@ -136,33 +136,33 @@ impl<'a> Container<'a> {
 
     pub(crate) fn key(&self, index: usize) -> Result<&'a str, EventError> {
         let at = 2 * self.width + index * (self.width + 2);
-        let mut r = Reader::new(self.bytes.get(at..).ok_or_else(corrupt)?);
+        let mut r = BytesReader::new(self.bytes.get(at..).ok_or_else(corrupt)?);
         let offset = r.uint(self.width)? as usize;
         let length = usize::from(r.u16()?);
         let bytes = self.bytes.get(offset..).and_then(|b| b.get(..length));
         std::str::from_utf8(bytes.ok_or_else(corrupt)?).map_err(|_| corrupt())
     }
 
-    pub(crate) fn value(&self, index: usize) -> Result<Node<'a>, EventError> {
+    pub(crate) fn value(&self, index: usize) -> Result<JsonNode<'a>, EventError> {
         let at = 2 * self.width + self.keys_length() + index * (1 + self.width);
         let entry = self.bytes.get(at..at + 1 + self.width).ok_or_else(corrupt)?;
         let (&kind, inlined) = entry.split_first().ok_or_else(corrupt)?;
         let is_inlined =
             matches!(kind, LITERAL | INT16 | UINT16) || self.width == 4 && matches!(kind, INT32 | UINT32);
         if is_inlined {
-            return Ok(Node { kind, bytes: inlined });
+            return Ok(JsonNode { kind, bytes: inlined });
         }
-        let offset = Reader::new(inlined).uint(self.width)? as usize;
+        let offset = BytesReader::new(inlined).uint(self.width)? as usize;
         if offset < self.values_end() {
             return Err(corrupt());
         }
         let bytes = self.bytes.get(offset..).ok_or_else(corrupt)?;
-        Ok(Node { kind, bytes })
+        Ok(JsonNode { kind, bytes })
     }
 }
 
 /// Bytes behind their length: seven bits per byte, low ones first, the top bit set if more follow.
-fn sized<'a>(r: &mut Reader<'a>) -> Result<&'a [u8], EventError> {
+fn sized<'a>(r: &mut BytesReader<'a>) -> Result<&'a [u8], EventError> {
     let mut length = 0u64;
     for shift in 0..5 {
         let byte = r.u8()?;
@@ -181,17 +181,17 @@ fn sized<'a>(r: &mut Reader<'a>) -> Result<&'a [u8], EventError> {
 /// is bounded by a multiple of the bytes.
 pub(crate) fn to_text(bytes: &[u8], out: &mut String) -> Result<(), EventError> {
     let limit = out.len() + 1024 + bytes.len().saturating_mul(40);
-    write(Node::root(bytes), out, MAX_DEPTH + 1, limit)
+    write(JsonNode::root(bytes), out, MAX_DEPTH + 1, limit)
 }
 
-fn write(node: Node<'_>, out: &mut String, depth: usize, limit: usize) -> Result<(), EventError> {
+fn write(node: JsonNode<'_>, out: &mut String, depth: usize, limit: usize) -> Result<(), EventError> {
     if out.len() > limit {
         return Err(corrupt());
     }
     let depth = depth.checked_sub(1).ok_or_else(corrupt)?;
     match node.content()? {
-        Content::Scalar(scalar) => write_scalar(&scalar, out)?,
-        Content::Array(array) => {
+        JsonContent::Scalar(scalar) => write_scalar(&scalar, out)?,
+        JsonContent::Array(array) => {
             out.push('[');
             for i in 0..array.count {
                 if i > 0 {
@@ -201,7 +201,7 @@ fn write(node: Node<'_>, out: &mut String, depth: usize, limit: usize) -> Result
             }
             out.push(']');
         }
-        Content::Object(object) => {
+        JsonContent::Object(object) => {
             out.push('{');
             for i in 0..object.count {
                 if i > 0 {
@@ -217,26 +217,26 @@ fn write(node: Node<'_>, out: &mut String, depth: usize, limit: usize) -> Result
     Ok(())
 }
 
-impl Document {
+impl JsonDocument {
     /// Reads a column's value, or the value of a difference.
     pub(crate) fn from_binary(bytes: &[u8]) -> Result<Self, EventError> {
         // Every value takes at least one byte of its own unless values overlap.
         let mut left = bytes.len() + 16;
-        build(Node::root(bytes), MAX_DEPTH + 1, &mut left)
+        build(JsonNode::root(bytes), MAX_DEPTH + 1, &mut left)
     }
 }
 
-fn build(node: Node<'_>, depth: usize, left: &mut usize) -> Result<Document, EventError> {
+fn build(node: JsonNode<'_>, depth: usize, left: &mut usize) -> Result<JsonDocument, EventError> {
     *left = left.checked_sub(1).ok_or_else(corrupt)?;
     let depth = depth.checked_sub(1).ok_or_else(corrupt)?;
     Ok(match node.content()? {
-        Content::Scalar(scalar) => Document::scalar(&scalar),
-        Content::Array(array) => Document::Array(
+        JsonContent::Scalar(scalar) => JsonDocument::scalar(&scalar),
+        JsonContent::Array(array) => JsonDocument::Array(
             (0..array.count)
                 .map(|i| build(array.value(i)?, depth, left))
                 .collect::<Result<_, EventError>>()?,
         ),
-        Content::Object(object) => Document::Object(
+        JsonContent::Object(object) => JsonDocument::Object(
             (0..object.count)
                 .map(|i| Ok((object.key(i)?.to_owned(), build(object.value(i)?, depth, left)?)))
                 .collect::<Result<_, EventError>>()?,

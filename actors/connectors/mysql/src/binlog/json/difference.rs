@@ -1,7 +1,7 @@
-//! What a partial update logs of a JSON column: a list of changes (`json_diff.h` of the server).
+//! Applies the JSON diffs that a partial update logs for a column (the server's `json_diff.h`).
 
-use super::document::Document;
-use crate::binlog::{bytes_reader::Reader, error::EventError};
+use super::document::JsonDocument;
+use crate::binlog::{bytes_reader::BytesReader, error::EventError};
 
 const REPLACE: u8 = 0;
 const INSERT: u8 = 1;
@@ -17,13 +17,13 @@ enum Leg {
 ///
 /// # Errors
 /// Changes that do not fit the value: the two do not belong together.
-pub(crate) fn apply(document: &mut Document, changes: &[u8]) -> Result<(), EventError> {
-    let mut r = Reader::new(changes);
+pub(crate) fn apply(document: &mut JsonDocument, changes: &[u8]) -> Result<(), EventError> {
+    let mut r = BytesReader::new(changes);
     while !r.is_empty() {
         let operation = r.u8()?;
         let path = parse_path(r.lenenc_bytes()?)?;
         let value = match operation {
-            REPLACE | INSERT => Some(Document::from_binary(r.lenenc_bytes()?)?),
+            REPLACE | INSERT => Some(JsonDocument::from_binary(r.lenenc_bytes()?)?),
             REMOVE => None,
             other => return Err(EventError::unknown(format!("JSON change {other}"))),
         };
@@ -37,10 +37,10 @@ fn misfit() -> EventError {
 }
 
 fn change(
-    document: &mut Document,
+    document: &mut JsonDocument,
     operation: u8,
     path: &[Leg],
-    value: Option<Document>,
+    value: Option<JsonDocument>,
 ) -> Result<(), EventError> {
     let Some((last, parents)) = path.split_last() else {
         return match (operation, value) {
@@ -54,33 +54,35 @@ fn change(
     let mut at = document;
     for leg in parents {
         at = match (at, leg) {
-            (Document::Object(members), Leg::Member(key)) => {
-                let i = Document::key_place(members, key).map_err(|_| misfit())?;
+            (JsonDocument::Object(members), Leg::Member(key)) => {
+                let i = JsonDocument::key_place(members, key).map_err(|_| misfit())?;
                 &mut members.get_mut(i).ok_or_else(misfit)?.1
             }
-            (Document::Array(items), Leg::Cell(i)) => items.get_mut(*i).ok_or_else(misfit)?,
+            (JsonDocument::Array(items), Leg::Cell(i)) => items.get_mut(*i).ok_or_else(misfit)?,
             // A scalar counts as an array of itself.
-            (scalar, Leg::Cell(0)) if !matches!(scalar, Document::Object(_)) => scalar,
+            (scalar, Leg::Cell(0)) if !matches!(scalar, JsonDocument::Object(_)) => scalar,
             _ => return Err(misfit()),
         };
     }
     match (at, last, operation, value) {
-        (Document::Object(members), Leg::Member(key), _, value) => {
-            match (Document::key_place(members, key), operation, value) {
+        (JsonDocument::Object(members), Leg::Member(key), _, value) => {
+            match (JsonDocument::key_place(members, key), operation, value) {
                 (Ok(i), REPLACE, Some(value)) => members.get_mut(i).ok_or_else(misfit)?.1 = value,
                 (Err(i), INSERT, Some(value)) => members.insert(i, (key.clone(), value)),
                 (Ok(i), REMOVE, None) => drop(members.remove(i)),
                 _ => return Err(misfit()),
             }
         }
-        (Document::Array(items), Leg::Cell(i), REPLACE, Some(value)) => {
+        (JsonDocument::Array(items), Leg::Cell(i), REPLACE, Some(value)) => {
             *items.get_mut(*i).ok_or_else(misfit)? = value;
         }
         // Behind the end means at the end.
-        (Document::Array(items), Leg::Cell(i), INSERT, Some(value)) => {
+        (JsonDocument::Array(items), Leg::Cell(i), INSERT, Some(value)) => {
             items.insert((*i).min(items.len()), value);
         }
-        (Document::Array(items), Leg::Cell(i), REMOVE, None) if *i < items.len() => drop(items.remove(*i)),
+        (JsonDocument::Array(items), Leg::Cell(i), REMOVE, None) if *i < items.len() => {
+            drop(items.remove(*i))
+        }
         (scalar, Leg::Cell(0), REPLACE, Some(value)) => *scalar = value,
         _ => return Err(misfit()),
     }
@@ -132,8 +134,8 @@ mod tests {
     fn apply_text(start: &[(&str, i64)], changes: &[u8]) -> Result<String, EventError> {
         let members = start
             .iter()
-            .map(|(k, n)| ((*k).to_owned(), Document::Array(vec![Document::Int(*n)])));
-        let mut document = Document::Object(members.collect());
+            .map(|(k, n)| ((*k).to_owned(), JsonDocument::Array(vec![JsonDocument::Int(*n)])));
+        let mut document = JsonDocument::Object(members.collect());
         apply(&mut document, changes)?;
         let mut out = String::new();
         document.write(&mut out)?;

@@ -1,11 +1,11 @@
-//! A JSON value that can be changed.
+//! A mutable JSON tree.
 
 use super::text::{Scalar, write_scalar, write_string};
 use crate::binlog::error::EventError;
 
-/// A value with its parts.
+/// An owned JSON tree.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Document {
+pub(crate) enum JsonDocument {
     Null,
     Bool(bool),
     Int(i64),
@@ -13,12 +13,12 @@ pub(crate) enum Document {
     Double(f64),
     String(String),
     Opaque(u8, Vec<u8>),
-    Array(Vec<Document>),
+    Array(Vec<JsonDocument>),
     /// In the server's order: by length of the key, then by its bytes.
-    Object(Vec<(String, Document)>),
+    Object(Vec<(String, JsonDocument)>),
 }
 
-impl Document {
+impl JsonDocument {
     pub(crate) fn scalar(scalar: &Scalar<'_>) -> Self {
         match *scalar {
             Scalar::Null => Self::Null,

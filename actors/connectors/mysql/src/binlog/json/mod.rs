@@ -1,4 +1,4 @@
-//! MySQL's binary JSON: to text, and changed by the differences that partial updates log.
+//! MySQL's binary JSON: conversion to text, and application of the diffs that partial updates log.
 
 mod binary;
 mod difference;
@@ -7,4 +7,4 @@ mod text;
 
 pub(crate) use binary::to_text;
 pub(crate) use difference::apply;
-pub(crate) use document::Document;
+pub(crate) use document::JsonDocument;

@@ -1,13 +1,13 @@
-//! Scalars as the server prints them, those of SQL types after their mark.
+//! Prints JSON scalars as the server does. Values of SQL types are preceded by their type marker.
 
 use std::fmt::Write;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use oms_core::json::TYPE_MARK;
 
-use crate::binlog::{bytes_reader::Reader, decimal, error::EventError, table_map::storage};
+use crate::binlog::{bytes_reader::BytesReader, decimal, error::EventError, table_map::storage};
 
-/// A value without parts.
+/// A JSON value that is neither an array nor an object.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Scalar<'a> {
     Null,
@@ -114,7 +114,7 @@ fn write_double(n: f64, out: &mut String) -> Result<(), EventError> {
 }
 
 fn write_opaque(field_type: u8, bytes: &[u8], out: &mut String) -> Result<(), EventError> {
-    let mut r = Reader::new(bytes);
+    let mut r = BytesReader::new(bytes);
     out.push(TYPE_MARK);
     match field_type {
         storage::NEWDECIMAL => {

@@ -20,7 +20,7 @@ fn names() -> ProjectNames {
     ProjectNames::new(&map)
 }
 
-fn judge(database: &str, statement: &str) -> Meaning {
+fn judge(database: &str, statement: &str) -> StatementClass {
     names().judge(database, &tokens(statement))
 }
 
@@ -32,9 +32,12 @@ fn written(
     names: &ProjectNames,
     database: &str,
     statement: &str,
-    effects: Option<&Effects>,
+    effects: Option<&IndirectWrites>,
 ) -> Option<String> {
-    names.written(&Access::of_statement(database, &tokens(statement))?, effects)
+    names.written(
+        &ObjectAccess::of_statement(database, &tokens(statement))?,
+        effects,
+    )
 }
 
 #[test]
@@ -92,7 +95,7 @@ fn definitions_of_project_tables() {
         "BINLOG 'AAAA'",
         "BEGIN NOT ATOMIC TRUNCATE t; END",
     ] {
-        assert_eq!(judge("d", statement), Meaning::Definition, "{statement}");
+        assert_eq!(judge("d", statement), StatementClass::Definition, "{statement}");
     }
 }
 
@@ -125,9 +128,9 @@ fn other_objects_are_passed_over() {
         "ALTER TABLE other COMMENT 'RENAME TO t'",
         "",
     ] {
-        assert_eq!(judge("d", statement), Meaning::Other, "{statement}");
+        assert_eq!(judge("d", statement), StatementClass::Other, "{statement}");
     }
-    assert_eq!(judge("elsewhere", "DROP TABLE t"), Meaning::Other);
+    assert_eq!(judge("elsewhere", "DROP TABLE t"), StatementClass::Other);
 }
 
 #[test]
@@ -158,20 +161,20 @@ fn rows_as_text() {
 
 #[test]
 fn what_the_capture_found_decides_about_other_tables() {
-    let insert = |effects: Effects| written(&names(), "d", "INSERT INTO x VALUES (1)", Some(&effects));
-    assert_eq!(insert(Effects::default()), None);
-    let through = |table: &str| Effects {
+    let insert = |effects: IndirectWrites| written(&names(), "d", "INSERT INTO x VALUES (1)", Some(&effects));
+    assert_eq!(insert(IndirectWrites::default()), None);
+    let through = |table: &str| IndirectWrites {
         tables: vec![(TableName::new("d", table), "trigger `d`.`g`".into())],
-        ..Effects::default()
+        ..IndirectWrites::default()
     };
     assert_eq!(insert(through("y")), None);
     assert_eq!(
         insert(through("t")).unwrap(),
         "may write `d`.`t` through trigger `d`.`g`"
     );
-    let within = |database: &str| Effects {
+    let within = |database: &str| IndirectWrites {
         databases: vec![(database.into(), String::new())],
-        ..Effects::default()
+        ..IndirectWrites::default()
     };
     assert!(insert(within("e")).is_some() && insert(within("o")).is_none());
 }
@@ -184,7 +187,7 @@ fn marks_that_are_logged_as_text_are_rows_and_their_definitions_are_not() {
         ("omsnode_meta", "UPDATE fence_v1 SET a = 1"),
         ("x", "INSERT INTO OMSNODE_META.fence_v1 VALUES (1)"),
     ] {
-        let effects = Effects::default();
+        let effects = IndirectWrites::default();
         assert!(
             written(&names, database, statement, Some(&effects)).is_some(),
             "{statement}"
@@ -198,7 +201,7 @@ fn marks_that_are_logged_as_text_are_rows_and_their_definitions_are_not() {
     ] {
         assert_eq!(
             names.judge("omsnode_meta", &tokens(statement)),
-            Meaning::Other,
+            StatementClass::Other,
             "{statement}"
         );
     }
@@ -213,7 +216,7 @@ fn frames() {
         "XA START X'01',X'',1",
         "ROLLBACK",
     ] {
-        assert_eq!(judge("d", statement), Meaning::Framing, "{statement}");
+        assert_eq!(judge("d", statement), StatementClass::Framing, "{statement}");
     }
-    assert_eq!(judge("d", "ROLLBACK TO `a`"), Meaning::PartialRollback);
+    assert_eq!(judge("d", "ROLLBACK TO `a`"), StatementClass::PartialRollback);
 }

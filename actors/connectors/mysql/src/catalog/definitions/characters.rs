@@ -1,12 +1,12 @@
-//! The characters that definitions do not show.
+//! Restores the characters that `SHOW CREATE TABLE` loses.
 //!
-//! MySQL and MariaDB print definitions in UTF-8 of up to three bytes: a character beyond U+FFFF in a member of an ENUM or
-//! SET or in a default is shown as `?`, and so are bytes that are no UTF-8. Queries give the real values.
+//! MySQL and MariaDB print DDL in UTF-8 of up to three bytes: a character beyond U+FFFF in an ENUM or SET member or in
+//! a default is shown as `?`, and so are bytes that are not valid UTF-8. Queries return the real values.
 
 use mysql_async::{Error, Row, Value, prelude::Queryable};
 use oms_core::{ColumnType, Failure, TableName, TableSchema, codes};
 
-use super::literals::{self, Literal, Role};
+use super::literals::{self, DdlLiteral, LiteralRole};
 use crate::{
     catalog::{Catalog, quoted},
     connection::{Flavor, failure},
@@ -37,10 +37,10 @@ fn is_shown_as(real: &str, shown: &str) -> bool {
 }
 
 /// Whether a literal of a definition may say something else than the server holds.
-pub(super) fn is_doubtful(literal: &Literal) -> bool {
+pub(super) fn is_doubtful(literal: &DdlLiteral) -> bool {
     match (&literal.role, &literal.value) {
-        (Role::Default { bytes, .. }, None) => !bytes,
-        (Role::Default { bytes: true, .. }, Some(value)) => !value.is_ascii() || value.contains(&b'?'),
+        (LiteralRole::Default { bytes, .. }, None) => !bytes,
+        (LiteralRole::Default { bytes: true, .. }, Some(value)) => !value.is_ascii() || value.contains(&b'?'),
         (_, Some(value)) => value.contains(&b'?') || std::str::from_utf8(value).is_err(),
         (_, None) => false,
     }
@@ -153,16 +153,16 @@ impl Catalog<'_> {
     pub(super) async fn restored(
         &mut self,
         table: &TableName,
-        literal: &Literal,
+        literal: &DdlLiteral,
     ) -> Result<Option<String>, Failure> {
         let value = literal.value.as_deref().unwrap_or_default();
         let shown = String::from_utf8_lossy(value);
         let unknown = |what| Failure::new(codes::schema::CHARACTERS_NOT_READABLE, what);
         match &literal.role {
-            Role::Other => Ok(std::str::from_utf8(value)
+            LiteralRole::Other => Ok(std::str::from_utf8(value)
                 .is_err()
                 .then(|| literals::of_bytes(value))),
-            Role::Member { column, set, at } => {
+            LiteralRole::Member { column, set, at } => {
                 let query = format!(
                     "SELECT CHARSET(t.{}) FROM {}",
                     quoted(column),
@@ -178,7 +178,7 @@ impl Catalog<'_> {
                     None => Err(unknown(unknown_member(table, column, *at, &charset))),
                 }
             }
-            Role::Default { column, bytes } => {
+            LiteralRole::Default { column, bytes } => {
                 // Straight from the outer join, the default of a NOT NULL column would be NULL.
                 let name = quoted(column);
                 let query = format!(

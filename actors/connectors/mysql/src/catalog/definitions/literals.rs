@@ -1,10 +1,10 @@
-//! The literals in the text of `SHOW CREATE TABLE`, found so that they can be replaced.
+//! Locates the literals in the output of `SHOW CREATE TABLE`, so that they can be replaced.
 
 use std::ops::Range;
 
-/// What a literal is to its column.
+/// The role of a literal in its column definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum LiteralRole {
     /// A member of an ENUM or SET, numbered from 0.
     Member { column: String, set: bool, at: usize },
     /// The default of a column of characters, or of bytes.
@@ -13,11 +13,11 @@ pub(super) enum Role {
     Other,
 }
 
-/// A text in quotes, or hexadecimal digits.
+/// A quoted string or hexadecimal literal in DDL.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Literal {
+pub(super) struct DdlLiteral {
     pub(super) span: Range<usize>,
-    pub(super) role: Role,
+    pub(super) role: LiteralRole,
     /// What it says; `None`: it is hexadecimal.
     pub(super) value: Option<Vec<u8>>,
 }
@@ -54,30 +54,30 @@ struct Column {
 }
 
 impl Column {
-    fn role(&mut self, depth: usize, after_default: bool) -> Role {
+    fn role(&mut self, depth: usize, after_default: bool) -> LiteralRole {
         let column = self.name.clone();
         match (self.ty.as_deref().unwrap_or_default(), depth, &mut self.members) {
             (ty @ ("enum" | "set"), 2, Some(count)) => {
                 *count += 1;
-                Role::Member {
+                LiteralRole::Member {
                     column,
                     set: ty == "set",
                     at: *count - 1,
                 }
             }
             (ty @ ("char" | "varchar" | "enum" | "set" | "binary" | "varbinary"), 1, _) if after_default => {
-                Role::Default {
+                LiteralRole::Default {
                     column,
                     bytes: ty.ends_with("binary"),
                 }
             }
-            _ => Role::Other,
+            _ => LiteralRole::Other,
         }
     }
 }
 
 /// All literals, in order. The text need not be UTF-8.
-pub(super) fn find(text: &[u8]) -> Vec<Literal> {
+pub(super) fn find(text: &[u8]) -> Vec<DdlLiteral> {
     let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     let mut found = Vec::new();
     let mut column: Option<Column> = None;
@@ -144,9 +144,11 @@ pub(super) fn find(text: &[u8]) -> Vec<Literal> {
             column = None;
         }
         if let Some(value) = literal {
-            found.push(Literal {
+            found.push(DdlLiteral {
                 span: start..at,
-                role: column.as_mut().map_or(Role::Other, |c| c.role(depth, default)),
+                role: column
+                    .as_mut()
+                    .map_or(LiteralRole::Other, |c| c.role(depth, default)),
                 value,
             });
         }
@@ -186,12 +188,12 @@ mod tests {
             `b` varbinary(4) DEFAULT '\xff\\0',\n  `g` char(3) DEFAULT (concat('?','a')),\n  \
             KEY `k` (`b`) COMMENT '?'\n) DEFAULT CHARSET=binary COMMENT='?'";
         let found: Vec<_> = find(text).into_iter().map(|l| (l.role, l.value)).collect();
-        let member = |at| Role::Member {
+        let member = |at| LiteralRole::Member {
             column: "e`".into(),
             set: false,
             at,
         };
-        let default = |column: &str, bytes| Role::Default {
+        let default = |column: &str, bytes| LiteralRole::Default {
             column: column.into(),
             bytes,
         };
@@ -201,11 +203,11 @@ mod tests {
                 (member(0), Some(b"it's".to_vec())),
                 (member(1), Some(b"?".to_vec())),
                 (default("e`", false), None),
-                (Role::Other, Some(b"DEFAULT".to_vec())),
+                (LiteralRole::Other, Some(b"DEFAULT".to_vec())),
                 (default("b", true), Some(vec![0xff, 0])),
             ]
         );
         assert_eq!(found.len(), 9);
-        assert!(found[5..].iter().all(|(role, _)| *role == Role::Other));
+        assert!(found[5..].iter().all(|(role, _)| *role == LiteralRole::Other));
     }
 }

@@ -1,13 +1,13 @@
 //! Storage engines of the tables at both ends.
 
-use oms_core::{Engine, Failure, PrecheckPlan, PrecheckSide, TableSchema, codes};
+use oms_core::{Failure, PrecheckPlan, PrecheckSide, StorageEngineClass, TableSchema, codes};
 
 use crate::{
     catalog::Catalog,
     connection::{Side, failure},
     precheck::{
         Grants,
-        ledger::{Ledger, listed},
+        ledger::{PrecheckCollector, listed},
     },
 };
 
@@ -23,11 +23,11 @@ fn named(tables: &[&TableSchema]) -> String {
 }
 
 /// Adds items for existing destination tables whose rows do not roll back with the checkpoint.
-pub(super) fn destination(tables: &[TableSchema], ledger: &mut Ledger) {
+pub(super) fn destination(tables: &[TableSchema], ledger: &mut PrecheckCollector) {
     const ACTION: &str = "Convert them with ALTER TABLE ... ENGINE=InnoDB at the destination.";
     let (keyless, keyed): (Vec<_>, Vec<_>) = tables
         .iter()
-        .filter(|t| Engine::of(&t.engine) == Engine::TableLocks)
+        .filter(|t| StorageEngineClass::of(&t.engine) == StorageEngineClass::TableLocks)
         .partition(|t| t.row_key_columns().is_none());
     if !keyless.is_empty() {
         ledger.failed_skippable(
@@ -59,12 +59,16 @@ pub(super) async fn source(
     catalog: &mut Catalog<'_>,
     tables: &[TableSchema],
     plan: &PrecheckPlan,
-    ledger: &mut Ledger,
+    ledger: &mut PrecheckCollector,
 ) -> Result<(), Failure> {
-    let of = |engine| tables.iter().filter(move |t| Engine::of(&t.engine) == engine);
-    let unsupported: Vec<_> = of(Engine::Unsupported).collect();
+    let of = |engine| {
+        tables
+            .iter()
+            .filter(move |t| StorageEngineClass::of(&t.engine) == engine)
+    };
+    let unsupported: Vec<_> = of(StorageEngineClass::Unsupported).collect();
     let (keyless, keyed): (Vec<_>, Vec<_>) =
-        of(Engine::TableLocks).partition(|t| plan.steps.full && t.row_key_columns().is_none());
+        of(StorageEngineClass::TableLocks).partition(|t| plan.steps.full && t.row_key_columns().is_none());
     if unsupported.is_empty() && keyless.is_empty() && keyed.is_empty() {
         ledger.passed(KEY, SIDE, "all tables are InnoDB");
     }

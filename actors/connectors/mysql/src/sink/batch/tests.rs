@@ -8,12 +8,12 @@ use crate::{
     sink::{MysqlDialect, statement},
 };
 
-fn plans(unique: bool) -> Plans {
+fn plans(unique: bool) -> TablePlans {
     plans_with(unique, false)
 }
 
 /// With a column that the source does not have, if wanted.
-fn plans_with(unique: bool, own: bool) -> Plans {
+fn plans_with(unique: bool, own: bool) -> TablePlans {
     let column = |name: &str, nullable| Column {
         name: name.into(),
         ty: ColumnType::Integer {
@@ -61,7 +61,7 @@ fn plans_with(unique: bool, own: bool) -> Plans {
         collations: Default::default(),
         sql_mode: String::new(),
     };
-    Plans::new(&Arc::new(vec![pair]), &server, &MysqlDialect).unwrap()
+    TablePlans::new(&Arc::new(vec![pair]), &server, &MysqlDialect).unwrap()
 }
 
 fn row(values: [Value<'static>; 2]) -> Row {
@@ -89,7 +89,7 @@ fn strict(before: Option<Row>, after: Option<Row>) -> RowOp {
 
 /// The steps in short: `-1` a delete that finds, `!1` one that must not, `=` update, `+` insert,
 /// `~` replace; lower-case `u` a lenient update.
-fn told(ops: &[RowOp], plans: &Plans) -> Result<String, &'static str> {
+fn told(ops: &[RowOp], plans: &TablePlans) -> Result<String, &'static str> {
     let id = |row: &Row| match row.get(0) {
         Value::Int(v) => v,
         _ => -1,
@@ -104,22 +104,22 @@ fn told(ops: &[RowOp], plans: &Plans) -> Result<String, &'static str> {
                     .join(",")
             };
             out.push(match step {
-                Step::Insert(rows) => list("+", &rows),
-                Step::Replace(rows) => list("~", &rows),
-                Step::Delete { rows, .. } => rows
+                BatchStep::Insert(rows) => list("+", &rows),
+                BatchStep::Replace(rows) => list("~", &rows),
+                BatchStep::Delete { rows, .. } => rows
                     .iter()
                     .map(|(_, r, there)| format!("{}{}", if *there { "-" } else { "!" }, id(r)))
                     .collect::<Vec<_>>()
                     .join(","),
-                Step::Update { before, strict, .. } => {
+                BatchStep::Update { before, strict, .. } => {
                     format!("{}{}", if strict { "=" } else { "u" }, id(&before))
                 }
-                Step::Updates(rows) => rows
+                BatchStep::Updates(rows) => rows
                     .iter()
                     .map(|c| format!("={}", id(&c.before)))
                     .collect::<Vec<_>>()
                     .join(","),
-                Step::DeleteIdentical { .. } => "identical".into(),
+                BatchStep::DeleteIdentical { .. } => "identical".into(),
             });
         }
     }
@@ -142,7 +142,7 @@ fn changes_of_a_row_are_merged_where_only_the_key_matters() {
     ];
     assert_eq!(told(&ops, &plans(false)).unwrap(), "-2,!3 =4,=5 +1");
     let merged = plan(&ops, &plans(false)).unwrap();
-    let Some(Step::Updates(changes)) = merged[0].steps.get(1) else {
+    let Some(BatchStep::Updates(changes)) = merged[0].steps.get(1) else {
         panic!("updates")
     };
     assert_eq!((&changes[1].before, &changes[1].after), (&r(5, 0), &r(5, 2)));
@@ -240,12 +240,12 @@ fn changes_together_can_have_one_shape() {
     let all = plans(false);
     let plan = all.get(0).unwrap();
     let null = |id| row([Value::Int(id), Value::Null]);
-    let change = |at: usize, after: Row| Change {
+    let change = |at: usize, after: Row| RowUpdate {
         at,
         before: r(at as i64, 0),
         after,
     };
-    let together = |changes: &[Change], same_shape| {
+    let together = |changes: &[RowUpdate], same_shape| {
         let made = statement::update_together(plan, &[1], changes.iter(), false, same_shape);
         String::from_utf8(made.unwrap().unwrap().sql).unwrap()
     };
@@ -304,15 +304,15 @@ impl Model {
         self.insert((id, Some(u.unwrap_or(kept))), unique)
     }
 
-    fn run(&mut self, steps: Vec<Step>, unique: bool) -> Result<(), String> {
+    fn run(&mut self, steps: Vec<BatchStep>, unique: bool) -> Result<(), String> {
         for step in steps {
             match step {
-                Step::Insert(rows) => {
+                BatchStep::Insert(rows) => {
                     for (_, row) in rows {
                         self.insert(Self::values(&row), unique)?;
                     }
                 }
-                Step::Delete { rows, .. } => {
+                BatchStep::Delete { rows, .. } => {
                     let wanted = rows.iter().filter(|r| r.2).count();
                     let found = rows
                         .iter()
@@ -322,13 +322,13 @@ impl Model {
                         return Err(format!("{found} deleted, {wanted} expected"));
                     }
                 }
-                Step::Updates(changes) => {
+                BatchStep::Updates(changes) => {
                     for c in changes {
                         self.update(&c.before, &c.after, unique)?;
                     }
                 }
-                Step::Update { before, after, .. } => self.update(&before, &after, unique)?,
-                Step::Replace(_) | Step::DeleteIdentical { .. } => return Err("not strict".into()),
+                BatchStep::Update { before, after, .. } => self.update(&before, &after, unique)?,
+                BatchStep::Replace(_) | BatchStep::DeleteIdentical { .. } => return Err("not strict".into()),
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! What a foreign key does to rows of one table, as statements. Pure.
+//! Builds the statements that perform a foreign key's referential action on one table. Pure.
 
 use oms_core::{CascadeAction, CascadeEdge, ColumnType, Failure, ParentChange, Row, RowOp};
 
@@ -9,35 +9,35 @@ use super::{
 use crate::sink::{
     collision::folded,
     literal,
-    plan::{ColumnPlan, Plans},
+    plan::{ColumnPlan, TablePlans},
     session::impossible,
     statement::unfit,
     value,
 };
 
 /// A value as SQL.
-pub(super) type Literal = Vec<u8>;
+pub(super) type SqlLiteral = Vec<u8>;
 
 /// Values of some columns of one row; `None` is NULL.
-pub(super) type Values = Vec<Option<Literal>>;
+pub(super) type KeyLiterals = Vec<Option<SqlLiteral>>;
 
-/// The change of all rows of a table that refer to some parent rows.
+/// A foreign key action: deletes or updates all rows of a table that refer to the given parent rows.
 #[derive(Clone, Debug)]
-pub(super) struct Action {
+pub(super) struct ReferentialAction {
     pub(super) table: u32,
     /// The source columns by which rows are found.
     pub(super) columns: Vec<usize>,
     /// What they hold in those rows.
-    pub(super) keys: Vec<Values>,
+    pub(super) keys: Vec<KeyLiterals>,
     /// The columns that get a new value; `None`: the rows are deleted.
-    pub(super) set: Option<Vec<(usize, Literal)>>,
+    pub(super) set: Option<Vec<(usize, SqlLiteral)>>,
 }
 
-impl Action {
+impl ReferentialAction {
     /// Of an op that [`RowOp::cascades`].
-    pub(super) fn of(op: &RowOp, plans: &Plans) -> Result<Self, Failure> {
+    pub(super) fn of(op: &RowOp, plans: &TablePlans) -> Result<Self, Failure> {
         let table = plans.get(op.table)?;
-        let literals = |row: &Row, to_store: bool| -> Result<Vec<(usize, Literal)>, Failure> {
+        let literals = |row: &Row, to_store: bool| -> Result<Vec<(usize, SqlLiteral)>, Failure> {
             let mut all = Vec::new();
             for (index, held) in row.iter().enumerate().filter(|(_, held)| !held.is_absent()) {
                 let column = column_of(plans, op.table, index)?;
@@ -53,7 +53,7 @@ impl Action {
         };
         let before = op.before.as_ref();
         let before = before.ok_or_else(|| impossible("a foreign key's action without values"))?;
-        let (columns, key): (Vec<usize>, Vec<Literal>) = literals(before, false)?.into_iter().unzip();
+        let (columns, key): (Vec<usize>, Vec<SqlLiteral>) = literals(before, false)?.into_iter().unzip();
         Ok(Self {
             table: op.table,
             columns,
@@ -63,7 +63,7 @@ impl Action {
     }
 
     /// The columns that get a value other than NULL.
-    pub(super) fn assigned(&self) -> impl Iterator<Item = &(usize, Literal)> {
+    pub(super) fn assigned(&self) -> impl Iterator<Item = &(usize, SqlLiteral)> {
         self.set.iter().flatten().filter(|(_, new)| new != b"NULL")
     }
 
@@ -89,14 +89,14 @@ impl Action {
         &self,
         (edge, action): (&CascadeEdge, CascadeAction),
         read: &[usize],
-        rows: &[Values],
+        rows: &[KeyLiterals],
     ) -> Option<Self> {
         let edge = in_table_order(edge);
-        let key = |row: &Values| -> Option<Values> {
+        let key = |row: &KeyLiterals| -> Option<KeyLiterals> {
             let held = |column| row.get(read.iter().position(|c| c == column)?)?.clone().map(Some);
             edge.parent_columns.iter().map(held).collect()
         };
-        let keys: Vec<Values> = rows.iter().filter_map(key).collect();
+        let keys: Vec<KeyLiterals> = rows.iter().filter_map(key).collect();
         let set = match action {
             CascadeAction::SetNull => Some(edge.columns.iter().map(|c| (*c, b"NULL".to_vec())).collect()),
             CascadeAction::Cascade => self.set.as_ref().map(|set| {
@@ -116,7 +116,7 @@ impl Action {
     }
 
     /// The DELETE or UPDATE.
-    pub(super) fn statement(&self, plans: &Plans) -> Result<Vec<u8>, Failure> {
+    pub(super) fn statement(&self, plans: &TablePlans) -> Result<Vec<u8>, Failure> {
         let target = plans.get(self.table)?.target.as_slice();
         let mut sql = match &self.set {
             None => [b"DELETE FROM ", target].concat(),
@@ -144,7 +144,7 @@ impl Action {
     }
 
     /// The query for the `read` columns of the rows that this changes, for [`values`].
-    pub(super) fn query(&self, plans: &Plans, read: &[usize]) -> Result<Vec<u8>, Failure> {
+    pub(super) fn query(&self, plans: &TablePlans, read: &[usize]) -> Result<Vec<u8>, Failure> {
         let mut listed = Vec::new();
         for column in read {
             let column = column_of(plans, self.table, *column)?;
@@ -166,10 +166,10 @@ impl Action {
 
 /// The condition that the columns hold one of these lists of values. Strings that only the destination takes for equal do not match.
 pub(super) fn condition(
-    plans: &Plans,
+    plans: &TablePlans,
     table: u32,
     columns: &[usize],
-    keys: &[Values],
+    keys: &[KeyLiterals],
 ) -> Result<Vec<u8>, Failure> {
     let named = |&column: &usize| {
         let name = column_of(plans, table, column)?.name.as_slice();
@@ -194,7 +194,7 @@ pub(super) fn condition(
         }
         return Ok(sql);
     }
-    let one = |key: &Values| {
+    let one = |key: &KeyLiterals| {
         let parts = names
             .iter()
             .zip(key)
@@ -212,13 +212,13 @@ pub(super) fn condition(
     Ok([b"(", any.as_slice(), b")"].concat())
 }
 
-/// A row of [`Action::query`] as literals that compare equal to its values.
+/// A row of [`ReferentialAction::query`] as literals that compare equal to its values.
 pub(super) fn values(
-    plans: &Plans,
+    plans: &TablePlans,
     table: u32,
     read: &[usize],
     row: mysql_async::Row,
-) -> Result<Values, Failure> {
+) -> Result<KeyLiterals, Failure> {
     let mut all = Vec::with_capacity(read.len());
     for (at, column) in read.iter().enumerate() {
         let shown = Shown::of(column_of(plans, table, *column)?);
@@ -265,7 +265,7 @@ impl Shown {
         }
     }
 
-    fn literal(self, text: &[u8]) -> Result<Literal, Failure> {
+    fn literal(self, text: &[u8]) -> Result<SqlLiteral, Failure> {
         let number = || {
             let number = std::str::from_utf8(text).ok().and_then(|t| t.parse::<f64>().ok());
             let number = number.filter(|n| n.is_finite());

@@ -1,14 +1,14 @@
-//! Writing changes among which are actions of foreign keys.
+//! Writes a sequence of changes that includes referential actions of foreign keys.
 
 use std::borrow::Cow;
 
 use oms_core::{Failure, RowOp, codes};
 
-use super::action::{Action, Values, condition, values};
+use super::action::{KeyLiterals, ReferentialAction, condition, values};
 use crate::sink::{
-    applier::{Matching, add_all},
-    packet::{Expect, Origin, Packet, RecordEncoder as _},
-    plan::Plans,
+    applier::{RowMatching, add_all},
+    packet::{ExpectedOutcome, StatementOrigin, StatementPacket, StatementQueue as _},
+    plan::TablePlans,
     session::{Session, impossible},
     statement::Statement,
 };
@@ -20,9 +20,9 @@ const PAGE: usize = 256;
 const DEEPEST: usize = 64;
 
 /// Writes changes and actions with the result that they have in order. The transaction must have begun.
-pub(crate) async fn write(session: &mut Session, plans: &Plans, ops: &[RowOp]) -> Result<(), Failure> {
+pub(crate) async fn write(session: &mut Session, plans: &TablePlans, ops: &[RowOp]) -> Result<(), Failure> {
     let mut writer = Writer {
-        packet: Packet::new(session, None),
+        packet: StatementPacket::new(session, None),
         session,
         plans,
     };
@@ -48,9 +48,9 @@ pub(crate) async fn write(session: &mut Session, plans: &Plans, ops: &[RowOp]) -
         let (run, later) = from_action.split_at(together);
         let deletes: Vec<RowOp> = run.iter().filter(|op| !op.cascades).cloned().collect();
         writer.changes(&deletes).await?;
-        let mut actions: Vec<Action> = Vec::new();
+        let mut actions: Vec<ReferentialAction> = Vec::new();
         for op in run.iter().filter(|op| op.cascades) {
-            let action = Action::of(op, plans)?;
+            let action = ReferentialAction::of(op, plans)?;
             match actions.iter_mut().rev().find(|a| a.is_like(&action)) {
                 Some(like) if like.keys.len() < PAGE => like.keys.extend(action.keys),
                 _ => actions.push(action),
@@ -66,7 +66,7 @@ pub(crate) async fn write(session: &mut Session, plans: &Plans, ops: &[RowOp]) -
 }
 
 /// Must be told of every change before it is written, so that later actions find its row.
-pub(crate) fn note(plans: &Plans, op: &RowOp) {
+pub(crate) fn note(plans: &TablePlans, op: &RowOp) {
     for variants in plans.cascades.variants(op.table) {
         variants.note(plans, op);
     }
@@ -74,8 +74,8 @@ pub(crate) fn note(plans: &Plans, op: &RowOp) {
 
 struct Writer<'w> {
     session: &'w mut Session,
-    plans: &'w Plans,
-    packet: Packet,
+    plans: &'w TablePlans,
+    packet: StatementPacket,
 }
 
 impl Writer<'_> {
@@ -83,11 +83,11 @@ impl Writer<'_> {
         if ops.is_empty() {
             return Ok(());
         }
-        add_all(self.session, &mut self.packet, self.plans, ops, Matching::Key).await
+        add_all(self.session, &mut self.packet, self.plans, ops, RowMatching::Key).await
     }
 
     /// Executes an action and all that follow from it.
-    async fn act(&mut self, action: &Action, depth: usize) -> Result<(), Failure> {
+    async fn act(&mut self, action: &ReferentialAction, depth: usize) -> Result<(), Failure> {
         let plans = self.plans;
         let of_table = plans.cascades.variants(action.table);
         let variants = of_table.iter().find(|v| v.edge.columns == action.columns);
@@ -107,7 +107,7 @@ impl Writer<'_> {
     }
 
     /// The same, of an action whose keys have all spellings.
-    async fn act_on_keys(&mut self, action: &Action, depth: usize) -> Result<(), Failure> {
+    async fn act_on_keys(&mut self, action: &ReferentialAction, depth: usize) -> Result<(), Failure> {
         let plans = self.plans;
         let triggered = action.triggered(&plans.cascades);
         if triggered.is_empty() {
@@ -169,7 +169,12 @@ impl Writer<'_> {
     }
 
     /// Columns of a page of the rows that an action changes, after everything before it.
-    async fn read(&mut self, action: &Action, read: &[usize], page: &str) -> Result<Vec<Values>, Failure> {
+    async fn read(
+        &mut self,
+        action: &ReferentialAction,
+        read: &[usize],
+        page: &str,
+    ) -> Result<Vec<KeyLiterals>, Failure> {
         self.packet.send(self.session).await?;
         let name = &self.plans.get(action.table)?.name;
         // A locking read sees what is committed now, whenever the transaction first read.
@@ -188,14 +193,14 @@ impl Writer<'_> {
         rows.into_iter().map(literals).collect()
     }
 
-    async fn add(&mut self, action: &Action, sql: Vec<u8>) -> Result<(), Failure> {
+    async fn add(&mut self, action: &ReferentialAction, sql: Vec<u8>) -> Result<(), Failure> {
         let statement = Statement {
             sql,
             relaxed: false,
             tail: Vec::new(),
             values: Vec::new(),
         };
-        let origin = Origin {
+        let origin = StatementOrigin {
             what: match self.plans.cascades.graph.edges().next() {
                 Some(_) => "the action of a foreign key",
                 None => "range delete",
@@ -205,7 +210,7 @@ impl Writer<'_> {
             last: 0,
         };
         self.packet
-            .add(self.session, statement, Expect::Any, origin)
+            .add(self.session, statement, ExpectedOutcome::Any, origin)
             .await
     }
 }

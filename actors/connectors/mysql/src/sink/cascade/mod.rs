@@ -1,7 +1,7 @@
-//! Reproducing the actions of foreign keys with statements of our own: `node/docs/design/foreign-keys.md`.
+//! Reproduces the referential actions of foreign keys with explicit statements: `node/docs/design/foreign-keys.md`.
 //!
-//! The destination's own keys are of no use for it: they may be missing until the switchover, and to let them act is to let
-//! them check, too.
+//! The destination's own foreign keys cannot be used for this: they may be missing until the switchover, and enabling
+//! their actions also enables their checks.
 
 mod action;
 mod execute;

@@ -1,16 +1,16 @@
-//! What is known about cascading keys before the first row.
+//! Metadata about cascading foreign keys, prepared before the first row is written.
 
 use std::collections::BTreeMap;
 
 use oms_core::{CascadeEdge, CascadeGraph, ColumnType, Failure, TablePair, codes};
 
-use super::variants::Variants;
+use super::variants::KeyVariants;
 use crate::{
     connection::ServerInfo,
     sink::{
         collision::{differing_collation, is_no_pad},
         literal,
-        plan::{ColumnPlan, Plans},
+        plan::{ColumnPlan, TablePlans},
         session::impossible,
     },
 };
@@ -31,7 +31,7 @@ pub(crate) struct CascadePlan {
     /// By table and source column: the source's collation, where the destination's compares otherwise.
     collations: BTreeMap<(u32, usize), String>,
     /// By child table.
-    variants: BTreeMap<u32, Vec<Variants>>,
+    variants: BTreeMap<u32, Vec<KeyVariants>>,
 }
 
 impl CascadePlan {
@@ -62,7 +62,7 @@ impl CascadePlan {
             times,
             variants: BTreeMap::new(),
         };
-        let mut variants: BTreeMap<u32, Vec<Variants>> = BTreeMap::new();
+        let mut variants: BTreeMap<u32, Vec<KeyVariants>> = BTreeMap::new();
         for edge in plan.graph.edges().filter(|edge| plan.may_have_variants(edge)) {
             let edge = &in_table_order(edge);
             let of_table = variants.entry(edge.child).or_default();
@@ -71,7 +71,7 @@ impl CascadePlan {
                 .find(|other| other.edge.columns == edge.columns)
             {
                 Some(other) => other.has_one_parent &= other.edge == *edge,
-                None => of_table.push(Variants::new(edge.clone(), plan.has_one_parent(edge, tables))),
+                None => of_table.push(KeyVariants::new(edge.clone(), plan.has_one_parent(edge, tables))),
             }
         }
         let mut children = variants.keys().filter_map(|table| tables.get(*table as usize));
@@ -117,7 +117,7 @@ impl CascadePlan {
         self.collations.get(&(table, column)).map(String::as_str)
     }
 
-    pub(super) fn variants(&self, table: u32) -> &[Variants] {
+    pub(super) fn variants(&self, table: u32) -> &[KeyVariants] {
         self.variants.get(&table).map_or(&[], Vec::as_slice)
     }
 
@@ -127,7 +127,7 @@ impl CascadePlan {
 }
 
 /// A column that an action names: that of a foreign key, or for a range delete one that is written.
-pub(super) fn column_of(plans: &Plans, table: u32, column: usize) -> Result<&ColumnPlan, Failure> {
+pub(super) fn column_of(plans: &TablePlans, table: u32, column: usize) -> Result<&ColumnPlan, Failure> {
     let written = plans.get(table)?.columns.iter().find(|c| c.source == column);
     let of_key = plans.cascades.columns.get(&(table, column));
     of_key.or(written).ok_or_else(outside)

@@ -1,9 +1,9 @@
-//! Variant spellings: strings of a foreign key that equal their parent's only under the source's collation, such as `Giessen` under
-//! `Gießen`.
+//! Variant spellings: foreign key strings that equal their parent's only under the source's collation, such as
+//! `Giessen` for `Gießen`.
 //!
-//! At the destination such a child has no parent, and is found by that: at the key's first action among all rows, later among those
-//! written since. The source then tells to which parent it belongs. An action holds its tables exclusively, so no other lane
-//! writes them meanwhile.
+//! At the destination such a child row is an orphan, which is how it is found: among all rows at the key's first
+//! action, and later among the rows written since. The source is then asked which parent it belongs to. An action holds
+//! its tables exclusively, so no other apply worker writes them meanwhile.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,13 +13,13 @@ use std::{
 use oms_core::{CascadeEdge, Failure, RowOp, codes};
 
 use super::{
-    action::{Action, Literal, Values, condition},
+    action::{KeyLiterals, ReferentialAction, SqlLiteral, condition},
     plan::column_of,
 };
 use crate::sink::{
     collision::{folded, ignores_case, is_no_pad},
     literal,
-    plan::{ColumnPlan, Plans},
+    plan::{ColumnPlan, TablePlans},
     session::{Session, impossible},
     value,
 };
@@ -43,28 +43,28 @@ enum Coverage {
 struct Cache {
     coverage: Coverage,
     /// Keys written since the last action.
-    written: BTreeSet<Values>,
+    written: BTreeSet<KeyLiterals>,
     /// By column and sort key.
     variants: BTreeMap<(usize, Vec<u8>), Spellings>,
 }
 
 #[derive(Debug, Default)]
 struct Spellings {
-    literals: BTreeSet<Literal>,
+    literals: BTreeSet<SqlLiteral>,
     /// An action has changed such rows. They are never evicted: a scan would not see rows that a rollback brings back.
     used: bool,
 }
 
 /// The variants in the columns of one foreign key.
 #[derive(Debug)]
-pub(super) struct Variants {
+pub(super) struct KeyVariants {
     pub(super) edge: CascadeEdge,
     /// A child that matches a parent belongs to no other. If not, each of its strings counts as a variant.
     pub(super) has_one_parent: bool,
     cache: Mutex<Cache>,
 }
 
-impl Variants {
+impl KeyVariants {
     pub(super) fn new(edge: CascadeEdge, has_one_parent: bool) -> Self {
         Self {
             edge,
@@ -78,7 +78,7 @@ impl Variants {
     }
 
     /// Notes the key that a change of the child table writes.
-    pub(super) fn note(&self, plans: &Plans, op: &RowOp) {
+    pub(super) fn note(&self, plans: &TablePlans, op: &RowOp) {
         let (Some(after), mut cache) = (&op.after, self.cache()) else {
             return;
         };
@@ -99,7 +99,7 @@ impl Variants {
             .ok()?;
             Some(Some(text))
         };
-        match columns().map(literal).collect::<Option<Values>>() {
+        match columns().map(literal).collect::<Option<KeyLiterals>>() {
             Some(key) if cache.coverage == Coverage::NonAscii && is_ascii(&key) => {}
             Some(key) if cache.written.len() < CAPACITY => {
                 cache.written.insert(key);
@@ -109,7 +109,7 @@ impl Variants {
     }
 
     /// Notes an action on the child table. Only the key's own actions are known to write the spelling of a parent.
-    pub(super) fn note_action(&self, action: &Action) {
+    pub(super) fn note_action(&self, action: &ReferentialAction) {
         let is_own = self.has_one_parent && action.columns == self.edge.columns;
         if !is_own
             && action
@@ -121,12 +121,12 @@ impl Variants {
     }
 
     /// Whether the keys of an action are known to find all children as they are.
-    pub(super) fn are_ruled_out(&self, plans: &Plans, action: &Action) -> bool {
+    pub(super) fn are_ruled_out(&self, plans: &TablePlans, action: &ReferentialAction) -> bool {
         let cache = self.cache();
         cache.coverage >= self.needed(plans, action) && cache.written.is_empty() && cache.variants.is_empty()
     }
 
-    fn needed(&self, plans: &Plans, action: &Action) -> Coverage {
+    fn needed(&self, plans: &TablePlans, action: &ReferentialAction) -> Coverage {
         let is_alike = self
             .strings(plans)
             .all(|(_, column, collation)| compares_ascii_alike(collation, column));
@@ -137,7 +137,7 @@ impl Variants {
     }
 
     /// The columns with another collation at the source: place in the key, plan, and that collation.
-    fn strings<'p>(&self, plans: &'p Plans) -> impl Iterator<Item = (usize, &'p ColumnPlan, &'p str)> {
+    fn strings<'p>(&self, plans: &'p TablePlans) -> impl Iterator<Item = (usize, &'p ColumnPlan, &'p str)> {
         let table = self.edge.child;
         self.edge
             .columns
@@ -156,9 +156,9 @@ impl Variants {
     pub(super) async fn keys(
         &self,
         session: &mut Session,
-        plans: &Plans,
-        action: &Action,
-    ) -> Result<Vec<Values>, Failure> {
+        plans: &TablePlans,
+        action: &ReferentialAction,
+    ) -> Result<Vec<KeyLiterals>, Failure> {
         // After an error nothing counts as covered.
         let (covered, written) = {
             let mut cache = self.cache();
@@ -179,7 +179,7 @@ impl Variants {
             }
         }
         let mut is_complete = true;
-        let mut spelled: Vec<Vec<Values>> = action.keys.iter().map(|key| vec![key.clone()]).collect();
+        let mut spelled: Vec<Vec<KeyLiterals>> = action.keys.iter().map(|key| vec![key.clone()]).collect();
         for (at, column, collation) in Vec::from_iter(self.strings(plans)) {
             let mut wanted = Vec::new();
             if !self.cache().variants.is_empty() {
@@ -215,7 +215,7 @@ impl Variants {
     }
 
     /// FROM and WHERE for the children that match neither a parent nor the action's keys.
-    fn orphans(&self, plans: &Plans, action: &Action) -> Result<Vec<u8>, Failure> {
+    fn orphans(&self, plans: &TablePlans, action: &ReferentialAction) -> Result<Vec<u8>, Failure> {
         let edge = &self.edge;
         let matched = condition(plans, action.table, &action.columns, &action.keys)?;
         let mut sql = [
@@ -288,7 +288,7 @@ impl Cache {
     }
 
     /// Adds copies of the keys with each variant of their part `at`.
-    fn respell(&mut self, keys: &mut Vec<Values>, at: usize, sort_key: Vec<u8>) {
+    fn respell(&mut self, keys: &mut Vec<KeyLiterals>, at: usize, sort_key: Vec<u8>) {
         let Some(spellings) = self.variants.get_mut(&(at, sort_key)) else {
             return;
         };
@@ -325,7 +325,7 @@ fn strings_query(column: &ColumnPlan, scope: &[u8], coverage: Coverage, offset: 
 /// The sort keys of part `at` of an action's keys. The destination turns its literals back into strings.
 async fn parent_sort_keys(
     session: &mut Session,
-    action: &Action,
+    action: &ReferentialAction,
     at: usize,
     collation: &str,
 ) -> Result<Vec<Vec<u8>>, Failure> {
@@ -357,7 +357,7 @@ async fn sort_keys(
 }
 
 /// Whether a key's literals hold printable ASCII only. Escapes and introducers may stand for anything.
-fn is_ascii(key: &Values) -> bool {
+fn is_ascii(key: &KeyLiterals) -> bool {
     let is_plain = |byte: &u8| (b' '..=b'~').contains(byte) && *byte != b'\\';
     key.iter()
         .flatten()

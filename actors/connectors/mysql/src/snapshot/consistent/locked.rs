@@ -1,4 +1,4 @@
-//! Tables without transactions, read under a lock.
+//! Reads non-transactional tables under a lock.
 
 use mysql_async::Conn;
 use oms_core::{Failure, Position, Source, TableSchema};

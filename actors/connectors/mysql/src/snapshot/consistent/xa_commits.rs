@@ -1,7 +1,7 @@
-//! A snapshot of MariaDB that no XA COMMIT overlaps.
+//! Takes a MariaDB snapshot that does not overlap an XA COMMIT.
 //!
-//! An XA COMMIT is logged first and committed in the engine afterwards, outside of the group commit. A snapshot between the
-//! two tells a position after a transaction that it does not hold.
+//! An XA COMMIT is logged first and committed in the engine afterwards, outside the group commit. A snapshot taken
+//! between the two reports a position after a transaction that it does not contain.
 
 use std::{
     collections::BTreeSet,
@@ -12,15 +12,19 @@ use mysql_async::{Conn, Row, prelude::Queryable};
 use oms_core::{Failure, Position, Source};
 
 use super::{at_source, binlog, mariadb_position, run, unknown};
-use crate::snapshot::{gap::Gap, rounds::Rounds};
+use crate::snapshot::{gap::LogGapReader, rounds::PollSchedule};
 
 /// A transaction that stays prepared for so long was not being committed when the wait began.
 const LONGEST_COMMIT: Duration = Duration::from_secs(3);
 const SNAPSHOT: &str = "START TRANSACTION WITH CONSISTENT SNAPSHOT";
 
 /// Begins a snapshot and returns its position.
-pub(super) async fn begin(conn: &mut Conn, source: &dyn Source, gap: &Gap<'_>) -> Result<Position, Failure> {
-    let mut rounds = Rounds::begin(conn.id());
+pub(super) async fn begin(
+    conn: &mut Conn,
+    source: &dyn Source,
+    gap: &LogGapReader<'_>,
+) -> Result<Position, Failure> {
+    let mut rounds = PollSchedule::begin(conn.id());
     while let Some(looks) = rounds.next() {
         let low = source.current_position().await?;
         let server = binlog(low.clone())?.server;

@@ -141,7 +141,7 @@ fn long_values_of_large_rows_are_left_out() {
 
 #[test]
 fn a_moment_stands_behind_the_table() {
-    let view = View {
+    let view = QueryContext {
         flavor: Flavor::OceanBase,
         as_of: Some(17),
     };

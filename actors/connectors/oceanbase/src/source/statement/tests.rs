@@ -37,14 +37,14 @@ fn table(keys: &[(&str, &[Option<usize>])]) -> Arc<TableSchema> {
     })
 }
 
-const B: Between = Between { from: 3, to: 9 };
+const B: ScnInterval = ScnInterval { from: 3, to: 9 };
 
 #[test]
 fn rows_are_found_by_the_whole_key() {
     let scopes = scopes(
         &table(&[("PRIMARY", &[Some(1), Some(0)])]),
         &["p0".into()],
-        Reading::Difference,
+        DiffMethod::Difference,
     )
     .unwrap();
     let [scope] = scopes.as_slice() else {
@@ -74,7 +74,7 @@ fn rows_are_found_by_the_whole_key() {
 fn behind_statements_only_kept_partitions_are_compared() {
     let keyed = table(&[("PRIMARY", &[Some(0)])]);
     let parts = ["p0".to_owned(), "p1".to_owned(), "p2".to_owned()];
-    let kept = Past::Partitions(parts[..2].to_vec());
+    let kept = RetainedRows::Partitions(parts[..2].to_vec());
     let one = scopes_behind(&keyed, &parts, &kept).unwrap().remove(0);
     assert_eq!(
         one.changed(B),
@@ -86,7 +86,9 @@ fn behind_statements_only_kept_partitions_are_compared() {
             .unwrap()
             .ends_with("`d`.`t` PARTITION (`p0`, `p1`) AS OF SNAPSHOT 3 o")
     );
-    let new = scopes_behind(&keyed, &parts, &Past::Lost).unwrap().remove(0);
+    let new = scopes_behind(&keyed, &parts, &RetainedRows::Lost)
+        .unwrap()
+        .remove(0);
     assert_eq!(
         new.changed(B),
         "SELECT /*+ FULL(n) FULL(o) */ TRUE, FALSE, n.`a`, n.`b```, n.`c` FROM `d`.`t` AS OF SNAPSHOT 9 n"
@@ -99,7 +101,7 @@ fn behind_statements_only_kept_partitions_are_compared() {
     let unique = table(&[("u", &[Some(0)])]);
     let each = scopes_behind(&unique, &parts, &kept).unwrap();
     assert_eq!(
-        each.iter().map(Scope::is_new).collect::<Vec<_>>(),
+        each.iter().map(DiffScope::is_new).collect::<Vec<_>>(),
         [false, false, true]
     );
     assert!(
@@ -114,7 +116,7 @@ fn behind_statements_only_kept_partitions_are_compared() {
 fn images_with_values_beside_the_row_are_asked_for_apart() {
     let mut with = TableSchema::clone(&table(&[("PRIMARY", &[Some(0)]), ("u", &[Some(2)])]));
     with.columns[2].ty = ColumnType::Blob { tier: 4 };
-    let scope = scopes(&Arc::new(with.clone()), &[], Reading::Difference)
+    let scope = scopes(&Arc::new(with.clone()), &[], DiffMethod::Difference)
         .unwrap()
         .remove(0);
     assert_eq!(scope.identified_by(), 1);
@@ -130,7 +132,7 @@ fn images_with_values_beside_the_row_are_asked_for_apart() {
          `d`.`t` AS OF SNAPSHOT 3 o ON n.`a` = o.`a` WHERE n.ora_rowscn > 3 ORDER BY n.`a`"
     );
     with.keys.clear();
-    let hidden = scopes(&Arc::new(with), &["p".into()], Reading::Difference)
+    let hidden = scopes(&Arc::new(with), &["p".into()], DiffMethod::Difference)
         .unwrap()
         .remove(0);
     let earlier = hidden.earlier(B).unwrap();
@@ -143,7 +145,7 @@ fn images_with_values_beside_the_row_are_asked_for_apart() {
 #[test]
 fn a_delta_scan_finds_the_same_rows() {
     let keys: &[(&str, &[Option<usize>])] = &[("PRIMARY", &[Some(0)]), ("u", &[Some(2)])];
-    let scope = scopes(&table(keys), &[], Reading::Delta).unwrap().remove(0);
+    let scope = scopes(&table(keys), &[], DiffMethod::Delta).unwrap().remove(0);
     let hint = "/*+ FULL(d) FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */";
     assert_eq!(
         scope.changed(B),
@@ -171,20 +173,24 @@ fn a_delta_scan_finds_the_same_rows() {
 #[test]
 fn values_of_other_unique_keys_are_watched() {
     let keys: &[(&str, &[Option<usize>])] = &[("PRIMARY", &[Some(0)]), ("u", &[Some(1), Some(2)])];
-    let scope = scopes(&table(keys), &[], Reading::Difference).unwrap().remove(0);
+    let scope = scopes(&table(keys), &[], DiffMethod::Difference)
+        .unwrap()
+        .remove(0);
     let moved = scope.moved(B).unwrap();
     assert!(
         moved.ends_with("WHERE n.ora_rowscn > 3 AND (NOT (n.`b``` <=> o.`b```) OR NOT (n.`c` <=> o.`c`))"),
         "{moved}"
     );
     let keys: &[(&str, &[Option<usize>])] = &[("PRIMARY", &[Some(0)]), ("u", &[None])];
-    let scope = scopes(&table(keys), &[], Reading::Difference).unwrap().remove(0);
+    let scope = scopes(&table(keys), &[], DiffMethod::Difference)
+        .unwrap()
+        .remove(0);
     assert!(scope.changed(B).contains(" IS NULL, TRUE, "));
 }
 
 #[test]
 fn tables_without_a_key_are_read_by_partition() {
-    let all = scopes(&table(&[]), &["p0".into(), "p1".into()], Reading::Difference).unwrap();
+    let all = scopes(&table(&[]), &["p0".into(), "p1".into()], DiffMethod::Difference).unwrap();
     assert_eq!(all.len(), 2);
     let changed = all[1].changed(B);
     assert!(
@@ -200,5 +206,5 @@ fn tables_without_a_key_are_read_by_partition() {
         ),
         "{changed}"
     );
-    assert_eq!(scopes(&table(&[]), &[], Reading::Difference).unwrap().len(), 1);
+    assert_eq!(scopes(&table(&[]), &[], DiffMethod::Difference).unwrap().len(), 1);
 }

@@ -4,7 +4,7 @@ use oms_core::Position;
 use proptest::prelude::*;
 
 use super::*;
-use crate::entry::Fields;
+use crate::entry::FieldReader;
 
 #[derive(Clone, Debug)]
 enum Message {
@@ -36,7 +36,7 @@ fn take(sorter: &mut Sorter, partition: usize, offset: i64, message: &Message) {
     match message {
         Message::Mark(tso) => sorter.resolve(partition, *tso),
         Message::Entry(tso, entry) => {
-            if sorter.wants(*tso, Kind::of(entry) == Some(Kind::Ddl)) {
+            if sorter.wants(*tso, EntryKind::of(entry) == Some(EntryKind::Ddl)) {
                 sorter.hold(partition, *tso, entry.clone()).unwrap();
             }
         }
@@ -65,7 +65,7 @@ fn capture(topic: &[Vec<Message>], from: &TsoPosition, turns: &[usize], budget: 
         take(&mut sorter, partition, next[partition], message);
         next[partition] += 1;
         for record in release(&mut sorter).unwrap() {
-            let mut fields = Fields(&record.payload);
+            let mut fields = FieldReader(&record.payload);
             while !fields.is_empty() {
                 entries.push(fields.bytes().unwrap().to_vec());
             }

@@ -195,3 +195,54 @@ fn the_calls_are_current() {
     }
     check("grpc.md", &page);
 }
+
+#[cfg(feature = "daemon")]
+#[test]
+fn metrics_are_current() {
+    let mut page =
+        "# Metrics\n\nEvery node serves these at `/metrics`; see [Monitor](../guide/monitoring.md).\n\n\
+                    | Metric | Type | Labels | |\n|---|---|---|---|\n"
+            .to_owned();
+    for (name, labels, help) in oms_node::metric_descriptions() {
+        let kind = if name.ends_with("_total") {
+            "counter"
+        } else {
+            "gauge"
+        };
+        let labels = labels.join(", ");
+        writeln!(page, "| `omsnode_{name}` | {kind} | {labels} | {} |", cell(help)).unwrap();
+    }
+    check("metrics.md", &page);
+}
+
+/// The doc comment of a field of the configuration structs, whose field names are unique.
+fn setting_comment(field: &str) -> String {
+    let source = include_str!("../../node/config/src/settings.rs");
+    let (before, _) = source.split_once(&format!("    pub {field}: ")).unwrap();
+    let lines = before.lines().rev();
+    let mut comment: Vec<&str> = lines.map_while(|l| l.trim().strip_prefix("///")).collect();
+    comment.reverse();
+    cell(&comment.join(" "))
+}
+
+fn settings(defaults: &toml::Table, group: &str, page: &mut String) {
+    for (field, default) in defaults {
+        let key = format!("{group}{field}");
+        if let Some(below) = default.as_table() {
+            settings(below, &format!("{key}."), page);
+        } else {
+            writeln!(page, "| `{key}` | `{default}` | {} |", setting_comment(field)).unwrap();
+        }
+    }
+}
+
+#[test]
+fn node_settings_are_current() {
+    let mut page = "# Node settings\n\nA node reads these from a TOML file (`--config` or `OMSNODE_CONFIG`). Environment variables override \
+                    the file, and [flags](commands.md#omsnode-start) override both. The variable of a key is `OMSNODE_` and the key in capitals, \
+                    with `__` for a dot: `OMSNODE_TELEMETRY__LOG`.\n\n| Key | Default | |\n|---|---|---|\n"
+        .to_owned();
+    let defaults = toml::Table::try_from(oms_config::NodeConfig::default()).unwrap();
+    settings(&defaults, "", &mut page);
+    check("node-settings.md", &page);
+}

@@ -46,6 +46,7 @@ pub use crate::http::has_console;
 pub use access::LOCAL_TOKEN_FILE;
 pub use daemon::{Daemon, DaemonError, StopReason};
 pub use join::JoinOptions;
+pub use monitoring::{MetricDescription, metric_descriptions};
 pub use recovery::{RecoverySummary, force_recover, restore_backup};
 pub use registry::CONNECTORS;
 pub use trust::issue_credentials;

@@ -9,8 +9,22 @@ use prometheus::{CounterVec, GaugeVec, Opts, Registry, TextEncoder};
 
 use crate::{api::Backend, observer::step_progress};
 
-/// Without the prefix `omsnode_`: name, labels, help. Those that end in `_total` are counters.
-const METRICS: &[(&str, &[&str], &str)] = &[
+/// A metric's name without the prefix `omsnode_`, its labels and its help. Those that end in `_total` are counters.
+pub type MetricDescription = (&'static str, &'static [&'static str], &'static str);
+
+/// Every metric that a node serves.
+pub fn metric_descriptions() -> impl Iterator<Item = MetricDescription> {
+    METRICS.iter().copied().chain([API_CALLS])
+}
+
+/// Counted as calls arrive, unlike the others, which are read at each scrape.
+pub(super) const API_CALLS: MetricDescription = (
+    "api_calls_total",
+    &["method", "result"],
+    "Calls of the API, by result: ok or an error code.",
+);
+
+const METRICS: &[MetricDescription] = &[
     ("build_info", &["version", "cluster", "node"], "Always 1."),
     (
         "project_state",
@@ -42,7 +56,11 @@ const METRICS: &[(&str, &[&str], &str)] = &[
         COMPONENT,
         "Rows that a component on this node has moved or compared; of a Store, log records.",
     ),
-    ("component_bytes_total", COMPONENT, "Their bytes."),
+    (
+        "component_bytes_total",
+        COMPONENT,
+        "Bytes of the rows or log records that a component on this node has handled.",
+    ),
     (
         "component_errors_total",
         &["project", "component", "code"],
@@ -76,7 +94,7 @@ const METRICS: &[(&str, &[&str], &str)] = &[
     (
         "source_retained_limit_bytes",
         &["project"],
-        "The source gives the slot up beyond this.",
+        "Retained log beyond which the source invalidates the replication slot.",
     ),
     (
         "alerts_firing",
@@ -100,7 +118,11 @@ const METRICS: &[(&str, &[&str], &str)] = &[
         &[],
         "Free room on the disk of the data directory.",
     ),
-    ("host_disk_size_bytes", &[], "Size of that disk."),
+    (
+        "host_disk_size_bytes",
+        &[],
+        "Size of the disk of the data directory.",
+    ),
     ("resident_memory_bytes", &[], "Resident memory of the node."),
 ];
 const COMPONENT: &[&str] = &["project", "component"];

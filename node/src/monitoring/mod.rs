@@ -15,8 +15,9 @@ use oms_proto::v1::NodeLoad;
 use parking_lot::Mutex;
 use prometheus::{IntCounterVec, Opts};
 
+pub use self::metrics::{MetricDescription, metric_descriptions};
 pub(crate) use self::{
-    diagnosis::{ProgressInterval, DiagnosisInput, diagnose},
+    diagnosis::{DiagnosisInput, ProgressInterval, diagnose},
     history::{HISTORY_DIR, HistoryFiles, merge_history},
     influxdb::InfluxDb,
     metrics::metrics,
@@ -34,13 +35,8 @@ pub(crate) struct NodeMonitor {
 
 impl NodeMonitor {
     pub(crate) fn new(data_dir: &Path) -> Result<Self, Failure> {
-        let calls = IntCounterVec::new(
-            Opts::new(
-                "omsnode_api_calls_total",
-                "Calls of the API, by result: ok or an error code.",
-            ),
-            &["method", "result"],
-        );
+        let (name, labels, help) = metrics::API_CALLS;
+        let calls = IntCounterVec::new(Opts::new(format!("omsnode_{name}"), help), labels);
         let mut meter = LoadMeter::default();
         let load = meter.read(data_dir);
         Ok(Self {

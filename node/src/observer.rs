@@ -6,7 +6,7 @@ use oms_actors::{ComponentHost, ComponentObservation};
 use oms_core::{ApplyCheckpoint, ComponentId, ComponentKind, Position};
 use oms_proto::{
     meta::{ComponentRecord, ProjectRecord},
-    v1::{Component, ErrorInfo, Project, StepProgress, StepState},
+    v1::{Component, ErrorInfo, Project, StepKind, StepProgress, StepState},
 };
 
 use crate::peer::RemoteComponents;
@@ -55,6 +55,11 @@ impl ComponentObserver {
     /// Everything up to this position is at the destination, as far as the component itself knows; with
     /// its lag in milliseconds.
     pub(crate) async fn applied(&self, project: &Project) -> Option<(Position, u64)> {
+        // A recopy puts the step back and empties tables, while the stopped component still shows its last position.
+        let mut steps = project.steps.iter();
+        if steps.any(|s| s.kind() == StepKind::IncrTransfer && s.state() == StepState::Init) {
+            return None;
+        }
         let id = ComponentId::new(project.id.parse().ok()?, ComponentKind::IncrSync);
         if let Some(record) = self.elsewhere.assigned(&id) {
             return self.elsewhere.applied(&id, &record).await;

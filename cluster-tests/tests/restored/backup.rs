@@ -75,6 +75,9 @@ async fn a_recopy_and_a_forced_release_outlast_a_backup() {
 
     // The backup has brought the slow rate back.
     run(&s.node, "project recopy p --table d.t");
+    // The source is idle, so the position from before the recopy is still its last.
+    let waited = s.node.client(&["project", "wait", "p", "--timeout", "1s"]);
+    assert!(waited.is_err(), "{waited:?}");
     until(&s.destination, "SELECT COUNT(*) < 2000 FROM d.t").await;
     restore(&mut s.node, &backup).await;
     assert_stops(&s.node, REWOUND).await;

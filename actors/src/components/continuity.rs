@@ -10,6 +10,16 @@ use super::store::failure_of;
 /// The first and the longest pause between two checks of a position that stands still.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
 
+/// `OMS-SRC-0035` if `at` is a position of a binary log that was reset since. Only that kind of log goes back without
+/// closing the capture's connection. Other errors are left to the capture.
+pub(super) async fn find_reset(source: &dyn Source, at: &Position) -> Option<Failure> {
+    if !matches!(at, Position::Binlog(_)) {
+        return None;
+    }
+    let failure = source.check_continuity(at).await.err()?;
+    (failure.code() == codes::src::LOG_DIVERGED).then_some(failure)
+}
+
 /// Returns when a binary log was reset under the capture: MariaDB's dump then stays in the deleted file, and sends heartbeats.
 pub(super) async fn until_reset(source: &dyn Source, log: &dyn ChangeLog) -> Failure {
     let (mut before, mut pause) = (log.resume_position().ok(), PAUSES.0);
@@ -20,12 +30,11 @@ pub(super) async fn until_reset(source: &dyn Source, log: &dyn ChangeLog) -> Fai
         let now = log.resume_position().ok();
         if now != before {
             (before, pause, waited) = (now, PAUSES.0, Duration::ZERO);
-        } else if let Some(at @ Position::Binlog(_)) = now.filter(|_| waited >= pause) {
-            match source.check_continuity(&at).await {
-                Err(failure) if failure.code() == codes::src::LOG_DIVERGED => return failure,
-                // The capture has its own errors.
-                _ => (pause, waited) = ((pause * 2).min(PAUSES.1), Duration::ZERO),
+        } else if let Some(at) = now.filter(|_| waited >= pause) {
+            if let Some(reset) = find_reset(source, &at).await {
+                return reset;
             }
+            (pause, waited) = ((pause * 2).min(PAUSES.1), Duration::ZERO);
         }
     }
 }

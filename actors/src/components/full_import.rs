@@ -6,11 +6,12 @@ use async_trait::async_trait;
 use oms_apply::{
     CascadeScope, ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer, TableState,
 };
-use oms_core::{ClaimToken, Failure, Sink, SinkOptions, Source, TableName, TableNameMapping};
+use oms_core::{ClaimToken, Failure, Position, Sink, SinkOptions, Source, TableName, TableNameMapping};
 use oms_proto::v1::{StepState, TableCounts};
 use oms_transform::FilterCounters;
 
 use super::{
+    continuity::find_reset,
     definitions::{Baseline, BaselineReader},
     incr_sync::left_out_words,
     pairs::{load_pairs, with_reproduced_keys},
@@ -36,6 +37,8 @@ pub struct FullImportSettings {
     pub tuning: Live<ImportTuning>,
     /// Note the end of the source's log afterwards, for incremental synchronization.
     pub log_position: bool,
+    /// The position from which incremental synchronization will replay the log over the copied rows, if it is known.
+    pub replay_from: Option<Position>,
 }
 
 /// Copies rows chunk by chunk without locks. Each chunk commits together with its chunk checkpoint, so that a later run
@@ -305,6 +308,12 @@ impl Behavior for FullImport {
             true => Some(self.source.current_position().await?),
             false => None,
         };
+        // In a log that was reset meanwhile, that position would end safe mode too early.
+        if let Some(from) = &self.settings.replay_from
+            && let Some(reset) = find_reset(&*self.source, from).await
+        {
+            return Err(reset);
+        }
         if let Some((guard, claim)) = self.guard.as_ref().zip(importer.take_claim()) {
             guard.mark(context, &*claim, safe_until.as_ref()).await?;
         }

@@ -33,6 +33,10 @@ impl Assignment<'_> {
             let spec = record.and_then(|r| r.public.as_ref()?.spec.as_ref());
             spec.map_or(first, full::tuning)
         });
+        let store = facts(project, ComponentKind::Store).unwrap_or_default();
+        let applied = facts(project, ComponentKind::IncrSync)
+            .unwrap_or_default()
+            .applied;
         let settings = FullImportSettings {
             tables: match &project.recopy {
                 Some(recopy) if recopy.partial => named(project, &recopy.emptied),
@@ -44,8 +48,8 @@ impl Assignment<'_> {
             },
             tuning,
             log_position: steps_include(project, StepKind::IncrTransfer),
+            replay_from: position(Some(&applied))?.or(position(Some(&store.store_start))?),
         };
-        let store = facts(project, ComponentKind::Store).unwrap_or_default();
         let source = self.source.as_source()?.source(SourceOptions {
             tables: captured_tables(project),
             // Rows as of the start of capture, where the source has them: then no change is in both.

@@ -29,6 +29,32 @@ async fn seeded_lives_end_equal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_reset_during_the_import_and_a_restore_before_manual_ddl_are_named() {
+    use Operation::*;
+    let plan = |operations: &[Operation]| Plan {
+        seed: 0,
+        ddl: DdlMode::Stop,
+        operations: operations.to_vec(),
+    };
+    let plans = vec![
+        plan(&[Write, ResetLog, Write]),
+        plan(&[
+            CatchUp,
+            MoveColumn,
+            Write,
+            AwaitStop,
+            BackUpDestination,
+            CatchUp,
+            Alter,
+            AwaitStop,
+            RestoreDestination,
+        ]),
+    ];
+    let stops = end_equal(ServerKind::MariaDb, plans).await;
+    assert!(stops.iter().any(|stop| stop == "OMS-APPLY-0016"), "{stops:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_migration_to_oceanbase_survives_a_backlog_and_every_restore() {
     use Operation::*;
     let events: [&[Operation]; 5] = [

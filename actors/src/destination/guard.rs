@@ -357,7 +357,8 @@ impl Behavior for GuardedBehavior {
             }
         }
         // The periodic note may be seconds old. The next owner compares with this one, or goes on from it.
-        if ended.as_ref().err().is_none_or(is_lost) {
+        let is_final = |failure: &Failure| !failure.is_transient() && !failure.is_fenced();
+        if ended.as_ref().err().is_none_or(is_final) {
             let _ = timeout(LAST_NOTE, self.guard.note_position(context)).await;
         }
         ended

@@ -162,6 +162,7 @@ impl Life<'_> {
 
     pub(super) async fn back_up_metadata(&mut self) -> anyhow::Result<()> {
         self.command("admin backup new.backup").await?;
+        self.backup_during_copy = self.is_copying.then_some(self.source_ddl.len());
         let directory = self.directory.path();
         std::fs::rename(directory.join("new.backup"), directory.join("backup"))?;
         std::fs::copy(self.node.data().join("secret.key"), directory.join("secret.key"))?;
@@ -171,6 +172,12 @@ impl Life<'_> {
     /// Leaves the node down, and without its change log.
     pub(super) async fn restore_metadata(&mut self) -> anyhow::Result<()> {
         self.causes.insert(Cause::MetadataWentBack);
+        if let Some(statements) = self.backup_during_copy {
+            self.is_copying = true;
+            if self.source_ddl.len() > statements {
+                self.causes.insert(Cause::DdlDuringCopy);
+            }
+        }
         self.is_stop_stale = true;
         self.kill_node()?;
         std::fs::remove_dir_all(self.node.data())?;

@@ -41,6 +41,8 @@ pub enum Operation {
     Resume,
     /// Take every way out until the project has caught up
     CatchUp,
+    /// Wait until the project has stopped or caught up, and take no way out
+    AwaitStop,
     /// Verify, whether or not the project has caught up
     Verify,
     /// Begin to copy one table again
@@ -198,6 +200,7 @@ impl Life<'_> {
             Pause => drop(self.attempt("project pause life").await?),
             Resume => drop(self.resume().await?),
             CatchUp => self.catch_up().await?,
+            AwaitStop => drop(self.attempt("project wait life --timeout 2m").await?),
             Verify => drop(self.verify().await?),
             Recopy => self.recopy_table().await?,
             KillNode => self.kill_node()?,

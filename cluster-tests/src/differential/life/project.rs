@@ -66,6 +66,8 @@ pub(super) struct Life<'s> {
     pub(super) destination_backup: Option<DestinationBackup>,
     /// A copy has begun since the project last caught up.
     pub(super) is_copying: bool,
+    /// If the metadata's backup was taken during a copy, the length of [`Life::source_ddl`] at that time.
+    pub(super) backup_during_copy: Option<usize>,
     pub(super) is_switched_over: bool,
     /// The next stop may date from before a restore, so its DDL may not be due at the destination.
     pub(super) is_stop_stale: bool,
@@ -123,6 +125,7 @@ impl<'s> Life<'s> {
             source_backup: None,
             destination_backup: None,
             is_copying: true,
+            backup_during_copy: None,
             is_switched_over: false,
             is_stop_stale: false,
             timing: StdRng::seed_from_u64(plan.seed),

@@ -18,6 +18,8 @@ pub(super) enum Cause {
     SourceWentBack,
     DestinationWentBack,
     MetadataWentBack,
+    /// Metadata from the middle of a copy was restored, so DDL since then has run during that copy.
+    DdlDuringCopy,
     /// `recopy --all` has passed over a part of the log, and with it over tables that came or went.
     LogSkipped,
 }
@@ -44,9 +46,12 @@ const STOPS: &[(&str, &[Cause], WayOut)] = {
             &[DestinationWentBack, MetadataWentBack],
             RecopyAll,
         ),
-        ("OMS-DST-0009", &[DestinationWentBack], RecopyAll),
+        ("OMS-APPLY-0012", &[DdlDuringCopy], RecopyAll),
+        ("OMS-DST-0009", &[DestinationWentBack, DdlDuringCopy], RecopyAll),
+        ("OMS-DST-0010", &[DdlDuringCopy], RecopyAll),
         ("OMS-SCHEMA-0001", &[LogSkipped], RemoveTables),
         ("OMS-SRC-0008", &[SourceWentBack], RecopyAll),
+        ("OMS-SRC-0011", &[DdlDuringCopy], RecopyAll),
         ("OMS-SRC-0014", &[SourceWentBack], RecopyAll),
         ("OMS-SRC-0035", &[SourceWentBack], RecopyAll),
     ]

@@ -39,6 +39,12 @@ fn topics_of(record: &ProjectRecord) -> Result<Vec<String>, Failure> {
     Ok(topics(&options, &tables).into_keys().map(str::to_owned).collect())
 }
 
+/// Whether the last statement that was confirmed as applied by hand ends after `at`.
+pub(super) fn precedes_manual_ddl(record: &ProjectRecord, at: &Position) -> Result<bool, Failure> {
+    let last = record.stops.as_ref().and_then(|stops| stops.applied_ddl.last());
+    Ok(position(last.map(|ddl| ddl.position.as_str()))?.is_some_and(|end| *at < end))
+}
+
 /// Refuses a replay from `at` that would pass changes which came to the destination in another way.
 fn check_replay(record: &ProjectRecord, at: &Position) -> Result<(), Failure> {
     let copies = record.joined.iter().map(|j| (&j.position, "tables were copied"));
@@ -143,7 +149,11 @@ impl ProjectDestination {
                 known.import_marker,
                 "the last copy of its tables",
             ),
-            (ComponentKind::IncrSync, known.join_marker, "objects were added"),
+            (
+                ComponentKind::IncrSync,
+                known.join_marker,
+                "objects were added or DDL was applied by hand",
+            ),
         ];
         for (kind, number, event) in markers {
             if number != 0

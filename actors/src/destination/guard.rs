@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     ProjectDestination,
-    continuity::{is_lost, noted_position},
+    continuity::{is_lost, noted_position, precedes_manual_ddl},
     end::{parent, writers},
 };
 use crate::{Behavior, Context, Metadata, ReportedFact, RunCompletion};
@@ -82,6 +82,12 @@ impl DestinationGuard {
                     .facts(ReportedFact::Applied(found.watermark.position.clone()))
                     .await?;
             }
+        }
+        // The noted position lags, so it may never show that the statement was passed.
+        if let Some(found) = found.as_ref().filter(|_| !self.destination.is_queue())
+            && precedes_manual_ddl(record, &found.watermark.position)?
+        {
+            self.mark(context, claim, None).await?;
         }
         context.progress.update(|p| p.committed = found);
         Ok(committed

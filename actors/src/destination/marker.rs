@@ -1,5 +1,5 @@
-//! Marker records, which show whether a destination still has writes that the checkpoint does not cover: imports, and
-//! objects added to a running project.
+//! Marker records, which show whether a destination still has writes that the checkpoint does not cover: imports,
+//! objects added to a running project, and DDL applied by hand.
 
 use bytes::Bytes;
 use oms_core::{Claim, ComponentId, ComponentKind, Failure, Position, Record};

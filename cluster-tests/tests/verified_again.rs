@@ -1,10 +1,12 @@
 //! A project that is verified again and again behind incremental synchronization.
 #![allow(clippy::print_stdout)]
 
-use oms_proto::v1::{Project, ProjectSpec, StepKind, StepState, VerifyOptions};
+use oms_proto::v1::{
+    DdlSynchronization, IncrementalOptions, Project, ProjectSpec, StepKind, StepState, VerifyOptions,
+};
 use oms_testbed::{Scenario, ServerKind};
 
-use crate::wording::NEWLY_DIFFERENT;
+use crate::{restored::until, wording::NEWLY_DIFFERENT};
 
 /// The result of the verification with this number or a later one, and the summary of its step.
 async fn run_from(scenario: &Scenario, number: u32, consistent: bool) -> (u32, String) {
@@ -20,6 +22,52 @@ async fn run_from(scenario: &Scenario, number: u32, consistent: bool) -> (u32, S
     let summary = step.map(|s| s.summary.clone()).unwrap_or_default();
     println!("{summary}");
     (project.verification.unwrap_or_default().run, summary)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_run_begins_again_if_a_table_was_created_meanwhile() {
+    let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
+        .await
+        .unwrap();
+    let mut source = scenario.source.client().await.unwrap();
+    let statements = [
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.items (id INT PRIMARY KEY) SELECT 1 id",
+    ];
+    source.run_all(&statements).await.unwrap();
+    let spec = ProjectSpec {
+        incremental: Some(IncrementalOptions {
+            ddl: DdlSynchronization::Follow as i32,
+            ..Default::default()
+        }),
+        ..scenario.spec(&["shop"])
+    };
+    scenario.launch(spec).await.unwrap();
+    let (run, _) = run_from(&scenario, 1, true).await;
+
+    let mut holder = scenario.destination.client().await.unwrap();
+    holder.query_drop("LOCK TABLES shop.items WRITE").await.unwrap();
+    let name = scenario.project.name.clone();
+    scenario.node.client(&["project", "verify", &name]).unwrap();
+    until(
+        &scenario.destination,
+        "SELECT COUNT(*) > 0 FROM information_schema.processlist WHERE state LIKE '%metadata lock'",
+    )
+    .await;
+    source
+        .query_drop("CREATE TABLE shop.later (id INT PRIMARY KEY)")
+        .await
+        .unwrap();
+    until(
+        &scenario.destination,
+        "SELECT COUNT(*) > 0 FROM information_schema.tables WHERE table_name = 'later'",
+    )
+    .await;
+    scenario.node.kill().unwrap();
+    holder.query_drop("UNLOCK TABLES").await.unwrap();
+    scenario.node.restart().await.unwrap();
+    scenario.project.wait_caught_up(&scenario.node).await.unwrap();
+    run_from(&scenario, run + 1, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

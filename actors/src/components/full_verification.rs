@@ -373,8 +373,21 @@ impl Behavior for FullVerification {
             () = context.cancel.cancelled() => return Ok(RunCompletion::Stopped),
         };
         let plan = self.plan(context, &found).await?;
-        let verified = self.verify(context, plan, &found).await?;
-        Ok(verified.map_or(RunCompletion::Stopped, |v| RunCompletion::Done(v.line)))
+        let is_resumed = plan.results.run(plan.run).await.is_ok();
+        match self.verify(context, plan, &found).await {
+            Ok(verified) => Ok(verified.map_or(RunCompletion::Stopped, |v| RunCompletion::Done(v.line))),
+            // Replicated DDL may have changed the set of tables since the run began. The expiry queues a new run and raises the
+            // epoch, so the failure is not recorded.
+            Err(failure) if is_resumed && failure.code() == codes::verify::RESULTS_UNUSABLE => {
+                let reason = format!("an interrupted run cannot be continued: {}", failure.detail());
+                context
+                    .reporter
+                    .facts(ReportedFact::VerificationExpired(reason))
+                    .await?;
+                Err(failure)
+            }
+            Err(failure) => Err(failure),
+        }
     }
 
     async fn remove(&self, context: &Context) -> Result<(), Failure> {

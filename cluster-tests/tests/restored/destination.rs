@@ -61,7 +61,7 @@ impl Dump {
 }
 
 /// Waits until a query that may fail at first gives 1.
-pub(super) async fn until(server: &Server, query: &str) {
+pub(crate) async fn until(server: &Server, query: &str) {
     let (mut client, deadline) = (
         server.client().await.unwrap(),
         Instant::now() + Duration::from_secs(120),

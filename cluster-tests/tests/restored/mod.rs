@@ -8,6 +8,8 @@ use std::path::Path;
 
 use oms_testbed::{OmsNode, ProjectClient};
 
+pub(crate) use self::destination::until;
+
 const REWOUND: &str = "OMS-APPLY-0016";
 const ENDED: &str = "OMS-APPLY-0017";
 

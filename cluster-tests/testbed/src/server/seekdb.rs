@@ -38,6 +38,8 @@ pub(crate) fn command(launch: &Launch<'_>, start: Start) -> Command {
             ("datafile_size", "64M"),
             ("datafile_next", "64M"),
             ("datafile_maxsize", "20G"),
+            // A template that is prepared at the hour of the daily major compaction would pass it on to every copy.
+            ("major_freeze_duty_time", "disable"),
         ]);
         for (name, value) in &launch.options.variables {
             parameters.insert(name, value.as_deref().unwrap_or("true"));

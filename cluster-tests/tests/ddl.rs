@@ -144,6 +144,27 @@ const CHANGES: &[&str] = &[
     "INSERT INTO a VALUES (6, 60, 'a text of more than twenty characters', 6)",
 ];
 
+/// Statements that a destination cannot run as they are, or whose repetition it would not notice.
+const REWRITTEN: &[&str] = &[
+    "USE d",
+    "CREATE TABLE p (id INT, day DATE, x INT, y INT, PRIMARY KEY (id, day), KEY kx (x)) PARTITION BY RANGE COLUMNS (day) \
+     (PARTITION jan VALUES LESS THAN ('2025-02-01'), PARTITION rest VALUES LESS THAN (MAXVALUE))",
+    "INSERT INTO p VALUES (1, '2025-01-05', 10, 11), (2, '2025-02-05', 20, 21), (3, '2025-03-05', 30, 31)",
+    "ALTER TABLE p REORGANIZE PARTITION rest INTO (PARTITION feb VALUES LESS THAN ('2025-03-01'), \
+     PARTITION rest VALUES LESS THAN (MAXVALUE))",
+    "ALTER TABLE p DROP PARTITION feb",
+    "CREATE VIEW v AS SELECT id, x FROM p",
+    "ALTER TABLE p CHANGE x y INT, CHANGE y x BIGINT",
+    "ALTER TABLE p CHANGE y old_y INT, ADD y DECIMAL(8,2) DEFAULT 1.5",
+    "INSERT INTO p (id, day, x, old_y) VALUES (4, '2025-04-05', 41, 40)",
+    "SET sql_mode = CONCAT(@@sql_mode, ',PIPES_AS_CONCAT,ANSI_QUOTES')",
+    "CREATE OR REPLACE VIEW v AS SELECT p.id, \"x\" || '/' || old_y AS x FROM p LEFT JOIN d.b o ON o.id = p.id",
+    "SET sql_mode = DEFAULT",
+    "USE elsewhere",
+    "CREATE VIEW d.w (n) AS SELECT MAX(x) FROM d.v",
+    "ALTER VIEW d.w (n) AS SELECT MIN(d.v.x) FROM d.v",
+];
+
 async fn pair(source: ServerKind, destination: ServerKind) {
     let scenario = Scenario::start(source, destination).await.unwrap();
     let mut from = scenario.source.client().await.unwrap();
@@ -186,6 +207,13 @@ async fn pair(source: ServerKind, destination: ServerKind) {
         run(&mut from, &["INSERT INTO d.filled VALUES (99, 'more')"]).await;
         caught_up(&scenario).await;
         scenario.assert_equal("d", &["filled"]).await.unwrap();
+    }
+    if source != ServerKind::SeekDb {
+        run(&mut from, REWRITTEN).await;
+        caught_up(&scenario).await;
+        scenario.assert_equal("d", &["p"]).await.unwrap();
+        let shown = names(&mut to, "SELECT id, x, n FROM d.v, d.w ORDER BY id").await;
+        assert_eq!(shown, ["1 11/10 11/10", "3 31/30 11/10", "4 41/40 11/10"]);
     }
     let list = history(&scenario).await;
     assert!(list.iter().all(|s| s.state() == DdlState::Done), "{list:#?}");

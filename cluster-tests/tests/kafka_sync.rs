@@ -654,7 +654,12 @@ async fn statements_come_in_their_place() {
         .query_drop("INSERT INTO shop.orders (id, amount) VALUES (1000, 3)")
         .await
         .unwrap();
-    client.query_drop("DROP TABLE shop.new_0").await.unwrap();
+    let last = [
+        "DROP TABLE shop.new_0",
+        "CREATE VIEW shop.seen AS SELECT id FROM shop.orders",
+        "DROP VIEW shop.seen",
+    ];
+    client.run_all(&last).await.unwrap();
     for project in [&project, &silent] {
         project.wait_caught_up(&bed.node).await.unwrap();
     }

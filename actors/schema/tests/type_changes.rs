@@ -172,6 +172,17 @@ async fn from_type(
         run(from, &format!("ALTER TABLE d.n DROP COLUMN {column}")).await;
         run(to, &format!("ALTER TABLE dest.n DROP COLUMN {column}")).await;
     }
+    let promised: &[&str] = match old {
+        "longtext" => &["json"],
+        "json" => &["char(60)", "varchar(60)", "longtext"],
+        _ => &[],
+    };
+    for new in promised {
+        assert!(
+            left.iter().any(|(_, ty)| ty == new),
+            "{old} does not become {new}"
+        );
+    }
     found.same = left.len();
     let comparison = compare_tables((&mut *from, "d", "n"), (&mut *to, "dest", "n"))
         .await

@@ -327,6 +327,12 @@ fn expression_default(
         report.lost(label, &format!("default with {function}()"), text);
         return None;
     }
+    if work.destination.flavor == Flavor::OceanBase
+        && syntax::replace_columns(text, &|name| work.table.column(name).map(|_| String::new())) != text
+    {
+        report.lost(label, "default that reads a column", text);
+        return None;
+    }
     let Some(adapted) = expression::adapt(text, work.destination) else {
         report.lost(
             label,

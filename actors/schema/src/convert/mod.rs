@@ -26,6 +26,7 @@ pub(crate) use divergence::{Divergence, Divergences, OF_BYTES};
 pub use table::convert_table;
 pub(crate) use table::{convert_existing_table, write_statements};
 pub use view::convert_view;
+pub(crate) use view::convert_view_as;
 
 use crate::{NameMapping, TableDefinition};
 

@@ -15,14 +15,25 @@ pub fn convert_view(
     destination: &DestinationTraits,
     options: &ConvertOptions,
 ) -> Result<ConvertedObject, SchemaError> {
-    let mut report = ConversionReport::default();
     let name = options.renames.table(&TableName::new(database, &definition.name));
+    convert_view_as(definition, database, ("CREATE", name), destination, options)
+}
+
+/// [`convert_view`] with this verb and destination name. Tables without a database are in `database`.
+pub(crate) fn convert_view_as(
+    definition: &ViewDefinition,
+    database: &str,
+    (verb, name): (&str, TableName),
+    destination: &DestinationTraits,
+    options: &ConvertOptions,
+) -> Result<ConvertedObject, SchemaError> {
+    let mut report = ConversionReport::default();
     let mut body = definition.renamed_body(database, &options.renames)?;
     match expression::adapt(&body, destination) {
         Some(adapted) => body = adapted,
         None => report.refuse_construct("the query holds a text in a character set the destination lacks"),
     }
-    let mut sql = "CREATE".to_owned();
+    let mut sql = verb.to_owned();
     if let Some(algorithm) = definition.algorithm.as_deref().filter(|a| *a != "UNDEFINED") {
         if destination.supports.view_attributes {
             sql.push_str(&format!(" ALGORITHM={algorithm}"));

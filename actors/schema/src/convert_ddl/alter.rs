@@ -7,11 +7,12 @@ use super::{
     alteration::{TableAlteration, TableVersions},
     auto_increment, chosen, clock, dependents,
     diff::{self, ChangeOrder, ColumnOrigins, TableChange},
-    existing_rows, foreign_keys, non_strict, partition, recode, refuse, rename, table, time_zone, values,
+    existing_rows, foreign_keys, json_text, non_strict, partition, recode, refuse, rename, reused_names,
+    table, time_zone, values,
 };
 use crate::{
-    AlterClause, AlterTable, ConversionNote, ConversionRefusal, ConvertedObject, Flavor, TableDefinition,
-    TableOption, definition::collation_name, syntax, track,
+    AlterClause, AlterTable, ConversionNote, ConversionRefusal, ConvertedObject, DdlStatement, Flavor,
+    TableDefinition, TableOption, definition::collation_name, syntax, track,
 };
 
 pub(super) fn table(r: &DdlRequest<'_>, alter: &AlterTable) -> Part {
@@ -41,12 +42,42 @@ pub(super) fn table(r: &DdlRequest<'_>, alter: &AlterTable) -> Part {
         return Ok(ConvertedDdl::nothing("a table that is not selected"));
     };
     table::chosen_alike(r, name, &last)?;
+    if let Some((before, after)) = r.before.table(name).zip(r.after.table(&last))
+        && let Some([renames, rest]) = reused_names::split(alter, before, after)
+    {
+        return in_turn(r, renames, &rest);
+    }
     let old = table::converted(r, r.before, name, &to)?;
     let new = table::converted(r, r.after, &last, &to)?;
     let mut result = changes(r, alter, (&last, &to), &old, &new)?;
     if let Some(last) = renamed_to {
         result.and(rename(r, &to, &last)?);
     }
+    Ok(result)
+}
+
+/// Converts two statements that together do what the request's statement does.
+fn in_turn(r: &DdlRequest<'_>, first: AlterTable, second: &AlterTable) -> Part {
+    let mut between = r.before.clone();
+    if let Err(error) = between.apply(&DdlStatement::AlterTable(first.clone()), r.context) {
+        return refuse(format!("{}: {error}", first.table));
+    }
+    let mut result = table(
+        &DdlRequest {
+            after: &between,
+            ..*r
+        },
+        &first,
+    )?;
+    // They are about temporary names.
+    result.notes.clear();
+    result.and(table(
+        &DdlRequest {
+            before: &between,
+            ..*r
+        },
+        second,
+    )?);
     Ok(result)
 }
 
@@ -70,7 +101,7 @@ fn changes(
     if before.periods != after.periods {
         return refuse(format!("periods of {} change", alter.table));
     }
-    let (origins, renamed) = origins(alter, at_source)?;
+    let (origins, renamed) = origins(alter, at_source);
     let (mut origins, renamed) = chosen::seen(r, &alter.table, last, origins, renamed)?;
     let versions = (
         TableVersions {
@@ -129,6 +160,7 @@ fn steps(
     let after = time_zone::localized(a.destination.after, offset_s);
     let mut list = auto_increment::number(a, (&mut before, &mut origins), &mut session, &mut guards);
     list.extend(recode::changes(a, &mut before, &mut guards));
+    list.extend(json_text::changes(a, &mut before)?);
     list.extend(existing_rows::of_nulls(a, offset_s, &mut before, &mut guards));
     list.extend(diff::columns(flavor, a.to, &before, &after, &origins));
     list.extend(existing_rows::of_new_columns(a, &mut guards)?);
@@ -228,10 +260,7 @@ fn left_out(clause: &AlterClause, why: &str) -> ConversionNote {
 }
 
 /// Where the columns come from, and which are renamed.
-fn origins(
-    alter: &AlterTable,
-    before: &TableDefinition,
-) -> Result<(ColumnOrigins, Vec<(String, String)>), ConversionRefusal> {
+fn origins(alter: &AlterTable, before: &TableDefinition) -> (ColumnOrigins, Vec<(String, String)>) {
     let mut renamed: Vec<(String, String)> = Vec::new();
     let mut added: Vec<String> = Vec::new();
     for clause in &track::effective_clauses(&alter.clauses, before) {
@@ -247,28 +276,12 @@ fn origins(
         }
     }
     renamed.retain(|(old, _)| before.column(old).is_some());
-    let lower = |name: &str| name.to_lowercase();
-    for (old, new) in &renamed {
-        let other = renamed
-            .iter()
-            .any(|(o, _)| lower(o) == lower(new) && lower(o) != lower(old));
-        if other {
-            return refuse(format!(
-                "column {old:?} takes the name of another that is renamed as well: whether that ran cannot be told"
-            ));
-        }
-        if added.iter().any(|name| lower(name) == lower(old)) {
-            return refuse(format!(
-                "column {old:?} is renamed and a new one takes its name: whether that ran cannot be told"
-            ));
-        }
-    }
     let mut origins: ColumnOrigins = renamed
         .iter()
         .map(|(old, new)| (new.clone(), Some(old.clone())))
         .collect();
     origins.extend(added.into_iter().map(|name| (name, None)));
-    Ok((origins, renamed))
+    (origins, renamed)
 }
 
 fn options(alter: &AlterTable, before: &TableDefinition, after: &TableDefinition) -> Vec<TableChange> {

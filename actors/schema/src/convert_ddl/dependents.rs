@@ -5,6 +5,7 @@ use super::{
     DdlPart, DdlPostcondition,
     alteration::{AlteredColumn, TableAlteration, TableVersions, same, same_generation},
     diff::{ChangeOrder, ColumnOrigins, TableChange},
+    json_text,
 };
 use crate::{
     DataType, Flavor, IndexKind, IndexPart, IndexPartKey, TableDefinition,
@@ -51,7 +52,9 @@ pub(super) fn recreate(a: &TableAlteration<'_>, before: &TableDefinition) -> Vec
         IndexPartKey::Column(name) => any(name, &|c| {
             part.prefix.is_some() && c.changes_type() && !c.only_gets_longer()
         }),
-        IndexPartKey::Expression(text) => reads(text, &|c| c.is_renamed()),
+        IndexPartKey::Expression(text) => reads(text, &|c| {
+            c.is_renamed() || c.old.is_some_and(|old| json_text::converts(&old.ty, &c.new.ty))
+        }),
     };
     let mut list = Vec::new();
     let mut both =

@@ -14,14 +14,17 @@ mod dependents;
 mod diff;
 mod existing_rows;
 mod foreign_keys;
+mod json_text;
 mod non_strict;
 mod partition;
 mod recode;
 mod rename;
+mod reused_names;
 mod step;
 mod table;
 mod time_zone;
 mod values;
+mod view;
 
 use oms_core::{TableName, codes};
 
@@ -205,27 +208,8 @@ fn convert(r: &DdlRequest<'_>) -> Part {
             Some(_) => refuse(format!("the database {name} is dropped with everything in it")),
             None => Ok(ConvertedDdl::nothing("a database that is not replicated")),
         },
-        DdlStatement::CreateView(create) => match r.selection.destination(&create.name) {
-            Some(_) => refuse(format!(
-                "the view {}: its query is kept as it was written, and what it names is not known",
-                create.name
-            )),
-            None => Ok(ConvertedDdl::nothing("a view that is not selected")),
-        },
-        DdlStatement::DropView { views, .. } => {
-            let mut all = ConvertedDdl::nothing("views that are not selected");
-            // A view whose name at the destination is another object's was never created there.
-            let own = views.iter().filter(|view| r.selection.obstacle(view).is_none());
-            for name in own.filter_map(|view| r.selection.destination(view)) {
-                let facts = Vec::new();
-                all.and(ConvertedDdl::step(
-                    format!("DROP VIEW IF EXISTS {name}"),
-                    true,
-                    facts,
-                ));
-            }
-            Ok(all)
-        }
+        DdlStatement::CreateView(create) => view::create(r, create),
+        DdlStatement::DropView { views, .. } => Ok(view::drop(r, views)),
         DdlStatement::Sequence { names, .. } => {
             match names.iter().find(|name| r.selection.destination(name).is_some()) {
                 Some(name) => refuse(format!("{name} is a sequence")),

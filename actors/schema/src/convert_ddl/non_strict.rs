@@ -55,7 +55,8 @@ fn guard(a: &TableAlteration<'_>, column: &AlteredColumn<'_>) -> Option<DdlStep>
     let (old, new) = (column.source_old?, column.source_new?);
     let name = syntax::identifier(&column.old?.name);
     let mut conditions = Vec::new();
-    if let (Some(from), Some(to)) = (old.charset.as_deref(), new.charset.as_deref())
+    let of_json = (old.ty == DataType::Json).then_some("utf8mb4");
+    if let (Some(from), Some(to)) = (old.charset.as_deref().or(of_json), new.charset.as_deref())
         && from != to
         && column.new.charset.as_deref() != Some(to)
     {

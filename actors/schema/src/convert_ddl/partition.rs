@@ -217,7 +217,8 @@ fn reorganize(
         return Ok(ConvertedDdl::ignored("no row changes"));
     }
     if r.destination.flavor == Flavor::OceanBase {
-        return refuse("partitions of OceanBase cannot be reorganized");
+        // It has no REORGANIZE PARTITION. Rows that fit no partition any more make this fail.
+        return partition_by(to, new);
     }
     let Some(list) = definitions(new, into) else {
         return refuse("a partition that was reorganized is not known afterwards");

@@ -10,7 +10,7 @@ pub(super) fn tables(r: &DdlRequest<'_>, pairs: &[(TableName, TableName)]) -> Pa
         if !r.before.is_copied(&shadow) {
             return refuse(format!(
                 "{shadow} takes the place of {base}, and no tool was seen to copy the rows: neither triggers of {base} \
-                 that write to it, nor the log table of gh-ost. The destination has the rows of {base}"
+                 that write to it, nor the bookkeeping table of gh-ost or Spirit. The destination has the rows of {base}"
             ));
         }
         return online(r, &shadow, &base, &change, pairs);

@@ -140,6 +140,18 @@ fn options(
     Ok(options)
 }
 
+/// Creates the database of a new table or view if it was empty: schema migration had no reason to create it.
+pub(super) fn first_of_database(r: &DdlRequest<'_>, name: &TableName, to: &TableName) -> Part {
+    let is_there = |(name, _): (TableName, _)| {
+        let destination = r.selection.destination(&name);
+        destination.is_some_and(|other| other.database == to.database)
+    };
+    match r.before.tables().any(is_there) {
+        true => Ok(ConvertedDdl::nothing("the database exists")),
+        false => super::database_as(r, &name.database, &to.database, false),
+    }
+}
+
 pub(super) fn create(
     r: &DdlRequest<'_>,
     name: &TableName,
@@ -164,14 +176,7 @@ pub(super) fn create(
         ));
     }
     let mut result = ConvertedDdl::of(DdlOutcome::Converted);
-    // The first table of a database that was empty: schema migration had no reason to create it.
-    let is_there = |(name, _): (TableName, _)| {
-        let destination = r.selection.destination(&name);
-        destination.is_some_and(|other| other.database == to.database)
-    };
-    if !r.before.tables().any(is_there) {
-        result.and(super::database_as(r, &name.database, &to.database, false)?);
-    }
+    result.and(first_of_database(r, name, &to)?);
     if was_there && or_replace {
         result.and(ConvertedDdl::step(
             format!("DROP TABLE IF EXISTS {to}"),

@@ -1,7 +1,7 @@
 //! Rejects column changes that would leave different values at the destination than at the source. The log does not
 //! contain the rows that a DDL statement rewrites, so the destination must compute the same values itself.
 
-use super::refuse;
+use super::{json_text, refuse};
 use crate::{ColumnDefinition, ConversionRefusal, DataType, Flavor};
 
 /// Refuses a change of a column that both servers carry out in different ways. `source_cuts`: the source's session cut off
@@ -12,9 +12,13 @@ pub(super) fn same_result(
     old: &ColumnDefinition,
     new: &ColumnDefinition,
 ) -> Result<(), ConversionRefusal> {
-    if destination == Flavor::OceanBase && old.ty == DataType::Json && new.ty != DataType::Json {
+    if destination == Flavor::OceanBase
+        && old.ty == DataType::Json
+        && new.ty != DataType::Json
+        && !json_text::converts(&old.ty, &new.ty)
+    {
         return refuse(format!(
-            "column {:?} becomes {}: OceanBase cannot change the type of a JSON column",
+            "column {:?} becomes {}: on OceanBase a JSON column can only become text",
             old.name, new.ty
         ));
     }

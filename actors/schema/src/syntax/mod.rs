@@ -16,7 +16,7 @@ mod view;
 mod view_functions;
 mod view_tables;
 
-pub(crate) use ddl::{parse_ddl, tier_of};
+pub(crate) use ddl::{parse_ddl, tier_of, without_modes};
 pub(crate) use expression::{
     call_name, comparable, has_function, rename_columns, replace_columns, strip_introducers,
     unwrap_parentheses, words,

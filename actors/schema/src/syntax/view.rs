@@ -135,7 +135,7 @@ impl ViewDefinition {
         let mut edits = Vec::new();
         for window in tokens.windows(5) {
             let [a, dot, b, dot2, _] = window else { continue };
-            let (TokenKind::Quoted(db), TokenKind::Quoted(table)) = (&a.kind, &b.kind) else {
+            let (Some(db), Some(table)) = (view_tables::name(Some(a)), view_tables::name(Some(b))) else {
                 continue;
             };
             if dot.kind != TokenKind::Symbol(".") || dot2.kind != TokenKind::Symbol(".") {

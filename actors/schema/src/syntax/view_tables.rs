@@ -1,11 +1,41 @@
 //! Finds the table references in a view's query.
 //!
-//! Servers print a view's query in one canonical form, in which tables appear only after FROM and JOIN. This module
-//! walks the parentheses of that form and records, for each, whether it encloses a query, a list of joined tables or
-//! anything else.
+//! Tables appear only after FROM and JOIN, whether a server printed the query or a client wrote it. This module walks the
+//! parentheses and records, for each, whether it encloses a query, a list of joined tables or anything else.
 
 use super::token::{Token, TokenKind, tokenize};
 use crate::{SchemaError, TableName};
+
+/// Words that may follow a table and are not its alias.
+const AFTER_TABLE: &[&str] = &[
+    "CROSS",
+    "EXCEPT",
+    "FETCH",
+    "FOR",
+    "FORCE",
+    "GROUP",
+    "HAVING",
+    "IGNORE",
+    "INNER",
+    "INTERSECT",
+    "INTO",
+    "JOIN",
+    "LEFT",
+    "LIMIT",
+    "LOCK",
+    "NATURAL",
+    "ON",
+    "ORDER",
+    "PARTITION",
+    "PROCEDURE",
+    "RIGHT",
+    "STRAIGHT_JOIN",
+    "UNION",
+    "USE",
+    "USING",
+    "WHERE",
+    "WINDOW",
+];
 
 /// A table in a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,9 +90,9 @@ fn word(token: Option<&Token>) -> Option<String> {
     }
 }
 
-fn name(token: Option<&Token>) -> Option<&String> {
+pub(super) fn name(token: Option<&Token>) -> Option<&String> {
     match token.map(|t| &t.kind) {
-        Some(TokenKind::Quoted(n)) => Some(n),
+        Some(TokenKind::Quoted(n) | TokenKind::Word(n)) => Some(n),
         _ => None,
     }
 }
@@ -152,6 +182,16 @@ impl Walk {
                     frames.pop();
                 }
                 TokenKind::Symbol(",") if tables => top.expect = true,
+                TokenKind::Quoted(first) | TokenKind::Word(first)
+                    if tables && top.expect && self.is_table(i) =>
+                {
+                    top.expect = false;
+                    let scope = top.scope;
+                    i = self.table(i, first, scope, &mut found);
+                    continue;
+                }
+                // A column may be named like a keyword.
+                TokenKind::Word(_) if is_symbol(self.before(i), ".") => {}
                 TokenKind::Word(w) => match w.to_ascii_uppercase().as_str() {
                     "FROM" if top.kind == Kind::Query => {
                         top.in_from = true;
@@ -168,16 +208,10 @@ impl Walk {
                         top.expect = false;
                     }
                     "LATERAL" => {}
-                    // JSON_TABLE( and the like, or a common table without quotes.
+                    // DUAL, JSON_TABLE( and the like.
                     _ if tables => top.expect = false,
                     _ => {}
                 },
-                TokenKind::Quoted(first) if tables && top.expect => {
-                    top.expect = false;
-                    let scope = top.scope;
-                    i = self.table(i, first, scope, &mut found);
-                    continue;
-                }
                 _ => {}
             }
             i += 1;
@@ -187,6 +221,13 @@ impl Walk {
 
     fn before(&self, i: usize) -> Option<&Token> {
         i.checked_sub(1).and_then(|i| self.tokens.get(i))
+    }
+
+    /// Whether the name at a place where a table may stand is one.
+    fn is_table(&self, i: usize) -> bool {
+        word(self.tokens.get(i)).is_none_or(|word| {
+            !["DUAL", "LATERAL"].contains(&word.as_str()) && !is_symbol(self.tokens.get(i + 1), "(")
+        })
     }
 
     /// Notes the table whose name begins at a token; returns the token after the name.
@@ -200,7 +241,8 @@ impl Walk {
             last = i + 2;
         }
         let next = self.tokens.get(last + 1);
-        let has_alias = name(next).is_some() || word(next).as_deref() == Some("AS");
+        let has_alias =
+            name(next).is_some() && word(next).is_none_or(|word| !AFTER_TABLE.contains(&word.as_str()));
         let span = self.tokens.get(i).zip(self.tokens.get(last));
         if let Some((start, end)) = span
             && !(database.is_none() && self.ctes.contains(&table))
@@ -251,6 +293,37 @@ mod tests {
             ),
             ["`d`.`a`", "`d`.`b`"]
         );
+    }
+
+    #[test]
+    fn a_query_as_a_client_wrote_it_is_renamed() {
+        let renames = NameMapping {
+            databases: [("d".into(), "new".into())].into(),
+            tables: vec![(TableName::new("d", "b"), TableName::new("new", "b2"))],
+            lower_case: false,
+        };
+        for (written, renamed) in [
+            ("SELECT 1 FROM dual", "SELECT 1 FROM dual"),
+            (
+                "SELECT b.x, d.a.y FROM a, b WHERE a.x IN (SELECT x FROM d.b k)",
+                "SELECT b.x, `a`.y FROM `new`.`a`, `new`.`b2` `b` WHERE a.x IN (SELECT x FROM `new`.`b2` k)",
+            ),
+            (
+                "SELECT 1 FROM a AS o LEFT JOIN b ON o.order = b.group JOIN e.c USING (x) ORDER BY x, y",
+                "SELECT 1 FROM `new`.`a` AS o LEFT JOIN `new`.`b2` `b` ON o.order = b.group JOIN `e`.`c` USING (x) ORDER BY x, y",
+            ),
+            (
+                "WITH q AS (SELECT TRIM(BOTH FROM x) x FROM a) SELECT x FROM q, LATERAL (SELECT 1 FROM a USE INDEX (i, j)) l",
+                "WITH q AS (SELECT TRIM(BOTH FROM x) x FROM `new`.`a`) SELECT x FROM q, LATERAL (SELECT 1 FROM `new`.`a` USE INDEX (i, j)) l",
+            ),
+            (
+                "SELECT n FROM a, JSON_TABLE(a.j, '$' COLUMNS (n INT PATH '$')) j",
+                "SELECT n FROM `new`.`a`, JSON_TABLE(a.j, '$' COLUMNS (n INT PATH '$')) j",
+            ),
+        ] {
+            let view = ViewDefinition::parse(&format!("CREATE VIEW v AS {written}")).unwrap();
+            assert_eq!(view.renamed_body("d", &renames).unwrap(), renamed);
+        }
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Tracks online schema changes by gh-ost and pt-online-schema-change. These tools fill a shadow table and finally swap
-//! it with the original by renaming both.
+//! Tracks online schema changes by gh-ost, Spirit and pt-online-schema-change. These tools fill a shadow table and finally
+//! swap it with the original by renaming both.
 
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ pub enum OnlineTable {
     /// The table that is filled (`_t_gho`, `_t_new`). Names of the table that it may be for, the
     /// likeliest first: pt-online-schema-change puts more underscores in front where one is taken.
     Shadow(Vec<String>),
-    /// The tool's own log (`_t_ghc`).
+    /// The tool's own log or checkpoint (`_t_ghc`, `_t_chkpnt`).
     Log(Vec<String>),
     /// The table that was replaced (`_t_del`, `_t_old`).
     Replaced(Vec<String>),
@@ -33,7 +33,7 @@ impl OnlineTable {
         if let Some(rest) = rest.strip_suffix("_gho").or_else(|| rest.strip_suffix("_new")) {
             return some(bases(rest)).map(Self::Shadow);
         }
-        if let Some(rest) = rest.strip_suffix("_ghc") {
+        if let Some(rest) = rest.strip_suffix("_ghc").or_else(|| rest.strip_suffix("_chkpnt")) {
             return some(bases(rest)).map(Self::Log);
         }
         let rest = rest.strip_suffix("_del").or_else(|| rest.strip_suffix("_old"))?;
@@ -74,8 +74,8 @@ impl SchemaTracker {
         self.databases.get(&shadow.database)?.changes.get(&shadow.table)
     }
 
-    /// Whether a tool was seen to copy the rows of the changed table into the one that is filled. gh-ost has a log
-    /// of its own beside it, pt-online-schema-change has triggers; whoever makes a table of such a name without
+    /// Whether a tool was seen to copy the rows of the changed table into the one that is filled. gh-ost and Spirit have a
+    /// table of their own beside it, pt-online-schema-change has triggers; whoever makes a table of such a name without
     /// either may put other rows into it.
     pub fn is_copied(&self, shadow: &TableName) -> bool {
         let (Some(database), Some(change)) =
@@ -83,10 +83,13 @@ impl SchemaTracker {
         else {
             return false;
         };
-        let is_log = |(name, base): (&String, &String)| {
-            *base == change.of && matches!(OnlineTable::of(name), Some(OnlineTable::Log(_)))
+        let suffix = if shadow.table.ends_with("_gho") {
+            "_ghc"
+        } else {
+            "_chkpnt"
         };
-        change.has_triggers || shadow.table.ends_with("_gho") && database.online.iter().any(is_log)
+        let is_log = |(name, base): (&String, &String)| *base == change.of && name.ends_with(suffix);
+        change.has_triggers || database.online.iter().any(is_log)
     }
 
     /// Whether a trigger writes to a table that is being filled for an online change.

@@ -119,6 +119,20 @@ pub(crate) const CELLS: &[(&str, &[&str])] = &[
     (
         "change a type",
         &[
+            "CREATE TABLE w (id int PRIMARY KEY, a varchar(20), u timestamp NULL ON UPDATE CURRENT_TIMESTAMP, KEY ka (a))",
+            "ALTER TABLE w DROP KEY ka, CHANGE a b json NOT NULL",
+        ],
+    ),
+    (
+        "change a type",
+        &[
+            "CREATE TABLE w (id int PRIMARY KEY, a json, g int AS (json_length(a)))",
+            "ALTER TABLE w MODIFY a longtext",
+        ],
+    ),
+    (
+        "change a type",
+        &[
             "CREATE TABLE w (id int PRIMARY KEY, a int, UNIQUE KEY ua (a))",
             "ALTER TABLE w MODIFY a varchar(20)",
         ],

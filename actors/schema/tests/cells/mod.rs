@@ -196,6 +196,11 @@ pub(crate) const CELLS: &[(&str, &[&str])] = &[
         "rename column",
         &["ALTER TABLE t RENAME COLUMN a TO aa, ADD a int"],
     ),
+    (
+        "rename column",
+        &["ALTER TABLE t CHANGE b e varchar(20), CHANGE e f text"],
+    ),
+    ("defaults", &["ALTER TABLE t ADD n int DEFAULT (a * 2)"]),
     ("defaults", &["ALTER TABLE t ALTER c SET DEFAULT 7"]),
     ("defaults", &["ALTER TABLE t ALTER c DROP DEFAULT"]),
     ("defaults", &["ALTER TABLE t ALTER COLUMN a SET INVISIBLE"]),
@@ -336,6 +341,15 @@ pub(crate) const CELLS: &[(&str, &[&str])] = &[
     (
         "online change",
         &[
+            "CREATE TABLE _t_new LIKE t",
+            "ALTER TABLE _t_new MODIFY a bigint",
+            "CREATE TABLE _t_chkpnt (id int AUTO_INCREMENT PRIMARY KEY)",
+            "RENAME TABLE t TO _t_old, _t_new TO t",
+        ],
+    ),
+    (
+        "online change",
+        &[
             "CREATE TABLE __k_new (a int NOT NULL, b int NOT NULL, c int)",
             "ALTER TABLE __k_new MODIFY c bigint",
             "CREATE TRIGGER pt_osc_k_ins AFTER INSERT ON k FOR EACH ROW REPLACE INTO __k_new (a, b, c) VALUES (NEW.a, NEW.b, NEW.c)",
@@ -363,6 +377,10 @@ pub(crate) const CELLS: &[(&str, &[&str])] = &[
     ("databases", &["DROP DATABASE d"]),
     ("databases", &["DROP DATABASE outside"]),
     ("other objects", &["CREATE VIEW v AS SELECT 1"]),
+    (
+        "other objects",
+        &["CREATE OR REPLACE VIEW v AS SELECT p.x, o.y FROM p LEFT JOIN p o ON o.x = p.y"],
+    ),
     ("other objects", &["DROP VIEW IF EXISTS v"]),
     (
         "other objects",

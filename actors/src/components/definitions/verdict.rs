@@ -159,6 +159,18 @@ impl DdlPlanner {
                 concerned,
             };
         }
+        if self.announces
+            && matches!(
+                statement,
+                DdlStatement::CreateView(_) | DdlStatement::DropView { .. }
+            )
+        {
+            return DdlVerdict {
+                verdict: DdlAction::Pass("a view, which has no rows of its own".to_owned()),
+                forgotten: Vec::new(),
+                concerned,
+            };
+        }
         // The log holds the filled table's rows already.
         if let DdlStatement::CreateTable(create) = &statement
             && create.query.is_some()

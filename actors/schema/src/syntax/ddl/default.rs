@@ -92,7 +92,7 @@ impl Reader<'_> {
         }
         if self.c.is_symbol(1, "(") {
             let call = self.c.call()?;
-            return Ok(DefaultValue::Expression(self.without_modes(call)?));
+            return Ok(DefaultValue::Expression(self.without_modes(&call)?));
         }
         // Functions of the standard that are called without parentheses.
         for function in [

@@ -151,7 +151,7 @@ impl Reader<'_> {
         loop {
             let mut part = key_part(&mut self.c)?;
             if let IndexPartKey::Expression(text) = &mut part.key {
-                *text = self.without_modes(std::mem::take(text))?;
+                *text = self.without_modes(text)?;
             }
             index.parts.push(part);
             if self.c.accept_symbol(")") {

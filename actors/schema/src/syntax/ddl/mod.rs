@@ -21,6 +21,7 @@ use super::cursor::Cursor;
 use crate::{DdlStatement, Flavor, SchemaError, StatementContext};
 
 pub(crate) use data_type::tier_of;
+pub(crate) use sql_mode::without_modes;
 
 type Result<T> = std::result::Result<T, SchemaError>;
 

@@ -53,27 +53,32 @@ impl Reader<'_> {
     /// An expression in parentheses, without them.
     pub(super) fn expression(&mut self) -> Result<String> {
         let text = unwrap_parentheses(&self.c.parenthesized()?);
-        self.without_modes(text)
+        self.without_modes(&text)
     }
 
     /// An expression as a session with the default SQL mode has to write it.
-    pub(super) fn without_modes(&self, expression: String) -> Result<String> {
-        let modes = [
-            SqlMode::PipesAsConcat,
-            SqlMode::HighNotPrecedence,
-            SqlMode::IgnoreSpace,
-            SqlMode::Oracle,
-            SqlMode::EmptyStringIsNull,
-        ];
-        if !modes.into_iter().any(|mode| self.context.has(mode)) {
-            return Ok(expression);
-        }
-        match rewrite(&expression, self.context) {
+    pub(super) fn without_modes(&self, expression: &str) -> Result<String> {
+        match without_modes(expression, self.context) {
             Some(rewritten) => Ok(rewritten),
             None => self
                 .c
                 .refuse("(before this) parentheses around each operand of || that has an operator"),
         }
+    }
+}
+
+/// An expression or query as a session with the default SQL mode has to write it, if that can be told.
+pub(crate) fn without_modes(text: &str, context: &StatementContext) -> Option<String> {
+    let modes = [
+        SqlMode::PipesAsConcat,
+        SqlMode::HighNotPrecedence,
+        SqlMode::IgnoreSpace,
+        SqlMode::Oracle,
+        SqlMode::EmptyStringIsNull,
+    ];
+    match modes.into_iter().any(|mode| context.has(mode)) {
+        true => rewrite(text, context),
+        false => Some(text.to_owned()),
     }
 }
 

@@ -1,0 +1,94 @@
+//! Changes a column from text to JSON, or from JSON to text, on OceanBase.
+//!
+//! OceanBase refuses that as an ALTER, but converts the values as MySQL does in an assignment. So the column is replaced by a
+//! staging column.
+
+use super::{
+    DdlPart, DdlPostcondition,
+    alteration::{AlteredColumn, TableAlteration, same},
+    diff::{ChangeOrder, TableChange},
+    existing_rows::{COPY_AGAIN, kept_times},
+    refuse,
+};
+use crate::{
+    ColumnDefinition, ConversionRefusal, DataType, Flavor, IndexPartKey, TableDefinition,
+    definition::column_clause, syntax,
+};
+
+const STAGING: &str = "omsnode_converted";
+
+/// Whether a change between these types is one from text to JSON or back.
+pub(super) fn converts(old: &DataType, new: &DataType) -> bool {
+    use DataType as T;
+    let is_text = |ty: &DataType| matches!(ty, T::Char(_) | T::VarChar(_) | T::Text(_));
+    matches!((old, new), (T::Json, text) | (text, T::Json) if is_text(text))
+}
+
+/// The steps that replace the columns. In `before` they get their new types, without other attributes.
+pub(super) fn changes(
+    a: &TableAlteration<'_>,
+    before: &mut TableDefinition,
+) -> Result<Vec<TableChange>, ConversionRefusal> {
+    let (mut list, flavor) = (Vec::new(), a.r.destination.flavor);
+    for column in a.columns.iter().filter(|_| flavor == Flavor::OceanBase) {
+        let Some(old) = column.old.filter(|old| converts(&old.ty, &column.new.ty)) else {
+            continue;
+        };
+        if let Some(obstacle) = obstacle(before, old, column) {
+            return refuse(format!(
+                "column {:?} becomes {}, for which OceanBase must replace it, but {obstacle}; {COPY_AGAIN}",
+                old.name, column.new.ty
+            ));
+        }
+        let named = |name: &str| ColumnDefinition {
+            charset: column.new.charset.clone(),
+            collation: column.new.collation.clone(),
+            ..ColumnDefinition::new(name, column.new.ty.clone())
+        };
+        let alter = |clause: String, column: &str, there| {
+            let fact = DdlPostcondition::new(a.to, DdlPart::Column(column.to_owned()), there);
+            TableChange::new(ChangeOrder::Prepare, clause, vec![fact])
+        };
+        let (name, staging) = (
+            syntax::identifier(&old.name),
+            column_clause(&named(STAGING), flavor),
+        );
+        let kept = kept_times(before, STAGING, "");
+        let copy = format!("UPDATE {} SET {STAGING} = {name}{kept}", a.to);
+        list.extend([
+            alter(format!("ADD COLUMN {staging} AFTER {name}"), STAGING, true),
+            TableChange::statement(ChangeOrder::Prepare, copy, Vec::new()),
+            alter(format!("DROP COLUMN {name}"), &old.name, false),
+            alter(format!("RENAME COLUMN {STAGING} TO {name}"), STAGING, false),
+        ]);
+        if let Some(now) = before.columns.iter_mut().find(|c| c.name == old.name) {
+            *now = named(&old.name);
+        }
+    }
+    Ok(list)
+}
+
+/// Why the column cannot be dropped and added. Secondary keys and named checks are recreated by [`super::dependents`].
+fn obstacle(
+    table: &TableDefinition,
+    old: &ColumnDefinition,
+    column: &AlteredColumn<'_>,
+) -> Option<&'static str> {
+    let reads = |expression: &str| syntax::words(expression).iter().any(|word| same(word, &old.name));
+    let mut generated = table.columns.iter().filter_map(|c| c.generated.as_ref());
+    let mut key = table.primary_key().into_iter().flat_map(|key| &key.parts);
+    let mut unnamed = table.checks.iter().filter(|check| check.name.is_none());
+    if old.generated.is_some() || column.new.generated.is_some() {
+        Some("it is generated")
+    } else if generated.any(|g| reads(&g.expression)) {
+        Some("a generated column reads it")
+    } else if unnamed.any(|check| reads(&check.expression)) {
+        Some("a check without a name reads it")
+    } else if key.any(|part| matches!(&part.key, IndexPartKey::Column(name) if same(name, &old.name))) {
+        Some("it is in the primary key")
+    } else {
+        table
+            .column(STAGING)
+            .map(|_| "the name of the staging column is taken")
+    }
+}

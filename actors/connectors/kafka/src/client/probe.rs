@@ -119,6 +119,8 @@ pub(super) fn look(clients: &Clients, bound: Duration) -> Result<KafkaFacts, Fai
     let mut config = connect::base(&clients.settings);
     config
         .set("debug", "feature")
+        // Some brokers of 0.9 leave that request unanswered. It must time out before the probe does, to give the reason.
+        .set("api.version.request.timeout.ms", "7000")
         .set_log_level(RDKafkaLogLevel::Debug);
     let client: BaseProducer<Listener> = config
         .create_with_context(Listener::default())

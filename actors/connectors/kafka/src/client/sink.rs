@@ -178,6 +178,27 @@ impl KafkaSink {
         }
     }
 
+    /// [`MessageSink::partitions`] of a topic that is expected to exist. A broker that has just started under ZooKeeper learns of
+    /// the other brokers before it learns of any topic, so one without topics is asked again for a while.
+    async fn partitions_once_started(&self, topic: &str) -> Result<Option<u32>, Failure> {
+        let end = Instant::now() + LOOK_BOUND;
+        loop {
+            if let Some(partitions) = self.partitions(topic).await? {
+                return Ok(Some(partitions));
+            }
+            let admin = self.admin().await?;
+            let knows_topics = blocking(move || {
+                let found = admin.inner().fetch_metadata(None, CALL_BOUND);
+                let found = found.map_err(|e| failure("listing topics", e))?;
+                Ok(!found.topics().is_empty())
+            });
+            if knows_topics.await? || Instant::now() >= end {
+                return self.partitions(topic).await;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
     /// Makes sure that a positions topic which exists already does not lose records by age. One that somebody else
     /// created gets our settings, unless it has lost records already.
     async fn ensure_compacted(&self, plan: &TopicPlan) -> Result<(), Failure> {
@@ -477,7 +498,7 @@ impl MessageSink for KafkaSink {
     }
 
     async fn end_offsets(&self, topic: &str) -> Result<BTreeMap<String, u64>, Failure> {
-        let Some(partitions) = self.partitions(topic).await? else {
+        let Some(partitions) = self.partitions_once_started(topic).await? else {
             return Ok(BTreeMap::new());
         };
         let (admin, topic) = (self.admin().await?, topic.to_owned());

@@ -353,10 +353,17 @@ pub(crate) fn copies(bootstrap: &str, topic: &str) -> usize {
         .set("bootstrap.servers", bootstrap)
         .create()
         .expect("a client");
-    let found = client
-        .fetch_metadata(Some(topic), Duration::from_secs(30))
-        .expect("an answer");
-    found.topics()[0].partitions()[0].replicas().len()
+    // The broker that answers may not know of a new topic yet.
+    for _ in 0..300 {
+        let found = client
+            .fetch_metadata(Some(topic), Duration::from_secs(30))
+            .expect("an answer");
+        if let Some(partition) = found.topics()[0].partitions().first() {
+            return partition.replicas().len();
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    panic!("topic {topic} stays unknown")
 }
 
 #[tokio::test]

@@ -657,7 +657,6 @@ async fn statements_come_in_their_place() {
     let last = [
         "DROP TABLE shop.new_0",
         "CREATE VIEW shop.seen AS SELECT id FROM shop.orders",
-        "DROP VIEW shop.seen",
     ];
     client.run_all(&last).await.unwrap();
     for project in [&project, &silent] {

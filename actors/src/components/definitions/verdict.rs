@@ -159,12 +159,7 @@ impl DdlPlanner {
                 concerned,
             };
         }
-        if self.announces
-            && matches!(
-                statement,
-                DdlStatement::CreateView(_) | DdlStatement::DropView { .. }
-            )
-        {
+        if self.announces && matches!(statement, DdlStatement::CreateView(_)) {
             return DdlVerdict {
                 verdict: DdlAction::Pass("a view, which has no rows of its own".to_owned()),
                 forgotten: Vec::new(),

@@ -44,6 +44,8 @@ pub struct Progress {
     pub applied: Option<Position>,
     /// Incremental synchronization: the destination's checkpoint covers this one, unless it has lost commits.
     pub committed: Option<ApplyCheckpoint>,
+    /// Incremental synchronization: the copy of a table needs the log from before `applied`.
+    pub holds_log: bool,
     /// What is being worked on.
     pub detail: String,
     /// For the watchdog, while the component has work that must advance: a number that changes when it does. `None` while it is

@@ -16,6 +16,7 @@ fn following(spec: ProjectSpec) -> ProjectSpec {
     ProjectSpec {
         incremental: Some(IncrementalOptions {
             ddl: DdlSynchronization::Follow as i32,
+            rebuild: oms_proto::v1::RebuildPolicy::Ask as i32,
             ..Default::default()
         }),
         ..spec

@@ -30,6 +30,7 @@ fn following(scenario: &Scenario, tables: Vec<TableSelection>) -> ProjectSpec {
         }],
         incremental: Some(IncrementalOptions {
             ddl: DdlSynchronization::Follow as i32,
+            rebuild: oms_proto::v1::RebuildPolicy::Ask as i32,
             ..Default::default()
         }),
         ..scenario.spec(&[])

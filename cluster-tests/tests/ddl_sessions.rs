@@ -18,6 +18,7 @@ pub(crate) async fn follow(scenario: &mut Scenario, database: &str, tables: &[&s
     let mut spec = scenario.spec(&[database]);
     spec.incremental = Some(IncrementalOptions {
         ddl: DdlSynchronization::Follow as i32,
+        rebuild: oms_proto::v1::RebuildPolicy::Ask as i32,
         ..Default::default()
     });
     spec.steps = Some(Steps {

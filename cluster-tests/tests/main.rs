@@ -100,6 +100,7 @@ mod switchover;
 mod switchover_interrupted;
 mod switchover_prepared;
 mod switchover_programs;
+mod table_states;
 mod testbed_binary;
 mod tidb;
 mod tune;

@@ -24,6 +24,7 @@ async fn banking(source: ServerKind) -> (Scenario, Bank) {
     let mut spec = scenario.spec(&["bank"]);
     spec.incremental = Some(IncrementalOptions {
         ddl: DdlSynchronization::Follow as i32,
+        rebuild: oms_proto::v1::RebuildPolicy::Ask as i32,
         ..Default::default()
     });
     scenario.launch(spec).await.unwrap();

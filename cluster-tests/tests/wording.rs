@@ -191,6 +191,9 @@ phrases! {
         ALL_ROWS_OF = "all rows of",
         CHANGED_ROW = "changed row",
     }
+    "actors/src/components/table_sync/policy.rs" {
+        OWN_COLUMNS = "columns that only the destination has",
+    }
     "actors/src/supervision/supervisor.rs" {
         ENDED_AS_FENCED = "ended as fenced",
     }

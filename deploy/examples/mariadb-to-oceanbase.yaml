@@ -115,6 +115,12 @@ incremental:
   # Statements that create, change, rename or drop tables: `stop` in front of one that concerns the selection, or `follow`
   # them: they are converted and executed at the destination in their place.
   ddl: stop
+  # Under `follow`, a table whose change cannot be converted is created and copied again (`auto`) if it is no larger than
+  # this. With `ask` none is.
+  # rebuild: auto
+  # max_rebuild_mib: 10240
+  # After an error of one table, `stop` the project or `park` that table and go on with the others.
+  # on_table_error: park
   # Which kinds of changes are applied; without this all are. Not together with verification.
   # dml: { insert: true, update: true, delete: false }
   # The step is MONITORING (caught up) when the destination is less than this behind.

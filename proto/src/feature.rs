@@ -108,6 +108,8 @@ pub enum Feature {
     CopiedGeneratedColumns,
     /// A recopy adds full import to a reverse project or a stream whose rows cannot be decoded.
     LateFullImport,
+    /// Single tables are parked, copied again and rebuilt while the others flow.
+    TableStates,
 }
 
 impl Feature {
@@ -158,6 +160,7 @@ impl Feature {
             | Self::CancelInAnyState
             | Self::WholeDatabaseSelection
             | Self::LateFullImport
+            | Self::TableStates
             | Self::CopiedGeneratedColumns
             | Self::CycleCheck => 8,
         }

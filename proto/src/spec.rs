@@ -2,7 +2,7 @@
 
 use prost_types::Timestamp;
 
-use crate::v1::{DatabaseSelection, DdlSynchronization, KafkaOptions, ProjectSpec};
+use crate::v1::{DatabaseSelection, DdlSynchronization, KafkaOptions, ProjectSpec, TableErrorPolicy};
 
 /// The zone of `shareplex`'s times unless another is chosen.
 pub const SHAREPLEX_ZONE: &str = "+08:00";
@@ -25,6 +25,12 @@ impl ProjectSpec {
     pub fn replicates_ddl(&self) -> bool {
         self.incremental
             .is_some_and(|i| i.ddl() == DdlSynchronization::Follow)
+    }
+
+    /// Whether an error of one table parks that table instead of stopping the project.
+    pub fn parks_tables(&self) -> bool {
+        self.incremental
+            .is_some_and(|i| i.on_table_error() == TableErrorPolicy::Park)
     }
 
     /// Whether omsnode's writes are recorded in a journal, so that a reverse project can run at the same time.

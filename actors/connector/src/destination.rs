@@ -6,6 +6,8 @@ use async_trait::async_trait;
 use oms_core::{Collator, Failure, Sink, SqlDialect, TableName};
 use oms_proto::v1::SchemaObject;
 
+use crate::{Route, TableRebuilder};
+
 /// Options for writing to a destination.
 #[derive(Clone, Debug, Default)]
 pub struct SinkSettings {
@@ -31,6 +33,11 @@ pub trait DestinationDatabase: Send + Sync {
 
     /// Opens a connection that creates the objects of a schema migration.
     async fn schema_session(&self) -> Result<Box<dyn SchemaSession>, Failure>;
+
+    /// Returns what replaces tables here by the schema plan of a route to this database, or `None` if none can be replaced.
+    fn rebuilder(&self, _route: Arc<dyn Route>) -> Option<Arc<dyn TableRebuilder>> {
+        None
+    }
 
     /// Waits until no DDL of a disconnected client is still running on these tables, so that the keys and constraints
     /// in the catalog are final. Cancel safe.

@@ -27,7 +27,7 @@ pub struct Capabilities {
     pub as_of_reads: bool,
     /// Its DDL can be replicated (`incremental.ddl: follow`).
     pub ddl_replication: bool,
-    /// Its added and dropped columns can be followed without DDL (`incremental.ddl: columns`).
+    /// Its log has no DDL, and schema changes are found by comparing its catalog (`incremental.ddl: columns` or `follow`).
     pub column_changes: bool,
     /// TRUNCATE is the only statement in its log, and is applied like a change of rows.
     pub logs_truncate: bool,

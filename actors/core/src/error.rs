@@ -4,6 +4,8 @@ use std::{error::Error as StdError, fmt, time::Duration};
 
 use oms_types::{Disposition, ErrorCode};
 
+use crate::TableName;
+
 /// An error with a public error code and a message for users.
 ///
 /// The detail names the object (table, statement kind, position) and never holds row values or secrets, because it is
@@ -14,6 +16,7 @@ pub struct Failure {
     detail: String,
     source: Option<Box<dyn StdError + Send + Sync>>,
     lasting: Duration,
+    table: Option<Box<TableName>>,
 }
 
 impl Failure {
@@ -24,7 +27,19 @@ impl Failure {
             detail: detail.into(),
             source: None,
             lasting: Duration::ZERO,
+            table: None,
         }
+    }
+
+    /// Attributes it to one table, named as at the source: replication could go on without that table.
+    pub fn of_table(mut self, table: &TableName) -> Self {
+        self.table = Some(Box::new(table.clone()));
+        self
+    }
+
+    /// The table of [`Failure::of_table`].
+    pub fn table(&self) -> Option<&TableName> {
+        self.table.as_deref()
     }
 
     /// Says for how long it had lasted already when it was noticed: for example since when nothing had been heard.

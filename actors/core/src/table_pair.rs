@@ -78,7 +78,8 @@ impl TablePair {
             return Err(Failure::new(
                 codes::dst::COLUMN_MISSING,
                 format!("{} has no column {}", destination.name, missing.join(", ")),
-            ));
+            )
+            .of_table(&source.name));
         }
         let key = match source.row_key_columns() {
             None => None,
@@ -114,7 +115,8 @@ impl TablePair {
                             "{} has no unique key over the columns of the key of {}",
                             destination.name, source.name
                         ),
-                    ));
+                    )
+                    .of_table(&source.name));
                 }
                 in_pairs
             }

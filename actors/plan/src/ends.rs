@@ -3,7 +3,7 @@
 use oms_core::{Capabilities, Failure, LoopPrevention, MessageSection, codes};
 use oms_proto::v1::{LostChanges, ProjectSpec};
 
-use crate::options::hbase;
+use crate::{TableOperation, options::hbase, table_obstacle};
 
 /// Gives the spec of a project to a queue its section about messages, so that the spec alone tells that it publishes.
 pub fn add_message_section(spec: &mut ProjectSpec, destination: &Capabilities) {
@@ -29,6 +29,7 @@ pub fn check_ends(
         conflicts(spec, source),
         replica_lag(spec, destination),
         capture(spec, source),
+        parking(spec, source),
         hbase::against_ends(spec, source, destination),
     ];
     match problems.into_iter().flatten().next() {
@@ -64,14 +65,14 @@ fn capture(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
         Some(format!(
             "incremental.start_at: {product} has no log that could be searched by time; changes are captured from the start of the project"
         ))
-    } else if spec.replicates_ddl() && !source.ddl_replication {
-        let or = if source.column_changes {
-            ", or `columns` to follow added and dropped columns"
-        } else {
-            ""
-        };
+    } else if spec.replicates_ddl() && source.column_changes {
+        let obstacle = table_obstacle(TableOperation::Rebuild, spec, source)?;
         Some(format!(
-            "incremental.ddl: DDL of {product} cannot be replicated; set `stop`{or}"
+            "incremental.ddl: `follow` rebuilds changed tables of {product}, but {obstacle}; set `stop`, or `columns` to follow added and dropped columns"
+        ))
+    } else if spec.replicates_ddl() && !source.ddl_replication {
+        Some(format!(
+            "incremental.ddl: DDL of {product} cannot be replicated; set `stop`"
         ))
     } else if spec.follows_columns() && !source.column_changes {
         Some(format!(
@@ -85,6 +86,12 @@ fn capture(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
     } else {
         None
     }
+}
+
+/// A parked table comes back only by a copy.
+fn parking(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
+    let obstacle = table_obstacle(TableOperation::Copy, spec, source).filter(|_| spec.parks_tables())?;
+    Some(format!("incremental.on_table_error: {obstacle}; set `stop`"))
 }
 
 fn lost_changes(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {

@@ -16,6 +16,7 @@ pub mod options;
 mod record;
 mod reverse;
 mod selection;
+mod support;
 mod switchover;
 mod tables;
 #[cfg(test)]
@@ -35,5 +36,9 @@ pub use reverse::{ReverseProjectRequest, ReverseStart, named_besides, reverse_re
 pub use selection::{
     NewTables, ResolvedObjects, check_against, check_expression_level, databases, resolve, transforms,
 };
+pub use support::{TableOperation, table_obstacle};
 pub use switchover::{SwitchoverScope, items};
-pub use tables::{all_mappings, captured_tables, mappings, merged, server_charsets, table_name, transformed};
+pub use tables::{
+    all_mappings, captured_tables, mappings, merged, qualified_name, selected_table, server_charsets,
+    table_name, transformed,
+};

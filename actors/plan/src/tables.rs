@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use oms_charset::{Charsets, ServerCharsets};
 use oms_core::{CapturedTables, Source, TableName, TableNameMapping};
 use oms_proto::{
-    meta::{ProjectRecord, QualifiedName},
+    meta::{ProjectRecord, QualifiedName, SelectedObject},
     v1::{ObjectKind, ObjectState},
 };
 use oms_transform::{FilterCounters, MergedSource, MergedTables, TransformedSource};
@@ -51,6 +51,24 @@ pub fn merged(project: &ProjectRecord) -> MergedTables {
 /// A recorded name.
 pub fn table_name(name: &QualifiedName) -> TableName {
     TableName::new(&name.database, &name.table)
+}
+
+/// A name as it is recorded.
+pub fn qualified_name(name: &TableName) -> QualifiedName {
+    QualifiedName {
+        database: name.database.clone(),
+        table: name.table.clone(),
+    }
+}
+
+/// A table as the selection records it.
+pub fn selected_table(names: &TableNameMapping) -> SelectedObject {
+    SelectedObject {
+        source: Some(qualified_name(&names.source)),
+        destination: Some(qualified_name(&names.destination)),
+        view: false,
+        gone: false,
+    }
 }
 
 /// All tables that the project has ever moved: what is captured must not change while it runs. Where it replicates DDL,

@@ -69,8 +69,8 @@ pub(super) struct FailedChangeSearch<'a> {
     pub(super) log: &'a dyn EventSource,
     /// The run that failed had begun no later transaction.
     pub(super) last_number: u64,
-    pub(super) dialect: &'a dyn SqlDialect,
-    pub(super) charsets: &'a dyn Charsets,
+    /// How the change's key is written. `None`: only its table is wanted, and the user is offered no skip.
+    pub(super) key_format: Option<(&'a dyn SqlDialect, &'a dyn Charsets)>,
 }
 
 impl FailedChangeSearch<'_> {
@@ -106,6 +106,10 @@ impl FailedChangeSearch<'_> {
             .map(|id| format!("GTID {id}, "))
             .unwrap_or_default();
         let description = format!("transaction {} ({id}after {})", origin.number, origin.behind);
+        let failure = failure.context(&description).of_table(&pair.source.name);
+        let Some((dialect, charsets)) = self.key_format else {
+            return Ok(Some(failure));
+        };
         let change = FailedChange {
             transaction: origin.number,
             change: kind_of(&op),
@@ -115,7 +119,7 @@ impl FailedChangeSearch<'_> {
                 .chain(&op.after)
                 .next()
                 .map_or_else(String::new, |row| {
-                    condition(pair, row, op.cascades, self.dialect, self.charsets)
+                    condition(pair, row, op.cascades, dialect, charsets)
                 }),
         };
         if let Err(why) = keep(&*self.claim, &change).await {
@@ -126,10 +130,10 @@ impl FailedChangeSearch<'_> {
         let blocker = SyncBlocker::Transaction {
             number: origin.number,
             table: pair.source.name.clone(),
-            description: description.clone(),
+            description,
         };
         context.reporter.facts(ReportedFact::Blocked(blocker)).await?;
-        Ok(Some(failure.context(description)))
+        Ok(Some(failure))
     }
 }
 

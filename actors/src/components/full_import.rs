@@ -221,7 +221,8 @@ fn publish(context: &Context, importer: &Importer, left_out: Option<&FilterCount
     });
 }
 
-fn verdict(report: &ImportReport) -> Result<String, Failure> {
+/// A line about the import, or the failure of its first table that failed.
+pub(super) fn verdict(report: &ImportReport) -> Result<String, Failure> {
     let mut failed = report
         .tables
         .iter()
@@ -235,7 +236,7 @@ fn verdict(report: &ImportReport) -> Result<String, Failure> {
         if rest.len() >= NAMED {
             words.push_str(&format!("; and {} more tables", rest.len() + 1 - NAMED));
         }
-        return Err(Failure::new(first.code(), words));
+        return Err(Failure::new(first.code(), words).of_table(table));
     }
     let rows: u64 = report.tables.iter().map(|t| t.rows).sum();
     let conflicts: u64 = report.tables.iter().map(|t| t.conflicts).sum();

@@ -7,6 +7,7 @@ use oms_connector::{SchemaCheck, SchemaFindings};
 use oms_core::{
     Backoff, ClaimToken, Failure, Sink, SinkOptions, Source, TableName, TableNameMapping, TablePair, codes,
 };
+use oms_proto::v1::{TableState, TableStatus};
 use oms_types::{ComponentId, ComponentKind};
 use oms_verify::{
     Charsets, ReplicationBarrier, RunScope, RunSummary, SourceAndSink, TableResult, TableStage, TableVerdict,
@@ -14,7 +15,7 @@ use oms_verify::{
 };
 
 use super::{pairs::load_pairs_each, plural::counted};
-use crate::{Behavior, Context, ProgressCell, ReportedFact, RunCompletion};
+use crate::{Behavior, Context, Live, ProgressCell, ReportedFact, RunCompletion};
 
 /// How often progress is published.
 const TICK: Duration = Duration::from_millis(250);
@@ -42,6 +43,8 @@ pub struct FullVerificationSettings {
     pub awaits_backlog: bool,
     /// Tables that the source does not give in the order of their keys: several tables are seen as one.
     pub unordered: BTreeSet<TableName>,
+    /// The tables that are not streaming. None of them is ever called equal.
+    pub table_states: Live<Vec<TableStatus>>,
     /// Compares the set of tables and their definitions.
     pub schema: Arc<dyn SchemaCheck>,
 }
@@ -93,8 +96,16 @@ impl FullVerification {
         })
     }
 
-    /// Waits until the skipped or replayed changes are passed, so that the run sees their effect.
+    /// Waits until tables that are copied again have joined, and the skipped or replayed changes are passed, so that the run sees
+    /// their effect.
     pub(super) async fn await_backlog(&self, context: &Context) -> Result<(), Failure> {
+        let is_copied = |status: &TableStatus| status.state() != TableState::Parked;
+        while self.settings.synchronized && self.settings.table_states.now().iter().any(is_copied) {
+            context
+                .progress
+                .update(|p| p.detail = "waiting for tables that are copied again".to_owned());
+            tokio::time::sleep(TICK).await;
+        }
         match self.barrier(context).filter(|_| self.settings.awaits_backlog) {
             Some(barrier) => barrier.settled().await,
             None => Ok(()),
@@ -168,6 +179,22 @@ impl FullVerification {
                 ));
             } else {
                 pairs.extend(load_pairs_each(&*self.source, &*self.sink, &[mapping]).await?);
+            }
+        }
+        for status in s.table_states.now() {
+            let name = status.table.clone().unwrap_or_default();
+            let name = TableName::new(name.database, name.table);
+            let words = format!(
+                "{name} is {}",
+                status.state().name().to_lowercase().replace('_', " ")
+            );
+            let failure = Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, words));
+            match pairs.iter_mut().find(|(mapping, _)| mapping.source == name) {
+                Some((_, pair)) => *pair = failure,
+                None => {
+                    let (source, destination) = (name.clone(), name);
+                    pairs.push((TableNameMapping { source, destination }, failure));
+                }
             }
         }
         for (mapping, pair) in pairs {

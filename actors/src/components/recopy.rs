@@ -5,22 +5,20 @@ use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use oms_core::{
-    AppliedSet, ApplyMode, Claim, ClaimToken, ComponentId, ComponentKind, ContinuityProof, Epoch, Failure,
-    LaneId, LaneState, Position, RowOp, Sink, SinkOptions, Source, TableNameMapping, TablePair, Watermark,
-    codes,
+    Claim, ClaimToken, ComponentId, ComponentKind, Epoch, Failure, Position, Sink, SinkOptions, Source,
+    TableNameMapping, TablePair, codes,
 };
 use oms_meta::MetaCommand;
-use oms_plan::server_charsets;
 use oms_proto::meta::ReportRecopy;
-use oms_verify::{Reconciler, ReconcilerOutput, SourceAndSink};
-use tokio::sync::mpsc;
-use tokio_util::task::AbortOnDropHandle;
 
-use super::{definitions::forget_definitions, pairs::load_pairs, plural::counted};
+use super::{
+    definitions::forget_definitions,
+    pairs::load_pairs,
+    plural::counted,
+    repair::{TableRepair, lane_state, move_checkpoint},
+    table_sync::restart_table_copies,
+};
 use crate::{Behavior, Context, FullImport, Metadata, RunCompletion, destination::DestinationGuard};
-
-/// Changes on their way from the comparison, and in one transaction of a repair.
-const REPAIR_ROWS: usize = 64;
 
 /// Prepares the destination once, whoever owns the component, and then imports.
 pub(crate) struct Recopy {
@@ -60,42 +58,26 @@ async fn claim(
     sink.claim(token, options).await
 }
 
-fn lane_state(applied: u64, position: Position) -> LaneState {
-    LaneState {
-        watermark: Watermark { applied, position },
-        above: AppliedSet::default(),
-        newest: ContinuityProof::default(),
-    }
-}
-
 impl StoppedSync {
     /// Fences its owners, and moves its checkpoint to where capture has begun again.
     pub(super) async fn stop(&self, context: &Context, sink: &dyn Sink) -> Result<(), Failure> {
         let Some(epoch) = self.epoch else { return Ok(()) };
         let component = ComponentId::new(context.id.project().clone(), ComponentKind::IncrSync);
-        let keeps_records = sink.records(&component).is_some();
+        let records = sink.records(&component);
         let claim = claim(sink, ClaimToken { component, epoch }, Arc::default()).await?;
         let Some(start) = &self.restart else {
             return Ok(());
         };
-        if keeps_records {
-            forget_definitions(&*claim.record_writer()?).await?;
+        if let Some(records) = records {
+            let writer = claim.record_writer()?;
+            forget_definitions(&*writer).await?;
+            restart_table_copies(&*records, &*writer).await?;
         }
         claim.forget_announcements().await?;
-        let Some(checkpoint) = claim.checkpoint().await? else {
-            return Ok(());
-        };
-        // The highest number of all lanes decides.
-        let last = checkpoint
-            .above
-            .ranges()
-            .last()
-            .map_or(checkpoint.watermark.applied, |range| range.1);
-        let mut applier = claim.applier(LaneId(0)).await?;
-        applier.begin().await?;
-        applier
-            .commit(&lane_state(last.saturating_add(1), start.clone()))
-            .await
+        if claim.checkpoint().await?.is_some() {
+            move_checkpoint(&*claim, start).await?;
+        }
+        Ok(())
     }
 }
 
@@ -139,7 +121,16 @@ impl Recopy {
             show(context, format!("repairing {}", table.destination));
             // Nobody reads this component's checkpoint, but a commit needs one.
             let state = lane_state(0, self.source.current_position().await?);
-            let changes = self.repair(context, table, &state).await?;
+            let repair = TableRepair {
+                source: self.source.clone(),
+                sink: self.sink.clone(),
+                token: ClaimToken {
+                    component: context.id.clone(),
+                    epoch: context.epoch,
+                },
+                keeps_rows: self.keeps_rows,
+            };
+            let changes = repair.run(table, &state).await?;
             context.log.info(format!(
                 "{} is repaired by {}",
                 table.destination,
@@ -152,70 +143,12 @@ impl Recopy {
         self.guard.mark(context, &*claim, None).await?;
         Ok(position)
     }
-
-    /// Writes the rows of a table with a key that differ, and gives the number of changes.
-    ///
-    /// The source changes meanwhile, as it does during an import by chunks; the replay in safe mode makes up for both.
-    async fn repair(
-        &self,
-        context: &Context,
-        table: &TableNameMapping,
-        state: &LaneState,
-    ) -> Result<u64, Failure> {
-        let pairs = load_pairs(&*self.source, &*self.sink, std::slice::from_ref(table)).await?;
-        if pairs.iter().any(|pair| pair.key.is_none()) {
-            return Err(Failure::new(
-                codes::schema::DEFINITION_DIFFERS,
-                format!("{} has lost its key", table.source),
-            ));
-        }
-        let claim = self.claim(context, pairs.clone()).await?;
-        let sides = SourceAndSink {
-            source: self.source.clone(),
-            sink: self.sink.clone(),
-        };
-        let (sender, mut receiver) = mpsc::channel(REPAIR_ROWS);
-        let reconciler = Reconciler::new(pairs, Arc::new(sides), server_charsets());
-        let comparing = AbortOnDropHandle::new(tokio::spawn(reconciler.run(sender)));
-        let mut applier = claim.applier(LaneId(0)).await?;
-        let (mut found, mut changes) = (Vec::new(), 0);
-        while receiver.recv_many(&mut found, REPAIR_ROWS).await > 0 {
-            let mut ops: Vec<RowOp> = found.drain(..).filter_map(overwriting).collect();
-            ops.retain(|op| op.after.is_some() || !self.keeps_rows);
-            if ops.is_empty() {
-                continue;
-            }
-            applier.begin_writing(&ops).await?;
-            applier.commit(state).await?;
-            changes += ops.len() as u64;
-        }
-        comparing
-            .await
-            .map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))??;
-        Ok(changes)
-    }
 }
 
 /// Deleting or comparing a large table shows no progress for long, which is no stall.
 fn show(context: &Context, detail: String) {
     context.log.info(detail.clone());
     context.progress.update(|p| (p.work, p.detail) = (None, detail));
-}
-
-/// The change as one that is right whatever the destination holds.
-fn overwriting(found: ReconcilerOutput) -> Option<RowOp> {
-    // What was written before a comparison begins again is right, too.
-    let ReconcilerOutput::Change(change) = found else {
-        return None;
-    };
-    Some(RowOp {
-        table: change.table,
-        mode: ApplyMode::Safe,
-        before: change.before.filter(|_| change.after.is_none()),
-        after: change.after,
-        origin: None,
-        cascades: false,
-    })
 }
 
 #[async_trait]

@@ -14,8 +14,8 @@ use super::{incr_sync::IncrSyncSettings, manual_ddl::ManualDdl};
 /// Empties the destination's tables under the fence, or publishes the statement. Both are safe to repeat, because
 /// nothing after the statement is applied until the checkpoint has passed it.
 pub(super) struct Truncation {
-    /// Tables whose destination holds nothing but their rows.
-    sole_writers: Vec<TableName>,
+    /// Tables whose destination may hold other rows than theirs.
+    shared: Vec<TableName>,
     snapshots: Vec<(TableName, Position)>,
     publishes: bool,
 }
@@ -30,9 +30,9 @@ pub(super) struct ClaimedTruncation {
 }
 
 impl Truncation {
-    pub(super) fn new(sole_writers: Vec<TableName>, settings: &IncrSyncSettings) -> Self {
+    pub(super) fn new(shared: Vec<TableName>, settings: &IncrSyncSettings) -> Self {
         Self {
-            sole_writers,
+            shared,
             snapshots: settings.snapshots.clone(),
             publishes: settings.publishes,
         }
@@ -82,7 +82,7 @@ impl DdlHandler for ClaimedTruncation {
             .iter()
             .filter(|table| !rules.is_in_snapshot(table, &ddl.position));
         let (truncated, shared): (Vec<&TableName>, Vec<&TableName>) =
-            due.partition(|table| rules.sole_writers.contains(table));
+            due.partition(|table| !rules.shared.contains(table));
         if let Some(table) = shared.first().filter(|_| manual.concerns(ddl)) {
             let why = format!(
                 "the destination of {table} may hold other rows, as it is merged or has a `dml` filter or a conflict rule"

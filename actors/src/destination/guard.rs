@@ -138,7 +138,9 @@ impl DestinationGuard {
     async fn note_position(&self, context: &Context) -> Result<(), Failure> {
         let noted = noted_position(record_of(&*self.metadata.state()?, context)?)?;
         match committed(context).zip(noted) {
-            Some((last, noted)) if last.watermark.position > noted => {
+            Some((last, noted))
+                if last.watermark.position > noted && !context.progress.read().0.holds_log =>
+            {
                 context
                     .reporter
                     .facts(ReportedFact::Applied(last.watermark.position))

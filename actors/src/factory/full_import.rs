@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use oms_apply::{ExistingPolicy, ImportConfig};
+use oms_apply::{ExistingPolicy, ImportConfig, ImportTuning};
 use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Epoch, Failure, TableName, TableNameMapping};
 use oms_plan::{
@@ -24,15 +24,23 @@ use crate::{
 };
 
 impl Assignment<'_> {
-    pub(super) fn full_import(&self, guard: Arc<DestinationGuard>) -> Result<Arc<dyn Behavior>, Failure> {
-        let (project, spec) = (self.project, &self.spec);
-        let (metadata, id, first) = (self.metadata(), self.id.project().clone(), full::tuning(spec));
-        let tuning = Live::new(move || {
+    /// The workers and limits of copies, as the spec has them at any time.
+    pub(super) fn import_tuning(&self) -> Live<ImportTuning> {
+        let (metadata, id, first) = (
+            self.metadata(),
+            self.id.project().clone(),
+            full::tuning(&self.spec),
+        );
+        Live::new(move || {
             let state = metadata.state().ok();
             let record = state.as_ref().and_then(|s| s.project(id.as_str()));
             let spec = record.and_then(|r| r.public.as_ref()?.spec.as_ref());
             spec.map_or(first, full::tuning)
-        });
+        })
+    }
+
+    pub(super) fn full_import(&self, guard: Arc<DestinationGuard>) -> Result<Arc<dyn Behavior>, Failure> {
+        let (project, spec) = (self.project, &self.spec);
         let store = facts(project, ComponentKind::Store).unwrap_or_default();
         let applied = facts(project, ComponentKind::IncrSync)
             .unwrap_or_default()
@@ -46,7 +54,7 @@ impl Assignment<'_> {
                 check_empty: !project.existing_rows_accepted,
                 ..full::config(spec)
             },
-            tuning,
+            tuning: self.import_tuning(),
             log_position: steps_include(project, StepKind::IncrTransfer),
             replay_from: position(Some(&applied))?.or(position(Some(&store.store_start))?),
         };

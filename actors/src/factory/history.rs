@@ -45,8 +45,8 @@ impl Assignment<'_> {
     /// `None` if the captured log has no DDL that changes definitions.
     fn baseline_reader(&self, server: &Arc<dyn Source>) -> Result<Option<BaselineReader>, Failure> {
         let source = self.source.capabilities();
-        let logs_ddl =
-            self.spec.replicates_ddl() || !(source.net_changes || source.cells || source.logs_truncate);
+        let logs_ddl = self.spec.replicates_ddl() && source.ddl_replication
+            || !(source.net_changes || source.cells || source.logs_truncate);
         let schema = self.source.as_source()?.schema_reader(server.clone());
         Ok(logs_ddl.then(|| BaselineReader {
             server: server.clone(),

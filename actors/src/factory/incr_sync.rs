@@ -42,28 +42,27 @@ impl Assignment<'_> {
             true => source.route_to(&self.destination)?.column_changes(project),
             false => None,
         };
-        let sync = IncrSync::new(
-            log.clone(),
-            self.sink(&log)?,
-            self.factory.log_registry.clone(),
-            self.sync_settings()?,
-        )
-        .guarded(guard)
-        .with_history(history)
-        .leaving_out(left_out)
-        .comparing_columns(columns, spec.follows_columns())
-        .after(interventions(project)?)
-        .diagnosing(dialect)
-        .truncating(
-            source
-                .capabilities()
-                .logs_truncate
-                .then(|| sole_writers(project, spec)),
-        )
-        .cascading(cascade_scope(spec, &project.selection))
-        .reconciling(reconciling::how(self.metadata(), id, source, project))
-        .counting_loops(Arc::new(move || filter.transactions()));
-        Ok(Arc::new(match spec.replicates_ddl() {
+        let (sink, settings) = (self.sink(&log)?, self.sync_settings()?);
+        let table_states = self.table_states(sink.clone(), &settings)?;
+        let follows_catalog = spec.replicates_ddl() && source.capabilities().column_changes;
+        let sync = IncrSync::new(log, sink, self.factory.log_registry.clone(), settings)
+            .guarded(guard)
+            .with_history(history)
+            .leaving_out(left_out)
+            .comparing_columns(columns, spec.follows_columns() || follows_catalog)
+            .with_table_states(table_states, follows_catalog)
+            .after(interventions(project)?)
+            .diagnosing(dialect)
+            .truncating(
+                source
+                    .capabilities()
+                    .logs_truncate
+                    .then(|| shared_tables(project, spec)),
+            )
+            .cascading(cascade_scope(spec, &project.selection))
+            .reconciling(reconciling::how(self.metadata(), id, source, project))
+            .counting_loops(Arc::new(move || filter.transactions()));
+        Ok(Arc::new(match spec.replicates_ddl() && !follows_catalog {
             true => sync.following(ddl::follow_settings(
                 project,
                 spec,
@@ -163,10 +162,10 @@ fn interventions(project: &ProjectRecord) -> Result<UserInterventions, Failure> 
     Ok(interventions)
 }
 
-/// The tables whose destination holds exactly their rows.
-fn sole_writers(project: &ProjectRecord, spec: &ProjectSpec) -> Vec<TableName> {
+/// The tables whose destination may hold other rows than theirs.
+fn shared_tables(project: &ProjectRecord, spec: &ProjectSpec) -> Vec<TableName> {
     let (all, shapes) = (all_mappings(project), transforms(spec, &project.selection));
-    let sole = all.iter().filter(|table| {
+    let shared = all.iter().filter(|table| {
         let has_all_changes = shapes
             .get(&table.source)
             .is_none_or(|shape| shape.changes.is_all());
@@ -175,7 +174,7 @@ fn sole_writers(project: &ProjectRecord, spec: &ProjectSpec) -> Vec<TableName> {
             .filter(|other| other.destination == table.destination)
             .count()
             == 1;
-        has_all_changes && is_alone && spec.conflicts.is_none()
+        !(has_all_changes && is_alone && spec.conflicts.is_none())
     });
-    sole.map(|table| table.source.clone()).collect()
+    shared.map(|table| table.source.clone()).collect()
 }

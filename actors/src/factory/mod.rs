@@ -8,6 +8,7 @@ mod reconciling;
 mod shared_log;
 mod sink;
 mod store;
+mod table_sync;
 mod verification;
 
 use std::{path::PathBuf, sync::Arc};

@@ -8,18 +8,19 @@ use oms_meta::{MetaState, verification_order, verifies_failed};
 use oms_plan::{mappings, merged, options::verify, server_charsets, spec_of, steps_include, transformed};
 use oms_proto::{
     meta::ProjectRecord,
-    v1::{StepKind, VerifyScope},
+    v1::{StepKind, TableStatus, VerifyScope},
 };
 use oms_verify::RunScope;
 
 use super::Assignment;
 use crate::{
-    Behavior, FullVerification, FullVerificationSettings,
+    Behavior, FullVerification, FullVerificationSettings, Live,
     components::{ContinuousVerification, VerificationFactory},
 };
 
 /// What of a verification stays the same while its component runs.
 struct Sides {
+    table_states: Live<Vec<TableStatus>>,
     source: DataSource,
     destination: DataSource,
     options: SourceOptions,
@@ -29,7 +30,22 @@ struct Sides {
 impl Assignment<'_> {
     pub(super) fn verification(&self) -> Result<Arc<dyn Behavior>, Failure> {
         let switches = self.component.step() == StepKind::TransferAppSwitch;
+        let (metadata, id) = (self.metadata(), self.id.project().to_string());
+        let first = self
+            .project
+            .public
+            .as_ref()
+            .map(|p| p.table_states.clone())
+            .unwrap_or_default();
+        let table_states = Live::new(move || {
+            let state = metadata.state().ok();
+            let project = state
+                .as_ref()
+                .and_then(|state| state.project(&id)?.public.as_ref());
+            project.map_or(&first, |project| &project.table_states).clone()
+        });
         let sides = Sides {
+            table_states,
             source: self.source.clone(),
             destination: self.destination.clone(),
             options: SourceOptions {
@@ -82,6 +98,7 @@ impl Sides {
                 .public
                 .as_ref()
                 .is_some_and(|p| p.verification_expiry.is_some()),
+            table_states: self.table_states.clone(),
             unordered: merged(project).iter().map(|(first, _)| first.clone()).collect(),
             schema: self.source.route_to(&self.destination)?.schema_check(project),
         };

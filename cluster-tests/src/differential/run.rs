@@ -112,6 +112,8 @@ async fn follow(
     let spec = ProjectSpec {
         incremental: Some(IncrementalOptions {
             ddl: DdlSynchronization::Follow as i32,
+            // A rebuild would hide what conversion gets wrong.
+            rebuild: oms_proto::v1::RebuildPolicy::Ask as i32,
             lanes: 2,
             ..Default::default()
         }),

@@ -3,6 +3,7 @@
 pub(crate) mod bank;
 mod changes;
 mod corpus;
+mod follow;
 mod messages;
 mod prechecks;
 mod reverse;

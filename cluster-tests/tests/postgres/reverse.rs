@@ -31,7 +31,7 @@ const SCHEMA: &str = "
     INSERT INTO uses VALUES (1, 1), (2, 2);";
 
 /// What a command wrote that ended with this code. `BACK` stands for the reverse project.
-fn omsnode(node: &OmsNode, code: i32, words: &str) -> String {
+pub(super) fn omsnode(node: &OmsNode, code: i32, words: &str) -> String {
     let mut command = Command::new(OmsNode::binary().unwrap());
     command.args(["--server", node.advertised(), "--yes"]);
     let output = command

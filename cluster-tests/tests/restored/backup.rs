@@ -1,12 +1,13 @@
 //! No backup of the metadata makes a project write again that has ended.
 
 use oms_core::Epoch;
+use oms_proto::v1::Project;
 use oms_testbed::{Scenario, ServerKind};
 
 use super::{
     ENDED, REWOUND, assert_stays_stopped, assert_stops, back_up,
     destination::{finish_import, importing, until},
-    restore, run,
+    project, restore, run,
 };
 use crate::stop_advice::sql;
 
@@ -79,6 +80,13 @@ async fn a_recopy_and_a_forced_release_outlast_a_backup() {
     let waited = s.node.client(&["project", "wait", "p", "--timeout", "1s"]);
     assert!(waited.is_err(), "{waited:?}");
     until(&s.destination, "SELECT COUNT(*) < 2000 FROM d.t").await;
+    // The destination knows that the table is being copied, so that goes on.
+    restore(&mut s.node, &backup).await;
+    let is_copied = |p: &Project| !p.table_states.is_empty() && p.verification.is_none();
+    project().wait(&s.node, "the copy", is_copied).await.unwrap();
+    run(&s.node, "project recopy p --all");
+    let is_emptied = "SELECT COUNT(*) = 0 FROM omsnode_meta.receipt_v1 WHERE component LIKE '%.full-import' AND range_through IS NULL AND source_table = 't'";
+    until(&s.destination, is_emptied).await;
     restore(&mut s.node, &backup).await;
     assert_stops(&s.node, REWOUND).await;
     run(&s.node, "project recopy p --all");

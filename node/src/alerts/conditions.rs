@@ -218,6 +218,19 @@ impl AlertConditions {
                 message,
             );
         }
+        let parked = project.table_states.iter().filter_map(|status| {
+            let (name, error) = status.table.as_ref().zip(status.error.as_ref())?;
+            Some(format!("{}.{} ({})", name.database, name.table, error.code))
+        });
+        let parked: Vec<String> = parked.collect();
+        if !parked.is_empty() && !matches!(project.state(), ProjectState::Releasing | ProjectState::Released)
+        {
+            let message = format!(
+                "Tables are parked and not replicated: {}. `omsnode project show` has the causes.",
+                oms_core::listed(&parked)
+            );
+            self.add("oms_table_parked", subject, (0, None), message);
+        }
         if let Some(found) = project.verification.filter(|found| !found.consistent) {
             let message = format!(
                 "Verification {} found differences: rows only at the source {}, only at the destination {}, different {}; tables that failed {}.",

@@ -34,6 +34,7 @@ mod state;
 mod steps;
 mod stops;
 mod switchover;
+mod table_states;
 mod template;
 mod token;
 mod tuning;
@@ -59,6 +60,7 @@ pub use switchover::{
     VerificationWork, planned_switchover, prepares_constraints, reads_from_stop, switched_over,
     switchover_missing, switchover_order, verification_order,
 };
+pub use table_states::{LISTED_TABLE_STATES, not_streaming, takes_table_requests};
 pub use tuning::{MOST_WORKERS, check_full, check_incremental};
 pub use verification::verifies_failed;
 pub use view::{ClusterView, Liveness, NodeView, RaftMembers};

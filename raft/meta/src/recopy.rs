@@ -12,8 +12,8 @@ use oms_types::{ComponentKind, codes};
 
 use crate::{
     capabilities_of,
-    changes::{is_open, listed, quoted},
-    component_of,
+    changes::is_open,
+    component_of, not_streaming,
     project::{bump, resume},
     state::{CommandResult, MetaState, project_name, refuse},
     steps::is_passed,
@@ -27,7 +27,7 @@ fn state_of(project: &Project, kind: StepKind) -> Option<StepState> {
 }
 
 /// The project's recopy, as long as it has steps left before incremental synchronization.
-fn unfinished(record: &ProjectRecord) -> Option<&Recopy> {
+pub(crate) fn unfinished(record: &ProjectRecord) -> Option<&Recopy> {
     let project = record.public.as_ref()?;
     let copying = [StepKind::FullTransfer, StepKind::IndexTransfer];
     let open = copying
@@ -180,6 +180,16 @@ impl MetaState {
         else {
             return refuse(codes::api::INVALID_ARGUMENT, "name the tables");
         };
+        // Both would write the same table.
+        if let Some(tables) = record
+            .public
+            .as_ref()
+            .and_then(not_streaming)
+            .filter(|_| !wanted.all)
+        {
+            let words = format!("{tables}; this kind of copy is possible when all tables are streaming");
+            return refuse(codes::api::WRONG_STATE, words);
+        }
         let recopy = combined_recopy(record, wanted);
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(codes::api::INTERNAL, "the project is gone");
@@ -333,13 +343,6 @@ fn note(project: &mut Project, wanted: &Recopy, now: i64) {
     } else if wanted.all {
         stops::note(project, InterventionKind::Recopy, "all tables".to_owned(), now);
     }
-    for (kind, tables) in [
-        (InterventionKind::Recopy, &wanted.emptied),
-        (InterventionKind::Repair, &wanted.repaired),
-    ] {
-        let names: Vec<String> = tables.iter().map(|t| quoted(&t.database, &t.table)).collect();
-        if !names.is_empty() {
-            stops::note(project, kind, listed(&names), now);
-        }
-    }
+    stops::note_tables(project, InterventionKind::Recopy, &wanted.emptied, now);
+    stops::note_tables(project, InterventionKind::Repair, &wanted.repaired, now);
 }

@@ -68,6 +68,18 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
         "incremental.retention_hours",
         SettingEffect::Restarts(ComponentKind::Store),
     ),
+    (
+        "incremental.on_table_error",
+        SettingEffect::Restarts(ComponentKind::IncrSync),
+    ),
+    (
+        "incremental.rebuild",
+        SettingEffect::Restarts(ComponentKind::IncrSync),
+    ),
+    (
+        "incremental.max_rebuild_mib",
+        SettingEffect::Restarts(ComponentKind::IncrSync),
+    ),
     ("incremental.ddl", SettingEffect::AtRest),
     ("incremental.partial_rows", SettingEffect::AtRest),
     ("incremental.lost_changes", SettingEffect::AtOnce),

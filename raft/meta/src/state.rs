@@ -122,6 +122,8 @@ impl MetaState {
             Some(Body::AdvanceSwitchover(c)) => self.advance_switchover(now, c),
             Some(Body::ReportSwitchover(c)) => self.report_switchover(now, c),
             Some(Body::StartRecopy(c)) => self.start_recopy(now, c),
+            Some(Body::RequestTableCopy(c)) => self.request_table_copy(now, c),
+            Some(Body::ReportTableStates(c)) => self.report_table_states(now, c),
             Some(Body::ReportRecopy(c)) => self.report_recopy(now, c),
             Some(Body::ReportBlocker(c)) => self.report_blocker(now, c),
             Some(Body::RegisterNode(c)) => self.register_node(now, c.node.as_ref()),

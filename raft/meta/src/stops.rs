@@ -1,12 +1,13 @@
 //! Records blockers that stop incremental synchronization, and the user decisions that resolve them.
 
 use oms_proto::{
-    meta::{ChangeProject, ProjectChange, ProjectRecord, ReportBlocker},
+    meta::{ChangeProject, ProjectChange, ProjectRecord, QualifiedName, ReportBlocker},
     v1::{Intervention, InterventionKind, Project, ProjectState},
 };
 use oms_types::{ComponentKind, codes};
 
 use crate::{
+    changes::{listed, quoted},
     project::bump,
     state::{CommandResult, MetaState, refuse},
 };
@@ -39,6 +40,14 @@ pub(crate) fn note(project: &mut Project, kind: InterventionKind, description: S
         description,
     };
     push_bounded(&mut project.interventions, intervention);
+}
+
+/// The same for what was done to these tables, if there are any.
+pub(crate) fn note_tables(project: &mut Project, kind: InterventionKind, tables: &[QualifiedName], now: i64) {
+    let names: Vec<String> = tables.iter().map(|t| quoted(&t.database, &t.table)).collect();
+    if !names.is_empty() {
+        note(project, kind, listed(&names), now);
+    }
 }
 
 /// Records the decision that comes with a resumption, if it has one. A refusal changes nothing.

@@ -239,9 +239,13 @@ fn project() -> ProjectRecord {
     ProjectRecord {
         stops: None,
         recopy: None,
+        table_requests: Vec::new(),
+        taken_table_request: 0,
         public: Some(v1::Project {
             owner: String::new(),
             department: String::new(),
+            table_states: Vec::new(),
+            unlisted_table_states: 0,
             safe_mode_until: String::new(),
             interventions: Vec::new(),
             id: "p_1".into(),
@@ -735,6 +739,37 @@ fn commands() -> Vec<(&'static str, command::Body)> {
             }),
         ),
         (
+            "request_table_copy",
+            B::RequestTableCopy(RequestTableCopy {
+                project: "p_1".into(),
+                request: Some(TableRequest {
+                    number: 2,
+                    emptied: vec![name("a", "b")],
+                    repaired: vec![name("a", "c")],
+                    rebuilt: vec![name("a", "d")],
+                }),
+            }),
+        ),
+        (
+            "report_table_states",
+            B::ReportTableStates(ReportTableStates {
+                project: "p_1".into(),
+                epoch: 2,
+                tables: vec![v1::TableStatus {
+                    table: Some(v1::ObjectName {
+                        database: "a".into(),
+                        table: "b".into(),
+                    }),
+                    state: v1::TableState::Parked as i32,
+                    reason: "r".into(),
+                    error: Some(error()),
+                    since_ms: 3,
+                }],
+                unlisted: 4,
+                taken_request: 5,
+            }),
+        ),
+        (
             "change_operations",
             oms_meta::operation(change_operations::Change::ResolveAlert(4)),
         ),
@@ -783,6 +818,7 @@ fn shape(name: &str) -> u32 {
         | "set_followed_tables" => 4,
         "start_switchover" | "decide_switchover" | "advance_switchover" | "report_switchover" => 5,
         "start_recopy" | "report_recopy" | "report_blocker" | "change_operations" => 7,
+        "request_table_copy" | "report_table_states" => 8,
         _ => 2,
     }
 }

@@ -103,11 +103,18 @@ impl KeyExtractor {
                 continue;
             }
             for spec in &table.specs {
-                match table.locks_of(spec, op, &mut locks) {
+                // The key as a whole: a change whose old value is not logged may free any value.
+                let mut whole_key = spec.may_be_unlogged.then_some(KeyLock {
+                    hash: spec.seed,
+                    shared: true,
+                });
+                match (table.locks_of(spec, op, &mut locks), &mut whole_key) {
                     // The row's other unique values need no lock: in safe mode, whoever takes one replaces the row.
-                    Err(ApplyError::PartialImage { .. }) if table.is_safe_delete_by_key(op) => {}
-                    other => other?,
+                    (Err(ApplyError::PartialImage { .. }), _) if table.is_safe_delete_by_key(op) => {}
+                    (Err(ApplyError::PartialImage { .. }), Some(lock)) => lock.shared = false,
+                    (other, _) => other?,
                 }
+                locks.extend(whole_key);
             }
         }
         Ok(TransactionKeys::new(locks))

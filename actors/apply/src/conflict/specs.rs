@@ -45,6 +45,8 @@ pub(super) struct LockSpec {
     pub(super) always: bool,
     /// Whether the lock itself is shared (referencing rows of a foreign key).
     pub(super) shared: bool,
+    /// Whether only the destination is known to have the key, so that the log may lack its old values.
+    pub(super) may_be_unlogged: bool,
 }
 
 impl LockSpec {
@@ -55,6 +57,7 @@ impl LockSpec {
             parts,
             always: false,
             shared: false,
+            may_be_unlogged: false,
         }
     }
 }
@@ -166,16 +169,18 @@ fn with_unique_keys(
             })
             .collect()
     };
-    let keys = pair
-        .destination
-        .keys
-        .iter()
-        .map(of_destination)
-        .chain(pair.source.keys.iter().map(of_source));
-    for mut parts in keys.flatten() {
+    let of_source = pair.source.keys.iter().filter_map(of_source);
+    let of_destination = pair.destination.keys.iter().filter_map(of_destination);
+    let keys = of_source
+        .map(|parts| (parts, false))
+        .chain(of_destination.map(|parts| (parts, true)));
+    for (mut parts, may_be_unlogged) in keys {
         parts.sort_unstable();
         if known.insert(parts.clone()) {
-            specs.push(key_spec(pair, folds, &parts));
+            specs.push(LockSpec {
+                may_be_unlogged,
+                ..key_spec(pair, folds, &parts)
+            });
         }
     }
     specs

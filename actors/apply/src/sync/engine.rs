@@ -48,6 +48,8 @@ pub enum SyncEnd {
     /// A statement redefined tables; what precedes it and the statement itself are durable at the destination. Run
     /// again with a plan of the new tables ([`Synchronizer::succeeded_by`]) and a new claim.
     Redefined(Watermark),
+    /// It was asked to end ([`Synchronizer::draining`]). Exactly the transactions up to here are durable at the destination.
+    Drained(Watermark),
     /// The run was cancelled. What is at the destination is what its checkpoint says.
     Cancelled,
 }
@@ -63,6 +65,7 @@ pub struct Synchronizer {
     progress: Arc<watch::Sender<ApplyProgress>>,
     definitions: Option<Arc<dyn DdlHandler>>,
     failure_memory: FailureMemory,
+    drain: CancellationToken,
 }
 
 impl std::fmt::Debug for Synchronizer {
@@ -85,6 +88,7 @@ impl Synchronizer {
             progress: Arc::new(watch::Sender::new(ApplyProgress::default())),
             definitions: None,
             failure_memory: FailureMemory::default(),
+            drain: CancellationToken::new(),
         }
     }
 
@@ -104,6 +108,12 @@ impl Synchronizer {
         }
     }
 
+    /// The same, which ends between two transactions once the token is cancelled, and rolls nothing back.
+    #[must_use]
+    pub fn draining(self, drain: CancellationToken) -> Self {
+        Self { drain, ..self }
+    }
+
     /// The same, which counts its changes there.
     #[must_use]
     pub fn counting(self, statistics: Arc<ApplyStatistics>) -> Self {
@@ -121,6 +131,7 @@ impl Synchronizer {
             progress: self.progress.clone(),
             definitions: self.definitions.clone(),
             failure_memory: self.failure_memory.clone(),
+            drain: CancellationToken::new(),
         }
     }
 
@@ -169,6 +180,7 @@ impl Synchronizer {
         let tables = self.plan.tables.len();
         let mut intake = TransactionAssembler::new(source, &self.config, window, above, tables);
         intake.definitions = self.definitions.as_deref();
+        intake.drain = self.drain.clone();
         intake.cascades = crate::cascade::CascadeActions::of(&self.plan.tables);
         intake.generated = super::generated::GeneratedColumnCheck::of(&self.plan.tables);
         let ended = Box::pin(intake.run(&mut running)).await;

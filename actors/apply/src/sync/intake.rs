@@ -6,7 +6,7 @@ use oms_core::{
     AppliedSet, ApplyMode, Failure, Gtid, LogEvent, LoggedDdl, Position, RowChange, RowOp, TransactionOrigin,
 };
 
-use tokio_util::task::AbortOnDropHandle;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
     AfterDdl, DdlHandler, EventFeed, EventSource, SyncConfig, SyncEnd,
@@ -85,6 +85,7 @@ pub(super) struct TransactionAssembler<'a> {
     pub(super) generated: Option<super::generated::GeneratedColumnCheck>,
     pub(super) definitions: Option<&'a dyn DdlHandler>,
     pub(super) cascades: Option<CascadeActions>,
+    pub(super) drain: CancellationToken,
 }
 
 impl<'a> TransactionAssembler<'a> {
@@ -110,6 +111,7 @@ impl<'a> TransactionAssembler<'a> {
             generated: None,
             definitions: None,
             cascades: None,
+            drain: CancellationToken::new(),
         }
     }
 
@@ -122,6 +124,10 @@ impl<'a> TransactionAssembler<'a> {
             self.collect_rows();
             if self.events.is_empty() {
                 self.read_on(running).await?;
+            }
+            if self.may_drain(running) {
+                running.settle().await?;
+                return Ok(SyncEnd::Drained(running.tracker.watermark().clone()));
             }
             let Some(event) = self.events.pop_front() else {
                 if self.open.is_some() {
@@ -156,14 +162,20 @@ impl<'a> TransactionAssembler<'a> {
         }
     }
 
+    /// Whether the run is asked to end, and no transaction after the last one read is at the destination.
+    fn may_drain(&self, running: &RunDispatcher<'_>) -> bool {
+        let is_passed = |range: &(u64, u64)| range.1 < running.tracker.next_number();
+        self.open.is_none() && self.drain.is_cancelled() && self.above.ranges().last().is_none_or(is_passed)
+    }
+
     async fn reached(&mut self, running: &mut RunDispatcher<'_>) -> Result<SyncEnd, RunInterruption> {
         running.settle().await?;
         Ok(SyncEnd::Reached(running.tracker.watermark().clone()))
     }
 
-    /// Waits for further events. There are none afterwards only when the feed has ended.
+    /// Waits for further events. There are none afterwards only when the feed has ended or the run drains.
     async fn read_on(&mut self, running: &mut RunDispatcher<'_>) -> Result<(), RunInterruption> {
-        while self.events.is_empty() {
+        while self.events.is_empty() && !self.may_drain(running) {
             running.wait_for_memory().await?;
             let mut fetching = match (self.fetching.take(), self.held.take()) {
                 (Some(fetching), _) => fetching,

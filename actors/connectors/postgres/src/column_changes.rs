@@ -1,12 +1,12 @@
-//! Replicates added and dropped columns, for `incremental.ddl: columns`.
+//! Reports schema changes from the publication's record, for `incremental.ddl: columns` and `follow`.
 
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use oms_connector::{ColumnChanges, ColumnPlan};
-use oms_core::{Failure, ProjectId, TableName, codes};
+use oms_connector::{CapturedTable, ColumnChanges, ColumnPlan};
+use oms_core::{Failure, ProjectId, TableName, TableNameMapping, codes};
 use oms_mysql_control::{ColumnHistory, MysqlFamilyDestination};
-use oms_plan::{all_mappings, spec_of};
+use oms_plan::{selected_table, spec_of};
 use oms_proto::meta::ProjectRecord;
 
 use crate::{database::PostgresDatabase, schema, slot::Slot};
@@ -39,8 +39,11 @@ impl ColumnChanges for ProjectColumns {
         Ok(all.into_iter().find(|(table, _)| tables.contains(table)))
     }
 
-    async fn plan(&self) -> Result<ColumnPlan, Failure> {
-        let moved = all_mappings(&self.project);
+    async fn captured_tables(&self) -> Result<Vec<CapturedTable>, Failure> {
+        self.slot()?.captured_tables(&self.source.session().await?).await
+    }
+
+    async fn plan(&self, moved: &[TableNameMapping]) -> Result<ColumnPlan, Failure> {
         let mut tables = BTreeMap::new();
         for altered in self.slot()?.altered_tables(&self.source.session().await?).await? {
             if moved.iter().any(|mapping| mapping.source == altered.name) {
@@ -60,13 +63,7 @@ impl ColumnChanges for ProjectColumns {
         if tables.is_empty() {
             return Ok(ColumnPlan::default());
         }
-        let selection: Vec<_> = self
-            .project
-            .selection
-            .iter()
-            .filter(|object| !object.view && !object.gone)
-            .cloned()
-            .collect();
+        let selection: Vec<_> = moved.iter().map(selected_table).collect();
         self.destination
             .column_plan(&self.source, (&spec_of(&self.project), &selection), &tables)
             .await

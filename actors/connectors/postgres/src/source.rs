@@ -5,15 +5,15 @@ use std::{
     fmt,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
 use async_trait::async_trait;
 use oms_connector::SourceOptions;
 use oms_core::{
-    Capture, CapturedTables, Failure, LogDecoder, LogRetention, Position, SnapshotReader, Source, TableMap,
-    TableName, TableSchema, codes,
+    Capture, Failure, LogDecoder, LogRetention, Position, SnapshotReader, Source, TableMap, TableName,
+    TableSchema, codes,
 };
 use parking_lot::Mutex;
 
@@ -36,6 +36,8 @@ pub(crate) struct PostgresSource {
     is_prepared: AtomicBool,
     /// What a [`TableSchema`] does not say of the tables that were loaded: decoders need it.
     loaded: Mutex<BTreeMap<TableName, Arc<DecodedTable>>>,
+    /// The LSN before the last load.
+    loaded_at: AtomicU64,
 }
 
 impl fmt::Debug for PostgresSource {
@@ -53,6 +55,7 @@ impl PostgresSource {
             options,
             is_prepared: AtomicBool::new(false),
             loaded: Mutex::default(),
+            loaded_at: AtomicU64::new(0),
         }
     }
 
@@ -78,6 +81,7 @@ impl Source for PostgresSource {
             .iter()
             .map(|table| (table.name().clone(), Arc::new(DecodedTable::of(table, read_at))));
         self.loaded.lock().extend(decoded);
+        self.loaded_at.store(read_at, Ordering::Relaxed);
         Ok(tables.iter().map(catalog::Table::schema).collect())
     }
 
@@ -94,14 +98,8 @@ impl Source for PostgresSource {
     }
 
     async fn prepare(&self) -> Result<(), Failure> {
-        let CapturedTables::These(tables) = &self.options.tables else {
-            return Err(Failure::new(
-                codes::api::INVALID_ARGUMENT,
-                "DDL of PostgreSQL cannot be replicated",
-            ));
-        };
         let session = self.session().await?;
-        self.slot()?.create(&session, tables).await?;
+        self.slot()?.create(&session, &self.options.tables).await?;
         // Before the start position is taken, so that every later write of the other direction is marked.
         if let Some(project) = &self.options.project {
             publish_marker(&session, project).await?;
@@ -173,6 +171,7 @@ impl Source for PostgresSource {
             self.slot()?,
             slot_use,
             wal::lsn_position(from)?,
+            &self.options.tables,
         ))
         .await
     }
@@ -185,10 +184,14 @@ impl Source for PostgresSource {
                 .cloned()
                 .ok_or_else(|| Failure::new(codes::src::COLUMNS_CHANGED, table.name.to_string()))
         });
-        Ok(Box::new(PgoutputDecoder::new(
+        let mut decoder = PgoutputDecoder::new(
             decoded.collect::<Result<_, _>>()?,
             self.options.loop_filter.clone(),
-        )))
+        );
+        decoder.catalog_read_at = tables
+            .follows_definitions()
+            .then(|| self.loaded_at.load(Ordering::Relaxed));
+        Ok(Box::new(decoder))
     }
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {

@@ -73,6 +73,11 @@ pub fn retention(spec: &ProjectSpec) -> Duration {
     Duration::from_secs(u64::from(retention_hours(spec)) * 3_600)
 }
 
+/// The most bytes of tables that are rebuilt without asking.
+pub fn max_rebuild_bytes(spec: &ProjectSpec) -> u64 {
+    u64::from(or(spec.incremental.unwrap_or_default().max_rebuild_mib, 10_240)) << 20
+}
+
 /// Whether rows may lack columns. Never for messages, which would have NULL for them, whatever an older spec says.
 pub fn applies_partial_rows(spec: &ProjectSpec) -> bool {
     !spec.publishes()

@@ -5,9 +5,9 @@
 //! record. The id is derived from [`ReverseProjectRequest::own`], so if the call is repeated with the same value after
 //! a crash, the metadata rejects the second project as a duplicate.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{Capabilities, Failure, LoopPrevention, Position, codes};
+use oms_core::{Capabilities, Failure, LoopPrevention, Position, TableName, codes};
 use oms_meta::has_step;
 use oms_proto::{
     meta::{ProjectRecord, QualifiedName, SelectedObject},
@@ -86,7 +86,7 @@ pub struct ReverseProjectRequest {
     pub labels: Vec<String>,
     /// 1 to 7 lower-case letters and digits by which its id differs from those of other reverse projects of the same family.
     pub own: String,
-    /// Absent: those of its project, but DDL is not replicated.
+    /// Absent: those of its project, but DDL is replicated only with `follows_ddl`.
     pub incremental: Option<IncrementalOptions>,
     /// Its precheck options.
     pub precheck: Option<PrecheckOptions>,
@@ -94,6 +94,11 @@ pub struct ReverseProjectRequest {
     pub start: ReverseStart,
     /// The forward destination keeps names in lower case, whatever the project calls them (`lower_case_table_names` is 1).
     pub lower_case: bool,
+    /// It replicates DDL. Only after a switchover.
+    pub follows_ddl: bool,
+    /// The tables that the forward destination has now. If they are given, whole databases are whole in the reverse project, too,
+    /// except for those of these tables that the forward project does not write.
+    pub present_tables: Option<BTreeSet<TableName>>,
 }
 
 /// The record of the project that brings changes of `forward` back, not started.
@@ -125,7 +130,10 @@ pub fn reverse_record(
         problems.push("the project has no table whose changes could come back".to_owned());
     }
     merged(&selection, &mut problems);
-    let (databases, rules) = selected(&spec, &selection, &mut problems);
+    let (mut databases, rules) = selected(&spec, &selection, &mut problems);
+    if let Some(present) = wanted.present_tables.as_ref().filter(|_| rules.is_none()) {
+        select_whole(&mut databases, &spec, present, wanted.lower_case);
+    }
     let name = match wanted.name.is_empty() {
         true => {
             let kept = NAME - NAME_SUFFIX.len();
@@ -135,10 +143,15 @@ pub fn reverse_record(
     };
     let incremental = wanted.incremental.or_else(|| {
         let mut options = spec.incremental?;
-        options.set_ddl(DdlSynchronization::Unspecified);
+        options.set_ddl(match wanted.follows_ddl {
+            true => DdlSynchronization::Follow,
+            false => DdlSynchronization::Unspecified,
+        });
         // What is said of the other log.
         options.start_at = 0;
         options.lost_changes = 0;
+        // It has no import to copy a table with.
+        options.on_table_error = 0;
         Some(options)
     });
     // Both directions note what they write, or neither does.
@@ -225,10 +238,16 @@ fn check_reversible(
     let follows = |o: Option<IncrementalOptions>| {
         o.is_some_and(|o| matches!(o.ddl(), DdlSynchronization::Follow | DdlSynchronization::Columns))
     };
-    if follows(wanted.incremental) {
-        problems.push(
-            "incremental.ddl: DDL is replicated in one direction only; `stop` in the reverse one".to_owned(),
-        );
+    if wanted.follows_ddl || follows(wanted.incremental) {
+        if matches!(wanted.start, ReverseStart::Now) {
+            let words = "DDL is replicated in one direction only; `stop` in the reverse one until the project has switched over";
+            problems.push(format!("incremental.ddl: {words}"));
+        } else if !(source.ddl_replication && destination.ddl_replication) {
+            let (from, to) = (destination.product, source.product);
+            problems.push(format!(
+                "incremental.ddl: DDL cannot be replicated from {from} to {to}; set `stop`"
+            ));
+        }
     }
     if matches!(wanted.start, ReverseStart::At(_)) {
         if destination.needs_slot {
@@ -354,6 +373,61 @@ fn selected(
         exclude: Vec::new(),
     };
     (Vec::new(), Some(rules))
+}
+
+/// Selects as a whole each database that one whole database of the forward project has gone to.
+fn select_whole(
+    databases: &mut Vec<DatabaseSelection>,
+    forward: &ProjectSpec,
+    present: &BTreeSet<TableName>,
+    lower_case: bool,
+) {
+    let target = |database: &DatabaseSelection| {
+        let name = if database.rename_to.is_empty() {
+            &database.name
+        } else {
+            &database.rename_to
+        };
+        if lower_case {
+            name.to_lowercase()
+        } else {
+            name.clone()
+        }
+    };
+    for whole in forward.databases.iter().filter(|database| database.is_whole()) {
+        let name = target(whole);
+        if forward
+            .databases
+            .iter()
+            .filter(|other| target(other) == name)
+            .count()
+            > 1
+        {
+            continue;
+        }
+        if databases.iter().all(|database| database.name != name) {
+            databases.push(DatabaseSelection {
+                name: name.clone(),
+                rename_to: whole.name.clone(),
+                ..Default::default()
+            });
+        }
+        for database in databases.iter_mut().filter(|database| database.name == name) {
+            let others = present
+                .iter()
+                .filter(|table| table.database == name)
+                .map(|table| &table.table);
+            // A new table with the name of one that never moved would be written into that.
+            let excluded: BTreeSet<&String> = others.chain(&whole.exclude).collect();
+            let is_listed = |table: &&String| database.tables.iter().any(|listed| listed.name == **table);
+            database.exclude = excluded
+                .into_iter()
+                .filter(|table| !is_listed(table))
+                .cloned()
+                .collect();
+            database.all_tables = !database.tables.is_empty();
+        }
+    }
 }
 
 /// What the project says of a table of its source.

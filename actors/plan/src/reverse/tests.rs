@@ -54,6 +54,8 @@ fn wanted(start: ReverseStart) -> ReverseProjectRequest {
         precheck: None,
         start,
         lower_case: false,
+        follows_ddl: false,
+        present_tables: None,
     }
 }
 
@@ -260,8 +262,66 @@ fn behind_a_stop_more_goes_back_than_beside_a_running_project() {
     assert!(refused(&record, kinds).contains("OceanBase"));
     let mut follows = wanted(at());
     follows.incremental = record.public.as_ref().unwrap().spec.as_ref().unwrap().incremental;
+    let reverse = reverse_record(&record, kinds, follows.clone()).unwrap();
+    assert!(reverse.public.unwrap().spec.unwrap().replicates_ddl());
+    follows.start = ReverseStart::Now;
     let words = reverse_record(&record, kinds, follows).unwrap_err().join("; ");
     assert!(words.contains("in one direction only"), "{words}");
+}
+
+#[test]
+fn whole_databases_stay_whole_without_the_tables_of_others() {
+    let database = |from: &str, to: &str, tables: &[&str]| DatabaseSelection {
+        name: from.into(),
+        rename_to: to.into(),
+        exclude: tables.is_empty().then(|| "kept".to_owned()).into_iter().collect(),
+        tables: tables
+            .iter()
+            .map(|t| named(&name("", t), &name("", "")))
+            .collect(),
+        ..Default::default()
+    };
+    let spec = ProjectSpec {
+        databases: vec![
+            database("a", "x", &[]),
+            database("empty", "", &[]),
+            database("listed", "", &["t"]),
+        ],
+        ..Default::default()
+    };
+    let record = forward(
+        spec,
+        vec![
+            object(("a", "t"), ("x", "t")),
+            object(("listed", "t"), ("listed", "t")),
+        ],
+    );
+    let request = ReverseProjectRequest {
+        present_tables: Some(["t", "foreign"].map(|table| TableName::new("x", table)).into()),
+        ..wanted(at())
+    };
+    let spec = reverse_record(&record, KINDS, request)
+        .unwrap()
+        .public
+        .unwrap()
+        .spec
+        .unwrap();
+    check_spec(&spec, &WITH_LOG).unwrap();
+    let new = crate::NewTables::of(&spec).unwrap();
+    for (database, table, back) in [
+        ("x", "new", Some("a")),
+        ("empty", "new", Some("empty")),
+        ("x", "foreign", None),
+        ("x", "kept", None),
+        ("listed", "new", None),
+    ] {
+        let found = new.destination(&TableName::new(database, table));
+        assert_eq!(
+            found,
+            back.map(|back| TableName::new(back, table)),
+            "{database}.{table}"
+        );
+    }
 }
 
 #[test]

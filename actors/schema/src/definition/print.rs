@@ -236,6 +236,13 @@ pub(crate) fn foreign_key_clause(key: &ForeignKeyDefinition) -> String {
     )
 }
 
+/// The clause of CREATE TABLE and ALTER TABLE … ADD.
+impl std::fmt::Display for ForeignKeyDefinition {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&foreign_key_clause(self))
+    }
+}
+
 /// From REFERENCES on.
 pub(crate) fn references_clause(key: &ForeignKeyDefinition) -> String {
     let table = match &key.database {

@@ -86,7 +86,7 @@ pub(super) struct SchemaSnapshot {
 }
 
 /// A map as a list of pairs: JSON has no keys but texts.
-pub(super) mod pairs {
+pub(crate) mod pairs {
     use std::collections::BTreeMap;
 
     use oms_core::TableName;
@@ -141,7 +141,7 @@ fn parts(list: &str, first: u64, value: &impl Serialize) -> Result<Vec<Record>, 
 }
 
 /// The definitions of thousands of tables are tens of megabytes of JSON, which must fit into one transaction.
-fn compressed_parts(list: &str, value: &impl Serialize) -> Result<Vec<Record>, Failure> {
+pub(crate) fn compressed_parts(list: &str, value: &impl Serialize) -> Result<Vec<Record>, Failure> {
     let compress = || -> std::io::Result<Vec<u8>> {
         let mut writer = std::io::BufWriter::new(zstd::Encoder::new(Vec::new(), 1)?);
         serde_json::to_writer(&mut writer, value)?;
@@ -167,7 +167,7 @@ fn split(list: &str, first: u64, text: &[u8]) -> Result<Vec<Record>, Failure> {
 }
 
 /// Reads a text that begins with the given record, and those behind it.
-async fn joined<T: DeserializeOwned>(
+pub(crate) async fn joined<T: DeserializeOwned>(
     reader: &dyn RecordReader,
     list: &str,
     first: u64,

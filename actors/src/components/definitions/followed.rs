@@ -24,6 +24,8 @@ pub(super) struct HistoryState {
     pub(super) last: Option<DdlEntry>,
     /// Tables of the selection that join behind the place that was reached, and where.
     pub(super) waiting: BTreeMap<TableName, Position>,
+    /// Tables that are not streaming. Their DDL is only tracked.
+    pub(super) detached: BTreeSet<TableName>,
 }
 
 /// The position of a logged statement relative to the entries of the schema history.
@@ -64,6 +66,7 @@ impl HistoryState {
             snapshot,
             last: None,
             waiting: BTreeMap::new(),
+            detached: BTreeSet::new(),
         }
     }
 
@@ -272,6 +275,7 @@ impl HistoryState {
             excluded: &self.snapshot.excluded,
             left_out: &self.snapshot.left_out_tables,
             waiting: &self.waiting,
+            detached: &self.detached,
             taken,
         }
     }

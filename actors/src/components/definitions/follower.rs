@@ -1,5 +1,6 @@
 //! Replicates DDL statements to the destination, each exactly once.
 
+mod fallback;
 mod reading;
 mod steps;
 
@@ -10,7 +11,7 @@ use std::{
 
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler, EventSource};
-use oms_connector::DdlPorts;
+use oms_connector::{DdlPorts, SourceFacts};
 use oms_core::{
     Claim, Failure, LoggedDdl, Position, RecordReader, Sink, TableName, TablePair, TableSchema, Watermark,
     codes,
@@ -27,7 +28,10 @@ use super::{
     selection::FollowedSelection,
     verdict::{DdlAction, DdlPlanner, DdlVerdict, is_about, shortened, unusable_key},
 };
-use crate::{Clock, ComponentLog, components::plural::counted};
+use crate::{
+    Clock, ComponentLog,
+    components::{TableStates, plural::counted},
+};
 
 /// Converts a schema derived from DDL to the form in which the source reports that table.
 pub(crate) type SchemaNormalizer = Arc<dyn Fn(TableSchema) -> Result<TableSchema, Failure> + Send + Sync>;
@@ -41,6 +45,8 @@ pub(crate) struct DdlReplicatorDeps {
     pub(crate) records: Arc<dyn RecordReader>,
     pub(crate) selection: FollowedSelection,
     pub(crate) decisions: Vec<DdlDecision>,
+    /// `None` if single tables cannot be copied.
+    pub(crate) table_states: Option<Arc<TableStates>>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) log: Arc<ComponentLog>,
 }
@@ -64,7 +70,7 @@ impl DdlReplicator {
     /// Finds out where the definitions stand, and finishes what an earlier owner left under way.
     ///
     /// Where nothing is recorded yet, definitions are read from the source now, and `log` is read from the checkpoint up to the
-    /// place at which they were read: a statement about a selected table in between stops.
+    /// place at which they were read: a statement about a selected table in between has it rebuilt, or stops.
     ///
     /// # Errors
     /// `OMS-APPLY-0011`, `-0012`, `-0013`, and those of both servers.
@@ -130,9 +136,11 @@ impl DdlReplicator {
             shapes: Mutex::default(),
             found: DestinationTables::default(),
         };
+        follower.note_detached();
         if let Some(mut entry) = open {
             if follower.is_about_removed(&entry) {
-                "its tables were removed from the project".clone_into(&mut entry.outcome);
+                "its tables were removed from the project, or are copied again"
+                    .clone_into(&mut entry.outcome);
                 follower.close(entry, EntryState::Passed).await?;
                 return Ok(follower);
             }
@@ -165,6 +173,7 @@ impl DdlReplicator {
         log: &dyn EventSource,
         from: &Position,
     ) -> Result<Option<Position>, Failure> {
+        self.note_detached();
         let (new, mut unknown) = {
             let mut state = self.state.lock();
             state.stand_at(at, &self.parts.selection.joined)?;
@@ -198,6 +207,7 @@ impl DdlReplicator {
             .waiting
             .keys()
             .chain(&state.snapshot.unknown)
+            .chain(&state.detached)
             .cloned()
             .collect()
     }
@@ -205,6 +215,11 @@ impl DdlReplicator {
     /// As [`oms_core::Source::logs_cascades`].
     pub(crate) fn logs_cascades(&self) -> bool {
         self.judge.facts.logs_cascades
+    }
+
+    /// The source's settings, with which its statements are parsed.
+    pub(crate) fn facts(&self) -> SourceFacts {
+        self.judge.facts.clone()
     }
 
     /// Works under a later claim from now on.
@@ -377,7 +392,9 @@ impl DdlReplicator {
                     entry.outcome = why;
                     return self.close(entry, EntryState::Passed).await;
                 }
-                DdlAction::Refuse { code, reason } => return Err(self.wait(entry, &code, reason).await),
+                DdlAction::Refuse { code, reason } => {
+                    return Box::pin(self.refuse(entry, &code, reason)).await;
+                }
                 DdlAction::Execute { steps, notes } => {
                     entry.steps = steps;
                     entry.notes = notes;

@@ -8,6 +8,7 @@ use std::{
 };
 
 use oms_apply::EventSource;
+use oms_connector::SourceFacts;
 use oms_core::{
     Claim, ComponentId, ComponentKind, Failure, Position, RecordReader, Sink, TableName, TableNameMapping,
     TableSchema, Watermark, codes,
@@ -150,6 +151,7 @@ impl ManualHistory {
         at: &Position,
         log: &dyn EventSource,
         checkpoint: &Watermark,
+        detached: &BTreeSet<TableName>,
     ) -> Result<BTreeMap<TableName, Position>, Failure> {
         let settings = &self.parts.settings;
         let (joining, waiting, mut tables, mut lacking);
@@ -159,7 +161,7 @@ impl ManualHistory {
             (joining, waiting) = (state.to_take_up(&settings.joined), state.waiting.clone());
             (tables, lacking) = (BTreeMap::new(), Vec::new());
             let names = settings.tables.iter().map(|table| &table.source);
-            for name in names.filter(|name| !waiting.contains_key(name)) {
+            for name in names.filter(|name| !waiting.contains_key(name) && !detached.contains(name)) {
                 match schema_of(&state, name).filter(|_| !joining.contains_key(name)) {
                     Some(schema) => drop(tables.insert(
                         name.clone(),
@@ -190,6 +192,21 @@ impl ManualHistory {
         settings.source.set_logs_cascades(logs_cascades);
         self.set_tables(tables);
         Ok(waiting)
+    }
+
+    /// The source's settings, with which its statements are parsed.
+    pub(crate) fn facts(&self) -> Option<SourceFacts> {
+        self.state.lock().snapshot.facts.clone()
+    }
+
+    /// Forgets tables that were copied again, so that the next run reads them.
+    pub(crate) async fn take_back(&self, tables: &[TableName]) -> Result<(), Failure> {
+        let mut state = self.state.lock().clone();
+        for name in tables {
+            state.snapshot.catalog.remove(name);
+            state.snapshot.tracker.forget(name);
+        }
+        self.save(state).await
     }
 
     fn set_tables(&self, tables: BTreeMap<TableName, RunTable>) {

@@ -17,11 +17,13 @@ mod tests;
 mod verdict;
 
 pub use archive::SchemaHistoryReader;
-pub(crate) use archive::forget_definitions;
+pub(crate) use archive::{compressed_parts, forget_definitions, joined, pairs};
 pub(crate) use baseline::{Baseline, BaselineReader, CatalogTables};
 pub use entry::{DdlDecision, DdlEntry, EntryState, EntryStep};
 pub(crate) use follower::{DdlReplicator, DdlReplicatorDeps};
 pub(crate) use history_source::HistorySource;
 pub(crate) use manual_history::{HistorySettings, ManualHistory, ManualHistoryDeps};
+pub(crate) use parsed_ddl::ParsedDdl;
 pub use selection::{FollowedSelection, NewTables};
 pub(crate) use table_list::TableList;
+pub(crate) use verdict::shortened;

@@ -8,7 +8,7 @@ use super::followed::{only_announces, without_phase};
 
 /// A statement of the log.
 #[derive(Clone, Debug)]
-pub(super) struct ParsedDdl {
+pub(crate) struct ParsedDdl {
     pub(super) logged: LoggedDdl,
     pub(super) context: StatementContext,
     /// `None`: it cannot be parsed exactly, or only announces another.
@@ -17,7 +17,7 @@ pub(super) struct ParsedDdl {
 
 impl ParsedDdl {
     /// Without the source's settings nothing is parsed.
-    pub(super) fn new(logged: LoggedDdl, facts: Option<&SourceFacts>) -> Self {
+    pub(crate) fn new(logged: LoggedDdl, facts: Option<&SourceFacts>) -> Self {
         match facts {
             Some(facts) => {
                 let context = facts.context(&logged.database, &logged.context);
@@ -31,7 +31,7 @@ impl ParsedDdl {
         }
     }
 
-    fn in_context(logged: LoggedDdl, context: StatementContext) -> Self {
+    pub(super) fn in_context(logged: LoggedDdl, context: StatementContext) -> Self {
         let counts = logged.context.exact && !only_announces(&logged.statement);
         let statement = DdlStatement::parse(without_phase(&logged.statement), &context)
             .ok()
@@ -93,6 +93,24 @@ impl ParsedDdl {
                     && mentions(text, &table.table)
                     && self.may_name_database(&table.database)
             }
+        }
+    }
+
+    /// Whether it may change the table's definition or rows, or create it.
+    pub(crate) fn may_change(&self, table: &TableName) -> bool {
+        let names_it = |statement: &DdlStatement| statement.objects().contains(&table);
+        self.may_redefine(table) || self.statement.as_ref().is_some_and(names_it)
+    }
+
+    /// Whether a table or view that it names may no longer exist after it.
+    pub(crate) fn may_remove(&self) -> bool {
+        use DdlStatement as S;
+        match &self.statement {
+            Some(
+                S::DropTable { .. } | S::DropView { .. } | S::DropDatabase { .. } | S::RenameTable { .. },
+            ) => true,
+            Some(statement) => statement.objects().len() > 1,
+            None => false,
         }
     }
 

@@ -62,6 +62,8 @@ pub(super) struct CurrentSelection<'a> {
     pub(super) left_out: &'a BTreeSet<TableName>,
     /// Tables that join behind the statement.
     pub(super) waiting: &'a BTreeMap<TableName, Position>,
+    /// Tables that are not streaming.
+    pub(super) detached: &'a BTreeSet<TableName>,
     pub(super) taken: &'a TakenNames,
 }
 
@@ -94,6 +96,7 @@ impl DdlSelection for CurrentSelection<'_> {
         if selection.removed.contains(table)
             || self.left_out.contains(table)
             || self.waiting.contains_key(table)
+            || self.detached.contains(table)
         {
             return None;
         }

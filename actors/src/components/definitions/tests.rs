@@ -138,6 +138,7 @@ impl World {
                 choices: TableTransforms::default(),
             },
             decisions: self.decisions.lock().clone(),
+            table_states: None,
             clock: Arc::new(SystemClock),
             log: Arc::new(ComponentLog::new(component(), Arc::new(SystemClock))),
         };

@@ -432,7 +432,7 @@ pub(super) fn kind(statement: &DdlStatement) -> DdlStatementKind {
 }
 
 /// A statement for a message.
-pub(super) fn shortened(statement: &str) -> String {
+pub(crate) fn shortened(statement: &str) -> String {
     const SHOWN: usize = 400;
     let mut characters = statement.chars();
     let mut text: String = characters.by_ref().take(SHOWN).collect();

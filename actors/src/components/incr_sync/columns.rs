@@ -1,4 +1,4 @@
-//! Adds and drops columns at the destination, for a source that logs no DDL.
+//! Follows the schema changes of a source that logs no DDL: adds and drops columns, and has other changed tables rebuilt.
 
 use std::sync::Arc;
 
@@ -12,6 +12,15 @@ use crate::{Context, components::definitions::forget_definitions};
 const DROPPED: &str = "dropped-columns";
 
 impl IncrSync {
+    /// Detaches the tables that must be rebuilt. Whether a table's state has changed.
+    pub(super) async fn follow_catalog(&self) -> Result<bool, Failure> {
+        match (&self.table_states, self.columns.as_deref()) {
+            (Some(states), Some(catalog)) if self.follows_catalog => states.follow_catalog(catalog).await,
+            (Some(states), Some(catalog)) => states.refuse_redefined(catalog).await.map(|()| false),
+            _ => Ok(false),
+        }
+    }
+
     /// Gives the destination's tables the columns that the source's have now. Whether there was anything to do.
     pub(super) async fn follow_columns(&self, context: &Context) -> Result<bool, Failure> {
         let Some(columns) = self.columns.as_deref().filter(|_| self.follows_columns) else {
@@ -36,7 +45,16 @@ impl IncrSync {
             // A former owner's statement may have been under way when the plan was made.
             definer.settle(&databases).await?;
             for change in self.due(context, columns).await?.changes {
-                make(context, &change, &*claim, &mut *definer).await?;
+                let made = make(context, &change, &*claim, &mut *definer).await;
+                match (
+                    made.map_err(|failure| failure.of_table(&change.source)),
+                    &self.table_states,
+                ) {
+                    (Err(failure), Some(states)) if self.follows_catalog => {
+                        return Box::pin(states.rebuild(failure)).await.map(|()| true);
+                    }
+                    (made, _) => made?,
+                }
             }
             Ok(true)
         };
@@ -53,14 +71,20 @@ impl IncrSync {
         };
         let names: Vec<_> = tables.iter().map(|table| table.source.clone()).collect();
         match columns.redefined(&names).await {
-            Ok(Some((table, how))) => Failure::new(codes::apply::DDL_NOT_FOLLOWED, format!("{table} {how}")),
+            Ok(Some((table, how))) => {
+                Failure::new(codes::apply::DDL_NOT_FOLLOWED, format!("{table} {how}")).of_table(&table)
+            }
             Err(unasked) if unasked.is_transient() => unasked,
             Ok(None) | Err(_) => failure,
         }
     }
 
     async fn due(&self, context: &Context, columns: &dyn ColumnChanges) -> Result<ColumnPlan, Failure> {
-        let mut plan = columns.plan().await?;
+        let mut tables = self.listed_tables()?;
+        if let Some(states) = &self.table_states {
+            tables.retain(|table| states.takes_columns(&table.source));
+        }
+        let mut plan = columns.plan(&tables).await?;
         let records = self.sink.records(&context.id);
         for change in std::mem::take(&mut plan.changes) {
             let is_due = match change.dropped.zip(records.as_ref()) {

@@ -25,9 +25,11 @@ use oms_proto::v1::TableCounts;
 use oms_transform::FilterCounters;
 use oms_types::ProjectId;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use self::tables::SchemaOrigin;
 use super::{
+    TableStates,
     definitions::{DdlDecision, FollowedSelection, HistorySettings, TableList},
     followed_log::CurrentLogHandle,
     log_feed::{LogEventSource, PositionIndex},
@@ -35,6 +37,7 @@ use super::{
     manual_ddl::DdlPosition,
     plural::counted,
     reconciled_log::{ReconcileSettings, ReconciledLog},
+    table_sync::TableCoordinator,
     truncation::Truncation,
 };
 use crate::{Behavior, Context, ReportedFact, RunCompletion, destination::DestinationGuard};
@@ -120,6 +123,9 @@ pub struct IncrSync {
     follow: Option<DdlReplicationSettings>,
     columns: Option<Arc<dyn ColumnChanges>>,
     follows_columns: bool,
+    /// `incremental.ddl: follow` from a source that logs no DDL.
+    follows_catalog: bool,
+    table_states: Option<Arc<TableStates>>,
     left_out: Option<Arc<FilterCounters>>,
     loops: Option<LoopCount>,
     reconciling: Option<ReconcileSettings>,
@@ -154,6 +160,8 @@ impl IncrSync {
             follow: None,
             columns: None,
             follows_columns: false,
+            follows_catalog: false,
+            table_states: None,
             left_out: None,
             loops: None,
             reconciling: None,
@@ -199,6 +207,21 @@ impl IncrSync {
         }
     }
 
+    /// The same, which parks, copies and rebuilds single tables. With `follows_catalog` it does so after the schema changes that
+    /// [`Self::comparing_columns`] reports.
+    #[must_use]
+    pub(crate) fn with_table_states(
+        self,
+        table_states: Option<Arc<TableStates>>,
+        follows_catalog: bool,
+    ) -> Self {
+        Self {
+            table_states,
+            follows_catalog,
+            ..self
+        }
+    }
+
     /// The same, which reproduces the actions of foreign keys that the source does not log, and stops at keys of which it cannot.
     #[must_use]
     pub fn cascading(mut self, scope: CascadeScope) -> Self {
@@ -221,7 +244,7 @@ impl IncrSync {
         Self { dialect, ..self }
     }
 
-    /// The same, which applies TRUNCATE of these tables and stops at that of others. `None`: the source does not tell TRUNCATE
+    /// The same, which stops at TRUNCATE of these tables and applies that of others. `None`: the source does not tell TRUNCATE
     /// from other DDL.
     #[must_use]
     pub fn truncating(mut self, tables: Option<Vec<TableName>>) -> Self {
@@ -289,7 +312,7 @@ impl IncrSync {
         progress: watch::Receiver<ApplyProgress>,
         counters: Arc<ProgressCounters>,
         (marks, link): (Arc<PositionIndex>, Arc<CurrentLogHandle>),
-        list: Option<&TableList>,
+        (list, tables): (Option<&TableList>, Option<&TableCoordinator>),
         caught_up: &mut bool,
     ) -> Result<(), Failure> {
         let (mut tick, mut published) = (tokio::time::interval(TICK), 0);
@@ -304,9 +327,12 @@ impl IncrSync {
                 .source_time_us
                 .map(|t| u64::try_from(context.clock.now_ms().saturating_sub(t / 1_000)).unwrap_or_default());
             // A later run begins where the destination says, not where this one has come in memory.
-            if let Some(durable) = now.durable
-                && let Some((log_id, seq)) = marks.passed(&durable.position)
-            {
+            let of_copies = tables.and_then(TableCoordinator::needs_log_after);
+            let needed = now.durable.map(|durable| match &of_copies {
+                Some(earlier) if *earlier < durable.position => earlier.clone(),
+                _ => durable.position,
+            });
+            if let Some((log_id, seq)) = needed.and_then(|needed| marks.passed(&needed)) {
                 link.needs_from(log_id, seq).await?;
             }
             let has_work =
@@ -322,12 +348,13 @@ impl IncrSync {
                 p.writing_ms += now.busy_lanes.max(now.streaming.into()) as u64 * TICK.as_millis() as u64;
                 p.position = watermark.position.to_string();
                 p.detail = format!(
-                    "{} in flight, lanes: {}, {}{}{}",
+                    "{} in flight, lanes: {}, {}{}{}{}",
                     counted(now.transactions_in_flight, "transaction"),
                     now.lanes,
                     link.place(),
                     left_out_words(self.left_out.as_deref()),
-                    self.loop_words()
+                    self.loop_words(),
+                    tables.map(TableCoordinator::describe).unwrap_or_default()
                 );
                 p.applied = Some(watermark.position.clone());
                 p.committed = committed;
@@ -353,7 +380,7 @@ pub(super) fn left_out_words(left_out: Option<&FilterCounters>) -> String {
 /// Tells the metadata what is durable at the destination, at once and then now and then, until dropped.
 ///
 /// Each note is at or before the checkpoint of any later claim, so a Store that begins there misses
-/// nothing. Without one it begins at the project's start, which is right, too.
+/// nothing. Without one it begins at the project's start, which is right, too. No note is made while a copy needs the log.
 async fn note_applied(
     context: &Context,
     first: Position,
@@ -363,7 +390,7 @@ async fn note_applied(
     let mut noted = None;
     let mut durable = first;
     loop {
-        if noted.as_ref() != Some(&durable) {
+        if noted.as_ref() != Some(&durable) && !context.progress.read().0.holds_log {
             match context
                 .reporter
                 .facts(ReportedFact::Applied(durable.clone()))
@@ -416,6 +443,9 @@ impl IncrSync {
         };
         context.progress.advance();
         let claim = self.sink.claim(Self::token(context), options).await?;
+        if let Some(states) = &self.table_states {
+            states.renew(context, claim.clone());
+        }
         let restart = match &self.guard {
             Some(guard) => Box::pin(guard.admit(context, &*claim)).await?,
             None => None,
@@ -511,13 +541,14 @@ impl IncrSync {
         synchronizer: &Synchronizer,
         round: Round,
         definitions: &SchemaOrigin,
+        (coordinator, drain): (Option<&TableCoordinator>, &CancellationToken),
         caught_up: &mut bool,
     ) -> Result<Option<SyncEnd>, Failure> {
         let list = match definitions {
             SchemaOrigin::Replicated(_, list) => Some(&**list),
             SchemaOrigin::Catalog | SchemaOrigin::Manual(_) => None,
         };
-        let tables = table_map(&round.pairs, definitions.tracks_ddl());
+        let tables = table_map(&round.pairs, definitions.tracks_ddl() || self.follows_catalog);
         let marks = Arc::new(PositionIndex::default());
         let link = Arc::new(CurrentLogHandle::default());
         let log = self.feed(context, tables.clone(), Arc::default(), Arc::default());
@@ -548,18 +579,25 @@ impl IncrSync {
             false => NOTE_APPLIED,
         };
         let note = note_applied(context, first, progress.clone(), pause);
+        let attend = async {
+            match coordinator {
+                Some(coordinator) => coordinator.attend(synchronizer.progress(), drain).await,
+                None => std::future::pending().await,
+            }
+        };
         let follow = self.follow(
             context,
             progress,
             synchronizer.counters(),
             (marks, link),
-            list,
+            (list, coordinator),
             caught_up,
         );
         tokio::select! {
             end = synchronizer.run(&*round.claim, &feed, round.checkpoint, &context.cancel) => end.map(Some),
             failed = follow => failed.map(|()| None),
             failed = note => failed.map(|()| None),
+            failed = attend => failed.map(|()| None),
         }
     }
 }
@@ -593,6 +631,9 @@ impl Behavior for IncrSync {
             .iter()
             .map(|m| m.destination.clone())
             .collect();
+        if let Some(states) = &self.table_states {
+            Box::pin(states.remove(context)).await?;
+        }
         self.sink.drop_lookup_indexes(&tables).await?;
         self.sink.forget(&context.id).await
     }

@@ -3,8 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use oms_apply::{DdlHandler, SyncEnd, SyncPlan, Synchronizer};
-use oms_core::{Failure, codes};
+use oms_core::{ApplyCheckpoint, Failure, codes};
 use oms_plan::server_charsets;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     IncrSync, Round, table_map,
@@ -16,11 +17,20 @@ use crate::{
         failed_change::{FailedChangeSearch, is_about_a_row},
         manual_ddl::ManualDdl,
         pairs::with_reproduced_keys,
+        table_sync::{DetachedTableDdl, TableCoordinator},
     },
 };
 
 /// Between two looks at the end of the source's log while settling.
 const SETTLE: Duration = Duration::from_millis(100);
+
+/// What lasts over the runs of the engine, also when a table's error has ended one.
+struct ApplySession {
+    manual: Arc<ManualDdl>,
+    coordinator: Option<TableCoordinator>,
+    synchronizer: Option<Synchronizer>,
+    caught_up: bool,
+}
 
 impl IncrSync {
     /// The handler of a run's statements, under its claim.
@@ -30,19 +40,79 @@ impl IncrSync {
         definitions: &SchemaOrigin,
         manual: &Arc<ManualDdl>,
     ) -> Arc<dyn DdlHandler> {
-        match (definitions, &self.truncation) {
+        let (history, facts): (Arc<dyn DdlHandler>, _) = match (definitions, &self.truncation) {
             (SchemaOrigin::Replicated(follower, list), _) => {
                 follower.renew(round.claim.clone());
-                list.clone()
+                (list.clone(), Some(follower.facts()))
             }
             (SchemaOrigin::Manual(history), _) => {
                 history.renew(round.claim.clone());
-                history.clone()
+                (history.clone(), history.facts())
             }
             (SchemaOrigin::Catalog, Some(truncation)) => {
-                Arc::new(truncation.under(round.claim.clone(), round.pairs.clone(), manual.clone()))
+                return Arc::new(truncation.under(round.claim.clone(), round.pairs.clone(), manual.clone()));
             }
-            (SchemaOrigin::Catalog, None) => manual.clone(),
+            (SchemaOrigin::Catalog, None) => return manual.clone(),
+        };
+        match self.table_states.clone() {
+            Some(states) => Arc::new(DetachedTableDdl {
+                history,
+                states,
+                facts,
+            }),
+            None => history,
+        }
+    }
+
+    /// Begins or ends a batch of copies at the checkpoint of a new claim. Says whether the tables must be read again.
+    async fn advance_copies(
+        &self,
+        context: &Context,
+        coordinator: &mut TableCoordinator,
+        definitions: &SchemaOrigin,
+        checkpoint: &ApplyCheckpoint,
+    ) -> Result<bool, Failure> {
+        let at = &checkpoint.watermark.position;
+        let has_begun = coordinator.start(context, at).await?;
+        let holds_log = coordinator.needs_log_after().is_some();
+        context.progress.update(|p| p.holds_log = holds_log);
+        if has_begun {
+            return Ok(true);
+        }
+        let Some(tables) = coordinator.finish(checkpoint).await? else {
+            return Ok(false);
+        };
+        let changed = match definitions {
+            _ if tables.is_empty() => return Ok(true),
+            SchemaOrigin::Replicated(follower, _) => {
+                let doubted = coordinator.requested(&tables);
+                follower
+                    .take_back((&tables, &doubted), &self.ddl_log(context), at)
+                    .await?
+            }
+            SchemaOrigin::Manual(history) => history.take_back(&tables).await.map(|()| Vec::new())?,
+            SchemaOrigin::Catalog => Vec::new(),
+        };
+        match changed.is_empty() {
+            true => coordinator.join().await?,
+            false => coordinator.restart(&changed).await?,
+        }
+        Ok(true)
+    }
+
+    /// Gets past a failure without stopping the project, where its table can be rebuilt or parked.
+    async fn recover(&self, failure: Failure) -> Result<(), Failure> {
+        let redefined = [codes::apply::DDL_NOT_FOLLOWED, codes::dst::COLUMN_MISSING];
+        match &self.table_states {
+            None => Err(failure),
+            // A restart of the component would interrupt the copies. Without the source it cannot go on anyway.
+            Some(_) if self.follows_catalog && failure.code() == codes::src::COLUMNS_CHANGED => {
+                self.source.current_position().await.map(drop)
+            }
+            Some(states) if self.follows_catalog && redefined.contains(&failure.code()) => {
+                states.rebuild(failure).await
+            }
+            Some(states) => states.park(failure).await,
         }
     }
 
@@ -69,7 +139,11 @@ impl IncrSync {
             if plan.stop_at.is_none() {
                 plan.stop_at = Some(self.source.current_position().await?);
             }
-            let tables = table_map(&round.pairs, definitions.tracks_ddl());
+            let tables = table_map(&round.pairs, definitions.tracks_ddl() || self.follows_catalog);
+            let (charsets, parks) = (
+                server_charsets(),
+                self.table_states.as_ref().is_some_and(|s| s.parks()),
+            );
             let diagnosis = FailedChangeSearch {
                 plan,
                 config: &self.settings.config,
@@ -78,8 +152,7 @@ impl IncrSync {
                 checkpoint: round.checkpoint,
                 log: &self.feed(context, tables, Arc::default(), Arc::default()),
                 last_number: reached.saturating_add(self.settings.config.window as u64),
-                dialect,
-                charsets: &*server_charsets(),
+                key_format: (!parks).then_some((dialect, &*charsets)),
             };
             diagnosis.run(context).await
         };
@@ -96,24 +169,46 @@ impl IncrSync {
     }
 
     pub(super) async fn synchronize(&self, context: &Context) -> Result<RunCompletion, Failure> {
+        let mut session = ApplySession {
+            manual: Arc::new(ManualDdl {
+                applied: self.interventions.applied_ddl.clone(),
+                reporter: context.reporter.clone(),
+            }),
+            coordinator: None,
+            synchronizer: None,
+            caught_up: false,
+        };
+        loop {
+            match Box::pin(self.apply(context, &mut session)).await {
+                Err(failure) if session.coordinator.is_some() => Box::pin(self.recover(failure)).await?,
+                ended => return ended,
+            }
+        }
+    }
+
+    /// Runs the engine from the checkpoint, again and again, until it fails or is stopped.
+    async fn apply(&self, context: &Context, session: &mut ApplySession) -> Result<RunCompletion, Failure> {
         let settings = &self.settings;
+        let ApplySession {
+            manual,
+            coordinator,
+            synchronizer,
+            caught_up,
+        } = session;
         let config = match settings.publishes {
             true => settings.config.clone().for_messages(self.sink.heartbeat()),
             false => settings.config.clone(),
         };
-        let manual = Arc::new(ManualDdl {
-            applied: self.interventions.applied_ddl.clone(),
-            reporter: context.reporter.clone(),
-        });
         // Both may wait for the log.
-        let opening = Box::pin(self.open_definitions(context, &manual));
+        let opening = Box::pin(self.open_definitions(context, manual, coordinator));
         let Some(opened) = context.cancel.run_until_cancelled(opening).await else {
             return Ok(RunCompletion::Stopped);
         };
         let (mut definitions, mut start) = opened?;
-        let mut synchronizer: Option<Synchronizer> = None;
-        let mut caught_up = false;
         loop {
+            if let Some(states) = &self.table_states {
+                Box::pin(states.take_requests()).await?;
+            }
             let reading = Box::pin(self.run_tables(context, &mut definitions, &start));
             let Some(tables) = context.cancel.run_until_cancelled(reading).await else {
                 return Ok(RunCompletion::Stopped);
@@ -123,6 +218,13 @@ impl IncrSync {
                 until,
                 unsaved,
             } = tables?;
+            if let Some(coordinator) = coordinator {
+                let has_keys = pairs.iter().any(|pair| !pair.source.cascades.is_empty());
+                let has_ties = has_keys && !self.source.logs_cascades().await?;
+                if Box::pin(coordinator.detach_tied(&pairs, has_ties)).await? {
+                    continue;
+                }
+            }
             let pairs = with_reproduced_keys(pairs, &*self.source, self.cascades.as_ref()).await?;
             let round = self.claim(context, pairs.clone()).await?;
             if round.checkpoint.watermark.applied < start.checkpoint.applied {
@@ -132,14 +234,26 @@ impl IncrSync {
             if let Some(tables) = unsaved {
                 tables.save(&*round.claim.record_writer()?).await?;
             }
-            let ddl = self.ddl_handler(&round, &definitions, &manual);
+            let ddl = self.ddl_handler(&round, &definitions, manual);
             if let SchemaOrigin::Replicated(_, list) = &definitions {
                 list.report().await?;
+            }
+            if let Some(coordinator) = coordinator {
+                let advancing =
+                    Box::pin(self.advance_copies(context, coordinator, &definitions, &round.checkpoint));
+                match context.cancel.run_until_cancelled(advancing).await.transpose()? {
+                    None => return Ok(RunCompletion::Stopped),
+                    Some(true) => continue,
+                    Some(false) => {}
+                }
             }
             let stop_at = match &settings.settle {
                 None => None,
                 Some(settle) => {
-                    if let Some(at) = self.settled(settle, &round.checkpoint) {
+                    let all_stream = coordinator
+                        .as_ref()
+                        .map_or(Ok(true), TableCoordinator::all_stream)?;
+                    if let Some(at) = self.settled(settle, &round.checkpoint).filter(|_| all_stream) {
                         if let Some(guard) = &self.guard {
                             Box::pin(guard.mark_join(context, &*round.claim)).await?;
                         }
@@ -158,26 +272,32 @@ impl IncrSync {
                     Synchronizer::new(plan.clone(), config.clone()).counting(self.statistics(context).clone())
                 }
             };
+            let drain = CancellationToken::new();
             let next = next.following(ddl).remembering(self.failure_memory.clone());
-            let end = match self
-                .round(context, &next, round, &definitions, &mut caught_up)
-                .await
+            let next = &*synchronizer.insert(next.draining(drain.clone()));
+            let tables = (coordinator.as_ref(), &drain);
+            let end = match Box::pin(self.round(context, next, round, &definitions, tables, caught_up)).await
             {
                 Ok(end) => end,
                 Err(failure) => {
                     if let SchemaOrigin::Manual(history) = &definitions {
                         Box::pin(history.forget_misfit(&failure)).await?;
                     }
-                    let ddl = (&manual, &definitions);
-                    return Err(Box::pin(self.diagnose(context, (failure, &next), plan, ddl)).await);
+                    let ddl = (&*manual, &definitions);
+                    return Err(Box::pin(self.diagnose(context, (failure, next), plan, ddl)).await);
                 }
             };
-            synchronizer = Some(next);
             match end {
                 Some(SyncEnd::Redefined(watermark)) => {
                     context
                         .log
                         .info(format!("definitions changed at {}", watermark.position));
+                    start = RunStart {
+                        at: watermark.position.clone(),
+                        checkpoint: watermark,
+                    };
+                }
+                Some(SyncEnd::Drained(watermark)) => {
                     start = RunStart {
                         at: watermark.position.clone(),
                         checkpoint: watermark,

@@ -1,6 +1,6 @@
 //! Loads the tables of each apply run, with the definitions that are valid at its start position.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use oms_apply::EventSource as _;
 use oms_core::{
@@ -19,6 +19,7 @@ use crate::{
         log_feed::LogEventSource,
         manual_ddl::ManualDdl,
         pairs::load_pairs,
+        table_sync::TableCoordinator,
     },
 };
 
@@ -72,17 +73,38 @@ impl IncrSync {
     }
 
     /// The log with all DDL and no rows.
-    fn ddl_log(&self, context: &Context) -> LogEventSource {
+    pub(super) fn ddl_log(&self, context: &Context) -> LogEventSource {
         let nothing = Arc::new(TableMap::default().following_definitions());
         self.feed(context, nothing, Arc::default(), Arc::default())
     }
 
-    /// Opens the schema history under a claim without tables, so that no earlier owner adds to it or to the checkpoint.
+    fn detached(&self) -> BTreeSet<TableName> {
+        self.table_states
+            .as_ref()
+            .map(|states| states.detached())
+            .unwrap_or_default()
+    }
+
+    /// The project's tables. Without DDL in the log, the metadata tells which have come and gone.
+    pub(super) fn listed_tables(&self) -> Result<Vec<TableNameMapping>, Failure> {
+        match self.table_states.as_ref().filter(|_| self.follows_catalog) {
+            Some(states) => states.listed_tables(),
+            None => Ok(self.settings.tables.clone()),
+        }
+    }
+
+    /// Opens the table states and the schema history under a claim without tables, so that no earlier owner adds to it or to the checkpoint.
     pub(super) async fn open_definitions(
         &self,
         context: &Context,
         stops: &Arc<ManualDdl>,
+        coordinator: &mut Option<TableCoordinator>,
     ) -> Result<(SchemaOrigin, RunStart), Failure> {
+        let mut claimed = None;
+        if let Some(states) = self.table_states.clone().filter(|_| coordinator.is_none()) {
+            claimed = Some(self.claim(context, Arc::default()).await?);
+            *coordinator = Some(Box::pin(TableCoordinator::open(states, context)).await?);
+        }
         let start = |checkpoint: Watermark| RunStart {
             at: checkpoint.position.clone(),
             checkpoint,
@@ -102,7 +124,10 @@ impl IncrSync {
                 start(applied.map_or_else(first, |c| c.watermark)),
             ));
         };
-        let round = self.claim(context, Arc::default()).await?;
+        let round = match claimed {
+            Some(round) => round,
+            None => self.claim(context, Arc::default()).await?,
+        };
         let checkpoint = round.checkpoint.watermark;
         let parts = ManualHistoryDeps {
             settings,
@@ -140,6 +165,7 @@ impl IncrSync {
             records: self.records(context)?,
             selection: follow.selection.clone(),
             decisions: follow.decisions.clone(),
+            table_states: self.table_states.clone(),
             clock: context.clock.clone(),
             log: context.log.clone(),
         };
@@ -168,9 +194,12 @@ impl IncrSync {
     ) -> Result<RunTables, Failure> {
         let (log, from) = (self.ddl_log(context), &start.checkpoint.position);
         if let SchemaOrigin::Manual(history) = definitions {
-            let waiting = history.stand_at(&start.at, &log, &start.checkpoint).await?;
+            let detached = self.detached();
+            let waiting = history
+                .stand_at(&start.at, &log, &start.checkpoint, &detached)
+                .await?;
             let mut tables = self.settings.tables.clone();
-            tables.retain(|table| !waiting.contains_key(&table.source));
+            tables.retain(|table| !waiting.contains_key(&table.source) && !detached.contains(&table.source));
             let pairs = self.pair_recorded(history, &tables).await?;
             match &self.follow {
                 Some(follow) if history.hand_over(follow, &log, from).await? => {
@@ -191,7 +220,11 @@ impl IncrSync {
                 follower.stand_at(&start.at, &log, from).await?,
                 follower.pairs().await?,
             ),
-            (_, Some(history)) => return Box::pin(self.catalog_tables(context, history, start)).await,
+            (_, Some(history)) => loop {
+                if let Some(tables) = Box::pin(self.catalog_tables(context, history, start)).await? {
+                    return Ok(tables);
+                }
+            },
             (_, None) => (None, self.pair(&self.settings.tables).await?),
         };
         Ok(RunTables {
@@ -240,27 +273,39 @@ impl IncrSync {
     }
 
     /// The tables of a log that names or checksums the columns of its rows, so that a decoder notices a wrong definition. The
-    /// stored definitions serve while the source is unreachable, and for rows with a column that was dropped since.
+    /// stored definitions serve while the source is unreachable, and for rows with a column that was dropped since. `None`: a schema
+    /// change was followed, and the tables must be read again.
     async fn catalog_tables(
         &self,
         context: &Context,
         history: &HistorySettings,
         start: &RunStart,
-    ) -> Result<RunTables, Failure> {
-        let mut waiting = history.joined.clone();
+    ) -> Result<Option<RunTables>, Failure> {
+        let (mut waiting, detached) = (history.joined.clone(), self.detached());
         waiting.retain(|_, joins| start.at < *joins);
-        let is_present = |table: &&TableNameMapping| !waiting.contains_key(&table.source);
-        let tables: Vec<TableNameMapping> = self.settings.tables.iter().filter(is_present).cloned().collect();
-        let names: Vec<TableName> = history
-            .tables
+        let is_present = |table: &&TableNameMapping| {
+            !waiting.contains_key(&table.source) && !detached.contains(&table.source)
+        };
+        let tables: Vec<TableNameMapping> =
+            self.listed_tables()?.iter().filter(is_present).cloned().collect();
+        let members = if self.follows_catalog {
+            &tables
+        } else {
+            &history.tables
+        };
+        let names: Vec<TableName> = members
             .iter()
             .filter(is_present)
             .map(|table| table.source.clone())
             .collect();
         let until = earliest(waiting.into_values());
 
-        let mut stored = CatalogTables::load(&*self.records(context)?).await?;
-        let mut present = CatalogTables::read(&history.source, &names).await;
+        let stored = CatalogTables::load(&*self.records(context)?).await?;
+        let present = CatalogTables::read(&history.source, &names).await;
+        // Changes are looked for after the definitions are read: of a later one, the log tells.
+        if !present.as_ref().is_err_and(Failure::is_transient) && Box::pin(self.follow_catalog()).await? {
+            return Ok(None);
+        }
         let is_needed = |stored: &&CatalogTables| match &present {
             Ok(present) => present.lacks_columns_of(stored),
             Err(failure) => failure.is_transient(),
@@ -272,31 +317,30 @@ impl IncrSync {
                     context
                         .log
                         .warn(format!("going on with the stored definitions: {failure}"));
-                    return Ok(RunTables {
+                    return Ok(Some(RunTables {
                         pairs,
                         until,
                         unsaved: None,
-                    });
+                    }));
                 }
                 (Ok(pairs), Ok(_)) => {
                     if let Some(end) = self
                         .last_fitting(context, &pairs, &start.checkpoint.position)
                         .await?
                     {
-                        return Ok(RunTables {
+                        return Ok(Some(RunTables {
                             pairs,
                             until: earliest(until.into_iter().chain([end])),
                             unsaved: None,
-                        });
+                        }));
                     }
                 }
                 (Err(failure), _) if failure.is_transient() => return Err(failure),
                 (Err(_), _) => {}
             }
         }
-        // Columns are compared after the definitions are read: of a later change, the log tells.
-        while Box::pin(self.follow_columns(context)).await? {
-            (stored, present) = (None, CatalogTables::read(&history.source, &names).await);
+        if Box::pin(self.follow_columns(context)).await? {
+            return Ok(None);
         }
         let pairing = async {
             let present = present?;
@@ -310,8 +354,10 @@ impl IncrSync {
             })
         };
         match pairing.await {
+            // A table may have changed since the catalog was compared.
+            Err(_) if self.follows_catalog && Box::pin(self.follow_catalog()).await? => Ok(None),
             Err(failure) => Err(Box::pin(self.cause_of(failure, &tables)).await),
-            paired => paired,
+            Ok(paired) => Ok(Some(paired)),
         }
     }
 

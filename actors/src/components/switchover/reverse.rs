@@ -3,10 +3,14 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use oms_core::{ClaimToken, Failure, PrecheckSide, codes};
+use oms_core::{ClaimToken, Failure, ObjectType, PrecheckSide, codes};
 use oms_meta::{MetaCommand, MetaState, switched_over};
-use oms_plan::{ReverseProjectRequest, ReverseStart, check_spec, reverse_record, server_id};
+use oms_plan::{
+    NewTables, ReverseProjectRequest, ReverseStart, check_ends, check_spec, reverse_record, server_id,
+    spec_of,
+};
 use oms_proto::{
+    Feature,
     meta::{
         ChangeProject, CreateProject, ProjectChange, ProjectRecord,
         report_switchover::Outcome as ReportOutcome,
@@ -36,11 +40,25 @@ pub async fn missing(state: &MetaState, ends: &SwitchoverDatabases, now_us: i64)
         Ok(position) => ReverseStart::At(position),
         Err(failure) => return vec![format!("the destination's log cannot be read: {failure}")],
     };
-    let record = match made(state, ends, 0, from).await {
-        Ok(record) => record,
-        Err(failure) => return vec![failure.text()],
-    };
-    let spec = record.public.and_then(|p| p.spec).unwrap_or_default();
+    match Box::pin(made(state, ends, (0, from), now_us)).await {
+        // That has passed the precheck.
+        Ok(record) if spec_of(&record).replicates_ddl() => Vec::new(),
+        Ok(record) => failed_checks(state, ends, &record, now_us).await,
+        Err(failure) => vec![failure.text()],
+    }
+}
+
+/// What fails the precheck of a reverse project, of that which the switchover does not remove itself.
+async fn failed_checks(
+    state: &MetaState,
+    ends: &SwitchoverDatabases,
+    record: &ProjectRecord,
+    now_us: i64,
+) -> Vec<String> {
+    let (project, spec) = (
+        ends.scope.record.public.clone().unwrap_or_default(),
+        spec_of(record),
+    );
     // What it reads is this project's destination.
     let items = match precheck_items(&spec, &ends.destination, &ends.source, &record.selection, now_us).await
     {
@@ -91,17 +109,38 @@ pub(super) async fn loop_test(
     }))
 }
 
-/// The record of the reverse project of a project's switchover.
+/// The record of the reverse project of a project's switchover. It replicates DDL if the project does and both databases allow it:
+/// a fallback without DDL is better than none.
 async fn made(
     state: &MetaState,
     ends: &SwitchoverDatabases,
-    number: u32,
-    start: ReverseStart,
+    (number, start): (u32, ReverseStart),
+    now_us: i64,
 ) -> Result<ProjectRecord, Failure> {
     let project = ends.scope.record.public.clone().unwrap_or_default();
     let spec = project.spec.unwrap_or_default();
     // The same after a crash: the metadata knows it then.
     let own = format!("{:08x}", server_id(&format!("{}.way-back.{number}", project.id)));
+    let catalog = ends.destination.as_source()?.catalog();
+    let lower_case = catalog.folds_names().await?;
+    let inherits = state.supports(Feature::WholeDatabaseSelection);
+    let whole = NewTables::of(&spec)?.databases().into_values();
+    let whole: Vec<String> = whole
+        .map(|name| if lower_case { name.to_lowercase() } else { name })
+        .collect();
+    let present_tables = match inherits && !whole.is_empty() {
+        true => {
+            let objects = catalog.objects(&whole).await?.into_values().flatten();
+            Some(
+                objects
+                    .filter(|o| o.object_type != ObjectType::View)
+                    .map(|o| o.name)
+                    .collect(),
+            )
+        }
+        false => None,
+    };
+    let follows = inherits && spec.replicates_ddl();
     let wanted = ReverseProjectRequest {
         name: free_name(&spec.name, |name| state.project(name).is_some()),
         labels: spec.labels,
@@ -109,8 +148,34 @@ async fn made(
         incremental: None,
         precheck: spec.precheck,
         start,
-        lower_case: ends.destination.as_source()?.catalog().folds_names().await?,
+        lower_case,
+        follows_ddl: false,
+        present_tables,
     };
+    let following = ReverseProjectRequest {
+        follows_ddl: true,
+        ..wanted.clone()
+    };
+    if follows
+        && let Ok(record) = checked_record(ends, following)
+        && check_ends(
+            &spec_of(&record),
+            (ends.destination.capabilities(), ends.source.capabilities()),
+        )
+        .is_ok()
+        && Box::pin(failed_checks(state, ends, &record, now_us))
+            .await
+            .is_empty()
+    {
+        return Ok(record);
+    }
+    checked_record(ends, wanted)
+}
+
+fn checked_record(
+    ends: &SwitchoverDatabases,
+    wanted: ReverseProjectRequest,
+) -> Result<ProjectRecord, Failure> {
     let kinds = (ends.source.capabilities(), ends.destination.capabilities());
     let mut record = reverse_record(&ends.scope.record, kinds, wanted)
         .map_err(|problems| Failure::new(codes::switchover::NO_REVERSE, problems.join("; ")))?;
@@ -164,8 +229,11 @@ impl ReverseStep<'_> {
                 self.ends.destination.write_freeze()?.restore(before).await?;
             }
             let switchover = self.ends.scope.switchover().cloned().unwrap_or_default();
-            let start = ReverseStart::after(&switchover)?;
-            let record = Some(made(&state, self.ends, switchover.number, start).await?);
+            let (start, now_us) = (
+                ReverseStart::after(&switchover)?,
+                self.metadata.now_ms().saturating_mul(1_000),
+            );
+            let record = Some(Box::pin(made(&state, self.ends, (switchover.number, start), now_us)).await?);
             let create = MetaCommand::CreateProject(CreateProject { record });
             self.metadata.propose(create).await?;
             return Ok(None);
@@ -179,7 +247,13 @@ impl ReverseStep<'_> {
                 self.resumed.store(self.attempt, Ordering::Relaxed);
             }
             ProjectState::Running if is_passed(back) => {
-                let words = format!("changes of the destination come back by project {name:?}");
+                let follows =
+                    |project: &Project| project.spec.as_ref().is_some_and(|spec| spec.replicates_ddl());
+                let ddl = match follows(&own) && !follows(back) {
+                    true => ", but DDL does not: the databases or their accounts do not allow it",
+                    false => "",
+                };
+                let words = format!("changes of the destination come back by project {name:?}{ddl}");
                 let allowed = match before {
                     Some(_) => "; the destination may be written as before it was set read-only",
                     None => "",

@@ -31,6 +31,12 @@ pub(crate) struct MigrateArgs {
     /// After the verdict "equal", go on applying changes until Ctrl-C
     #[arg(long, conflicts_with = "no_incremental")]
     keep_running: bool,
+    /// Replicate schema changes, DROP and TRUNCATE included; a table is rebuilt if its change cannot be converted
+    #[arg(long, conflicts_with = "no_incremental")]
+    follow_ddl: bool,
+    /// After an error of one table, leave that table out and go on with the others
+    #[arg(long, conflicts_with = "no_incremental")]
+    park_tables: bool,
     /// End the migration for good: remove the captured changes and the checkpoints at the destination
     #[arg(long, conflicts_with = "keep_running")]
     release: bool,

@@ -1,6 +1,9 @@
 //! Builds the data sources and the project spec from the arguments of `omsnode migrate`.
 
-use oms_proto::v1::{Connection, DatabaseSelection, ProjectSpec, Steps};
+use oms_proto::v1::{
+    Connection, DatabaseSelection, DdlSynchronization, IncrementalOptions, ProjectSpec, Steps,
+    TableErrorPolicy,
+};
 
 use super::MigrateArgs;
 use crate::{client::Context, connection::ConnectionArgs, error::CliError, password::password_of_end};
@@ -71,6 +74,16 @@ impl MigrationPlan {
                 verification: true,
             }),
             databases: databases.collect(),
+            incremental: (arguments.follow_ddl || arguments.park_tables).then(|| {
+                let mut options = IncrementalOptions::default();
+                if arguments.follow_ddl {
+                    options.set_ddl(DdlSynchronization::Follow);
+                }
+                if arguments.park_tables {
+                    options.set_on_table_error(TableErrorPolicy::Park);
+                }
+                options
+            }),
             ..ProjectSpec::default()
         };
         let ends = [

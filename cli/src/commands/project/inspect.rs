@@ -3,7 +3,7 @@
 use clap::Args;
 use oms_proto::v1::{
     GetProjectRequest, InterventionKind, ListComponentsRequest, ListProjectsRequest, PrecheckItem,
-    PrecheckStatus, Project, ProjectRequest, ProjectState, StepKind, StepProgress, StepState,
+    PrecheckStatus, Project, ProjectRequest, ProjectState, StepKind, StepProgress, StepState, TableState,
 };
 
 use super::{lifecycle::name_of, state_parser, tune::full_of};
@@ -222,6 +222,7 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
             InterventionKind::DdlApplied => "Applied by hand",
             InterventionKind::Recopy => "Copied again",
             InterventionKind::Repair => "Repaired",
+            InterventionKind::Rebuild => "Rebuilt",
             InterventionKind::Unspecified => "Intervention",
         };
         table.property(label, format!("{}  {}", timestamp(done.at_ms), done.description));
@@ -278,6 +279,27 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
             "Verification expired",
             format!("{}  {}", timestamp(expiry.at_ms), expiry.reason),
         );
+    }
+    for status in &project.table_states {
+        let label = match status.state() {
+            TableState::Parked => "Parked",
+            TableState::Copying => "Copying",
+            TableState::CatchingUp => "Catching up",
+            TableState::Waiting | TableState::Unspecified => "Waiting for copy",
+        };
+        let name = status.table.clone().unwrap_or_default();
+        let why = status
+            .error
+            .as_ref()
+            .map_or(status.reason.clone(), |e| format!("{} {}", e.code, e.message));
+        let since = timestamp(status.since_ms);
+        table.property(
+            label,
+            format!("{}.{}  since {since}  {why}", name.database, name.table),
+        );
+    }
+    if project.unlisted_table_states > 0 {
+        table.property("Not streaming", format!("{} more", project.unlisted_table_states));
     }
     if let Some(error) = &project.error {
         table.property("Error", format!("{} {}", error.code, error.message));

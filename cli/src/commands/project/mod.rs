@@ -101,6 +101,8 @@ pub(crate) enum ProjectCommand {
     Repair(recopy::RepairArgs),
     /// Empty tables at the destination and copy them again, then go on and verify
     Recopy(recopy::RecopyArgs),
+    /// Replace tables at the destination with copies that have the source's present definitions, while the others are replicated
+    Rebuild(recopy::RebuildArgs),
     /// Capture from the present on, after the source went back in time or lost its log, where `recopy --all` is refused
     RestartCapture(recopy::RestartCaptureArgs),
     /// End a project for good: its components and captured changes are removed, the data stays
@@ -311,6 +313,7 @@ pub(crate) async fn run(command: ProjectCommand, context: &Context) -> Result<Ex
             watching,
         } => lifecycle::resume(context, name, decision, &watching).await,
         C::FailedChange { name } => recopy::failed_change(context, name).await,
+        C::Rebuild(arguments) => recopy::rebuild(context, arguments).await,
         C::Repair(arguments) => recopy::repair(context, arguments).await,
         C::RestartCapture(arguments) => recopy::restart_capture(context, arguments).await,
         C::Recopy(arguments) => recopy::recopy(context, arguments).await,

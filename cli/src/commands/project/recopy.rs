@@ -1,4 +1,4 @@
-//! `omsnode project recopy`, `repair`, `restart-capture` and `failed-change`: recovery from inconsistent rows.
+//! `omsnode project recopy`, `repair`, `rebuild`, `restart-capture` and `failed-change`: recovery from inconsistent rows.
 
 use clap::Args;
 use oms_proto::v1::{ObjectName, ProjectRequest, RecopyMode, RecopyTablesRequest, RecopyTablesResponse};
@@ -36,6 +36,17 @@ pub(crate) struct RepairArgs {
     /// DATABASE.TABLE at the source; may be repeated. Default: the table of the failed change, and those that differed in the
     /// last verification
     #[arg(long, value_name = "NAME")]
+    table: Vec<String>,
+    #[command(flatten)]
+    watching: WatchArgs,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RebuildArgs {
+    /// Name or id
+    name: String,
+    /// DATABASE.TABLE at the source, names with dots in backquotes. May be repeated
+    #[arg(long, value_name = "NAME", required = true)]
     table: Vec<String>,
     #[command(flatten)]
     watching: WatchArgs,
@@ -90,6 +101,11 @@ pub(super) async fn repair(context: &Context, arguments: RepairArgs) -> Result<E
     .await
 }
 
+pub(super) async fn rebuild(context: &Context, arguments: RebuildArgs) -> Result<Exit, CliError> {
+    let (mode, watching) = (RecopyMode::Rebuild, &arguments.watching);
+    run(context, arguments.name, mode, &arguments.table, watching).await
+}
+
 async fn run(
     context: &Context,
     name: String,
@@ -129,12 +145,23 @@ fn consequences(plan: &RecopyTablesResponse) -> String {
             &plan.repaired,
             "will be compared, and rows that differ overwritten or deleted at the destination",
         ),
+        (
+            &plan.rebuilt,
+            "will be created from the source's present definitions, copied, and swapped in for the destination's",
+        ),
     ];
     let parts = parts.into_iter().filter(|(tables, _)| !tables.is_empty());
     let parts: Vec<String> = parts
         .map(|(tables, what)| format!("{} {what}. ", listed(tables)))
         .collect();
-    parts.concat() + "Rows that only the destination has are lost, and no changes are applied meanwhile"
+    let meanwhile = match plan.online {
+        true => "the other tables are replicated meanwhile",
+        false => "no changes are applied meanwhile",
+    };
+    format!(
+        "{}Rows that only the destination has are lost, and {meanwhile}",
+        parts.concat()
+    )
 }
 
 fn listed(tables: &[ObjectName]) -> String {

@@ -251,8 +251,14 @@ impl<'s> Life<'s> {
         self.catch_up().await?;
         self.write().await?;
         let table = self.workload.table(&tables(self.source).await?).name.clone();
-        self.is_copying = true;
-        self.command(&format!("project recopy life --table life.{table}"))
+        // Under `follow`, DDL during the copy of a single table makes it begin again.
+        self.is_copying |= self.ddl == DdlMode::Stop;
+        let verb = if self.timing.random_bool(0.5) {
+            "recopy"
+        } else {
+            "rebuild"
+        };
+        self.command(&format!("project {verb} life --table life.{table}"))
             .await
     }
 

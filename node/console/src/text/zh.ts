@@ -3,6 +3,12 @@ export const zh = {
   "{0}: at least once": "{0}：至少一次",
   "A channel of the same name is replaced.": "同名通道将被替换。",
   "A condition as after WHERE. Empty: all rows.": "写法同 WHERE 之后的条件。留空则迁移所有行。",
+  "After an error of one table": "单表出错时",
+  "Catching up": "追赶中",
+  Copying: "复制中",
+  "Park the table": "搁置该表",
+  Parked: "已搁置",
+  Rebuild: "重建",
   "rows: about {0} · {1}": "约 {0} 行，{1}",
   "0.11 or later: exactly once": "0.11 及以上：精确一次",
   Account: "账号",
@@ -220,9 +226,14 @@ export const zh = {
   "No switchover is under way.": "当前没有进行中的切换。",
   "No table has been verified yet.": "还没有校验过的表。",
   Expired: "已失效",
+  Since: "开始时间",
+  "Tables that are not streaming": "未在同步的表",
   "The last verification has expired, and both sides may differ: {0}": "上次校验的结果已失效，两端可能不一致：{0}",
   "Resuming deletes all rows of the destination's tables that have no key. In the other tables it overwrites rows that have a key of the source. This applies to every table of the project.":
     "恢复后，目标端无主键且无唯一键的表将被清空；其他表中与源端键值相同的行将被覆盖。此操作涉及项目的所有表。",
+  "The other tables are replicated meanwhile, and a verification follows.": "期间其他表继续同步，完成后将进行校验。",
+  "These tables are created from the source's present definitions, copied, and replace the destination's: {0}":
+    "以下表将按源端当前定义重新创建并复制，然后替换目标端的表：{0}",
   "To keep these rows, close this dialog and copy them elsewhere first.":
     "如需保留这些行，请关闭此对话框，先将其备份到别处。",
   "At the source: {0}": "源端变更：{0}",

@@ -155,6 +155,7 @@ impl ProjectApi {
             .map_err(|f| f.context("destination"))?;
         source.as_source()?;
         check_ends(spec, (source.capabilities(), destination.capabilities()))?;
+        check_follow_level(state, spec, source.capabilities())?;
         if !spec.publishes() {
             source.route_to(&destination)?;
         }
@@ -245,6 +246,8 @@ impl ProjectApi {
             precheck: asked.precheck,
             start,
             lower_case,
+            follows_ddl: false,
+            present_tables: None,
         };
         match reverse_record(forward, kinds, wanted) {
             Ok(mut record) if problems.is_empty() => {
@@ -355,4 +358,22 @@ impl ResolvedSelection {
             spec.schema.get_or_insert_default().postpone_indexes = true;
         }
     }
+}
+
+/// Refuses to follow a source's catalog while a node could not rebuild tables. The state machine does not know what a
+/// source is capable of.
+pub(super) fn check_follow_level(
+    state: &MetaState,
+    spec: &ProjectSpec,
+    source: &Capabilities,
+) -> Result<(), Failure> {
+    if spec.replicates_ddl() && source.column_changes && !state.supports(Feature::TableStates) {
+        let words = format!(
+            "incremental.ddl: `follow` from {} needs feature level {}",
+            source.product,
+            Feature::TableStates.level()
+        );
+        return Err(Failure::new(codes::cluster::FEATURE_LEVEL, words));
+    }
+    Ok(())
 }

@@ -1,12 +1,16 @@
-//! Resolves a recopy or repair request to the set of tables that it affects.
+//! Resolves a recopy, repair or rebuild request to the set of tables that it affects.
 
 use std::collections::BTreeSet;
 
-use oms_core::{Failure, TableName, TableSchema, codes};
-use oms_meta::{MetaCommand, MetaState, combined_recopy};
-use oms_plan::{all_mappings, mappings, steps_include, table_name, transformed};
+use oms_core::{Capabilities, Failure, TableName, TableSchema, codes};
+use oms_meta::{MetaCommand, MetaState, combined_recopy, takes_table_requests};
+use oms_plan::{
+    NewTables, TableOperation, all_mappings, mappings, qualified_name, spec_of, steps_include, table_name,
+    table_obstacle, transformed,
+};
 use oms_proto::{
-    meta::{ProjectRecord, QualifiedName, Recopy, StartRecopy},
+    Feature,
+    meta::{ProjectRecord, QualifiedName, Recopy, RequestTableCopy, StartRecopy, TableRequest},
     v1::{ObjectName, RecopyMode, RecopyTablesRequest, RecopyTablesResponse, StepKind},
 };
 
@@ -35,17 +39,24 @@ impl ProjectApi {
             .iter()
             .map(|t| TableName::new(&t.database, &t.table))
             .collect();
+        let named = match mode {
+            RecopyMode::Repair if named.is_empty() => differing(record)?,
+            _ => named,
+        };
+        if !named.is_empty()
+            && let Some(wanted) = Box::pin(self.plan_online(&state, record, &named, mode)).await?
+        {
+            return self.request_copy(record, wanted, request.dry_run).await;
+        }
         let wanted = match (mode, named.is_empty()) {
             (RecopyMode::Unspecified, _) => {
-                return invalid("mode: tables, all, repair, restart capture or resend");
+                return invalid("mode: tables, all, repair, rebuild, restart capture or resend");
             }
             (_, false) if kind.all => return invalid("tables: none are named when all are copied"),
-            (RecopyMode::Tables, true) => return invalid("tables: name at least one"),
-            (RecopyMode::All | RecopyMode::RestartCapture | RecopyMode::Resend, true) => kind,
-            (RecopyMode::Repair, true) => {
-                self.plan_recopy(&state, record, &differing(record)?, true)
-                    .await?
+            (RecopyMode::Tables | RecopyMode::Repair | RecopyMode::Rebuild, true) => {
+                return invalid("tables: name at least one");
             }
+            (RecopyMode::All | RecopyMode::RestartCapture | RecopyMode::Resend, true) => kind,
             (mode, false) => {
                 self.plan_recopy(&state, record, &named, mode == RecopyMode::Repair)
                     .await?
@@ -64,14 +75,144 @@ impl ProjectApi {
             };
             self.0.metadata.propose(MetaCommand::StartRecopy(command)).await?;
         }
-        let shown = |t: TableName| ObjectName {
-            database: t.database,
-            table: t.table,
-        };
         Ok(RecopyTablesResponse {
             project: Some(self.get(&id).await?),
             emptied: emptied.into_iter().map(shown).collect(),
             repaired: all.repaired.iter().map(table_name).map(shown).collect(),
+            ..Default::default()
+        })
+    }
+
+    /// The request for incremental synchronization; `None` if the project's steps must do the copy.
+    async fn plan_online(
+        &self,
+        state: &MetaState,
+        record: &ProjectRecord,
+        named: &Tables,
+        mode: RecopyMode,
+    ) -> Result<Option<TableRequest>, Failure> {
+        let operation = match mode {
+            RecopyMode::Tables | RecopyMode::Repair => TableOperation::Copy,
+            RecopyMode::Rebuild => TableOperation::Rebuild,
+            _ => return Ok(None),
+        };
+        let (source, spec, project) = (
+            self.0.data_source(state, &record.source_id)?,
+            spec_of(record),
+            public(record)?,
+        );
+        let obstacle = if !state.supports(Feature::TableStates) {
+            Some(format!(
+                "rebuilding needs feature level {}",
+                Feature::TableStates.level()
+            ))
+        } else if !takes_table_requests(record) {
+            Some("incremental synchronization has not begun".to_owned())
+        } else {
+            table_obstacle(operation, &spec, source.capabilities())
+        };
+        match obstacle {
+            Some(obstacle) if mode == RecopyMode::Rebuild => {
+                return Err(Failure::new(codes::api::WRONG_STATE, obstacle));
+            }
+            Some(_) => return Ok(None),
+            None => refuse_partial_copy(record, source.capabilities())?,
+        }
+        let listed: Tables = mappings(record).into_iter().map(|m| m.source).collect();
+        let states = project
+            .table_states
+            .iter()
+            .filter_map(|status| status.table.as_ref());
+        let detached: Tables = states
+            .map(|name| TableName::new(&name.database, &name.table))
+            .collect();
+        let new = NewTables::of(&spec)?;
+        let may_be_new = |name: &TableName| {
+            mode == RecopyMode::Rebuild
+                && spec.replicates_ddl()
+                && project.error.is_some()
+                && new.destination(name).is_some()
+        };
+        if let Some(unknown) = named
+            .iter()
+            .find(|t| !listed.contains(t) && !detached.contains(t) && !may_be_new(t))
+        {
+            return Err(not_a_table(unknown));
+        }
+        // The source may have dropped some since the project's position.
+        let databases: BTreeSet<String> = listed.iter().chain(named).map(|t| t.database.clone()).collect();
+        let objects = source
+            .as_source()?
+            .catalog()
+            .objects(&Vec::from_iter(databases))
+            .await?;
+        let present: Tables = objects
+            .into_values()
+            .flatten()
+            .map(|object| object.name)
+            .collect();
+        let is_known =
+            |name: &TableName| listed.contains(name) || detached.contains(name) || present.contains(name);
+        if let Some(missing) = named
+            .iter()
+            .find(|t| !is_known(t) || !present.contains(t) && !spec.replicates_ddl())
+        {
+            return Err(Failure::new(codes::src::TABLE_MISSING, missing.to_string()));
+        }
+        let (source, _) = transformed(source.reader()?, record);
+        let schemas = source
+            .load_tables(&Vec::from_iter(listed.intersection(&present).cloned()))
+            .await?;
+        let mut tied = named.clone();
+        if !source.logs_cascades().await? {
+            add_cascading(&mut tied, &schemas);
+            tied.retain(|table| listed.contains(table) || named.contains(table));
+        }
+        let recorded = |tables: &Tables| tables.iter().map(qualified_name).collect();
+        let mut request = TableRequest::default();
+        match mode {
+            RecopyMode::Rebuild => request.rebuilt = recorded(&tied),
+            RecopyMode::Repair => {
+                let acts = |t: &TableSchema| t.cascades.iter().any(|key| tied.contains(&key.parent));
+                // Only the steps can repair one end of a cascade and leave the other alone.
+                if schemas.iter().any(acts) && !source.logs_cascades().await? {
+                    return Ok(None);
+                }
+                let keyed = schemas
+                    .iter()
+                    .filter(|t| named.contains(&t.name) && t.row_key_columns().is_some());
+                let keyed: Tables = keyed.map(|t| t.name.clone()).collect();
+                (request.repaired, request.emptied) = (recorded(&keyed), recorded(&(named - &keyed)));
+            }
+            _ => request.emptied = recorded(&tied),
+        }
+        Ok(Some(request))
+    }
+
+    async fn request_copy(
+        &self,
+        record: &ProjectRecord,
+        request: TableRequest,
+        dry_run: bool,
+    ) -> Result<RecopyTablesResponse, Failure> {
+        let id = public(record)?.id;
+        if !dry_run {
+            let command = RequestTableCopy {
+                project: id.clone(),
+                request: Some(request.clone()),
+            };
+            self.0
+                .metadata
+                .propose(MetaCommand::RequestTableCopy(command))
+                .await?;
+        }
+        let names = |tables: &[QualifiedName]| tables.iter().map(table_name).map(shown).collect();
+        Ok(RecopyTablesResponse {
+            project: Some(self.get(&id).await?),
+            emptied: names(&request.emptied),
+            repaired: names(&request.repaired),
+            rebuilt: names(&request.rebuilt),
+            online: true,
         })
     }
 
@@ -85,28 +226,8 @@ impl ProjectApi {
     ) -> Result<Recopy, Failure> {
         let source = self.0.data_source(state, &record.source_id)?;
         let synchronizes = steps_include(record, StepKind::IncrTransfer);
-        let error = public(record)?.error.map(|e| e.code).unwrap_or_default();
-        let lost = [
-            codes::src::LOG_PURGED,
-            codes::src::SERVER_CHANGED,
-            codes::src::LOG_DIVERGED,
-            codes::apply::POSITION_BEHIND_STORE,
-            codes::hbase::PEER_LOST,
-            codes::hbase::BULK_LOAD,
-            codes::apply::DESTINATION_REWOUND,
-        ];
-        let wrong = |words: String| {
-            Err(Failure::new(
-                codes::api::WRONG_STATE,
-                words + "; `omsnode project recopy PROJECT --all` copies all",
-            ))
-        };
-        if lost.iter().any(|code| code.as_str() == error) {
-            return wrong(format!("after {error} changes of every table may be missing"));
-        }
-        if source.capabilities().needs_slot && error == codes::apply::DDL_NOT_FOLLOWED.as_str() {
-            return wrong("the replication slot holds the former definition".to_owned());
-        }
+        refuse_partial_copy(record, source.capabilities())?;
+        let wrong = |words: String| Err(needs_all(&words));
         if synchronizes && source.capabilities().net_changes {
             return wrong(format!(
                 "single tables of {} cannot be copied while it is polled for changes",
@@ -138,19 +259,58 @@ impl ProjectApi {
             emptied.retain(|table| names.contains(table));
         }
         let emptied = with_merged(record, &emptied)?;
-        let recorded = |t: &TableName| QualifiedName {
-            database: t.database.clone(),
-            table: t.table.clone(),
-        };
         Ok(Recopy {
-            repaired: named.difference(&emptied).map(recorded).collect(),
-            emptied: emptied.iter().map(recorded).collect(),
+            repaired: named.difference(&emptied).map(qualified_name).collect(),
+            emptied: emptied.iter().map(qualified_name).collect(),
             ..Default::default()
         })
     }
 }
 
-/// The table of the failed change, and those in which the last verification found rows that differ.
+fn shown(name: TableName) -> ObjectName {
+    ObjectName {
+        database: name.database,
+        table: name.table,
+    }
+}
+
+fn not_a_table(name: &TableName) -> Failure {
+    let words = format!("{name} is not a table of this project; name it as the source does");
+    Failure::new(codes::api::NOT_FOUND, words)
+}
+
+fn needs_all(why: &str) -> Failure {
+    let words = format!("{why}; `omsnode project recopy PROJECT --all` copies all");
+    Failure::new(codes::api::WRONG_STATE, words)
+}
+
+/// Refuses to copy some tables after an error that this cannot fix.
+fn refuse_partial_copy(record: &ProjectRecord, source: &Capabilities) -> Result<(), Failure> {
+    let error = public(record)?.error.map(|e| e.code).unwrap_or_default();
+    let lost = [
+        codes::src::LOG_PURGED,
+        codes::src::SERVER_CHANGED,
+        codes::src::LOG_DIVERGED,
+        codes::apply::POSITION_BEHIND_STORE,
+        codes::hbase::PEER_LOST,
+        codes::hbase::BULK_LOAD,
+        codes::apply::DESTINATION_REWOUND,
+    ];
+    if lost.iter().any(|code| code.as_str() == error) {
+        return Err(needs_all(&format!(
+            "after {error} changes of every table may be missing"
+        )));
+    }
+    if source.needs_slot
+        && !spec_of(record).replicates_ddl()
+        && error == codes::apply::DDL_NOT_FOLLOWED.as_str()
+    {
+        return Err(needs_all("the replication slot holds the former definition"));
+    }
+    Ok(())
+}
+
+/// The table of the failed change, the parked ones, and those in which the last verification found rows that differ.
 fn differing(record: &ProjectRecord) -> Result<Tables, Failure> {
     let differs = record
         .verified_tables
@@ -162,6 +322,11 @@ fn differing(record: &ProjectRecord) -> Result<Tables, Failure> {
         .as_ref()
         .and_then(|stops| stops.blocker.as_ref()?.table.as_ref());
     tables.extend(failed.map(table_name));
+    let states = record.public.iter().flat_map(|project| &project.table_states);
+    let parked = states
+        .filter(|status| status.error.is_some())
+        .filter_map(|status| status.table.as_ref());
+    tables.extend(parked.map(|name| TableName::new(&name.database, &name.table)));
     if tables.is_empty() {
         let words = "no change has failed, and no verification has found rows that differ; name the tables";
         return Err(Failure::new(codes::api::WRONG_STATE, words));
@@ -174,8 +339,7 @@ fn with_merged(record: &ProjectRecord, tables: &Tables) -> Result<Tables, Failur
     let all = all_mappings(record);
     let known: BTreeSet<&TableName> = all.iter().map(|m| &m.source).collect();
     if let Some(unknown) = tables.iter().find(|table| !known.contains(table)) {
-        let words = format!("{unknown} is not a table of this project; name it as the source does");
-        return Err(Failure::new(codes::api::NOT_FOUND, words));
+        return Err(not_a_table(unknown));
     }
     let named = all.iter().filter(|m| tables.contains(&m.source));
     let destinations: BTreeSet<&TableName> = named.map(|m| &m.destination).collect();

@@ -11,7 +11,11 @@ use oms_proto::{
 use oms_types::ComponentKind;
 use serde_json::{Map, Value};
 
-use super::{ProjectApi, create::capabilities, find, public};
+use super::{
+    ProjectApi,
+    create::{capabilities, check_follow_level},
+    find, public,
+};
 
 impl ProjectApi {
     pub(super) async fn set(&self, request: SetProjectRequest) -> Result<SetProjectResponse, Failure> {
@@ -27,7 +31,7 @@ impl ProjectApi {
             ));
         }
         let old = project.spec.clone().unwrap_or_default();
-        let (new, changes, restart) = changed(&old, project.state(), &request.settings)?;
+        let (new, changes, mut restart) = changed(&old, project.state(), &request.settings)?;
         let record = find(&state, &request.project)?;
         let ends = (
             &capabilities(&state, &record.source_id),
@@ -40,8 +44,13 @@ impl ProjectApi {
             );
             return Err(Failure::new(codes::cluster::FEATURE_LEVEL, words));
         }
+        if old.replicates_ddl() != new.replicates_ddl() && ends.0.column_changes {
+            // The Store watches the catalog.
+            restart.push(ComponentKind::Store);
+        }
         check_spec(&new, ends.0)?;
         check_ends(&new, ends)?;
+        check_follow_level(&state, &new, ends.0)?;
         if request.dry_run || changes.is_empty() {
             let project = Some(project);
             return Ok(SetProjectResponse { project, changes });

@@ -90,8 +90,15 @@ impl ProjectApi {
     /// Asks the destination itself: an idle component may not have noticed yet that it was restored.
     async fn destination_holds(&self, id: &str, target: &Position) -> Result<bool, Failure> {
         const ASK_AGAIN: Duration = Duration::from_millis(200);
-        let state = self.0.metadata.state()?;
+        // A table leaves the stream before the checkpoint passes, and this node may not have heard of that yet.
+        let state = match self.0.metadata.latest().await {
+            Err(failure) if failure.is_transient() => return Ok(false),
+            state => state?,
+        };
         let record = find(&state, id)?;
+        if !all_tables_stream(&public(record)?)? {
+            return Ok(false);
+        }
         let committed = self.0.observer.committed(id, target).await;
         let destination =
             ProjectDestination::new(&self.0.data_source(&state, &record.destination_id)?, record)?;
@@ -187,6 +194,18 @@ impl ProjectApi {
         });
         Ok(Box::pin(stream) as std::pin::Pin<Box<dyn Stream<Item = _> + Send>>)
     }
+}
+
+/// Whether no table is being copied again. A parked one never catches up.
+fn all_tables_stream(project: &Project) -> Result<bool, Failure> {
+    let mut tables = project.table_states.iter();
+    let Some((name, error)) = tables.find_map(|status| status.table.as_ref().zip(status.error.as_ref()))
+    else {
+        return Ok(project.table_states.is_empty());
+    };
+    let name = oms_core::TableName::new(&name.database, &name.table);
+    let words = format!("{name} is parked: {} {}", error.code, error.message);
+    Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, words))
 }
 
 /// Refuses to wait for a project that has failed, and says why it has.

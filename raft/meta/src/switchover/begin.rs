@@ -13,6 +13,7 @@ use super::{MAX_TEXT, ORDER, REMEMBERED, forward_stopped, note, shown, under_way
 use crate::{
     capabilities_of,
     expiry::{is_reverification, requeue},
+    not_streaming,
     project::bump,
     state::{CommandResult, MetaState, project_name, refuse},
     steps::is_passed,
@@ -97,6 +98,7 @@ fn missing_of(project: &Project) -> Vec<String> {
             step.state().name()
         ));
     }
+    missing.extend(not_streaming(project));
     let follows = project.steps.iter().any(|s| s.kind() == StepKind::IncrTransfer);
     if !follows {
         missing

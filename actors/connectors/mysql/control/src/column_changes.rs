@@ -57,6 +57,7 @@ impl MysqlFamilyDestination {
             };
             let choice = options.choice(&name).cloned().unwrap_or_default();
             let change = |column: &str| ColumnChange {
+                source: name.clone(),
                 table: table.clone(),
                 column: choice.name(column).to_owned(),
                 dropped: None,
@@ -83,7 +84,8 @@ impl MysqlFamilyDestination {
                 let change = change(column);
                 let is_begun = contains(&unfinished, &change.column);
                 if is_begun || !contains(&present.columns, &change.column) {
-                    let mut change = adding(change, object, existing.as_ref(), &traits)?;
+                    let mut change =
+                        adding(change, object, existing.as_ref(), &traits).map_err(|f| f.of_table(&name))?;
                     change
                         .statements
                         .drain(..usize::from(is_begun).min(change.statements.len()));

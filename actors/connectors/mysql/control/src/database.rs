@@ -7,7 +7,7 @@ use mysql_async::prelude::Queryable as _;
 use oms_connector::{
     Address, Catalog, DataSource, Database, DdlPorts, DdlWait, DestinationDatabase, LinkProbe,
     PreparedTransactions, Route, SchemaReader, SchemaSession, SinkSettings, SourceDatabase, SourceOptions,
-    WriteFreeze,
+    TableRebuilder, WriteFreeze,
 };
 use oms_core::{
     Capabilities, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Secret, Sink, Source,
@@ -261,6 +261,11 @@ impl DestinationDatabase for MysqlFamilyDatabase {
 
     async fn schema_session(&self) -> Result<Box<dyn SchemaSession>, Failure> {
         Ok(Box::new(schema::MysqlSchemaSession::open(&self.endpoint).await?))
+    }
+
+    fn rebuilder(&self, route: Arc<dyn Route>) -> Option<Arc<dyn TableRebuilder>> {
+        let destination = self.endpoint.clone();
+        Some(Arc::new(schema::MysqlTableRebuilder { destination, route }))
     }
 
     async fn wait_for_ddl(

@@ -18,7 +18,7 @@ use tokio::{
 use super::{assembler::RecordAssembler, continuity::OverlapCheck};
 use crate::{
     connection::{ReplicationConnection, Session, WalMessage},
-    slot::{SchemaWatcher, Slot},
+    slot::SchemaWatcher,
     wal::{self, WalEnd},
 };
 
@@ -58,7 +58,7 @@ impl ReplicationWorker {
     pub(super) fn new(
         session: Session,
         replication: ReplicationConnection,
-        slot: Slot,
+        watch: SchemaWatcher,
         from: LsnPosition,
         overlap: Option<OverlapCheck>,
         confirmed: Arc<AtomicU64>,
@@ -66,7 +66,7 @@ impl ReplicationWorker {
         Self {
             session,
             replication,
-            watch: SchemaWatcher::new(slot),
+            watch,
             assembler: RecordAssembler::new(from),
             overlap,
             received: from.lsn,

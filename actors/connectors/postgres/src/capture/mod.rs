@@ -11,14 +11,16 @@ use std::sync::{
 };
 
 use async_trait::async_trait;
-use oms_core::{Capture, CapturedRecord, ContinuityProof, Failure, LsnPosition, Position, WalProof, codes};
+use oms_core::{
+    Capture, CapturedRecord, CapturedTables, ContinuityProof, Failure, LsnPosition, Position, WalProof, codes,
+};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use self::{continuity::OverlapCheck, follower::ReplicationWorker};
 use crate::{
     connection::{Endpoint, ReplicationConnection, Session, Side},
-    slot::Slot,
+    slot::{SchemaWatcher, Slot},
     sql, wal,
 };
 
@@ -47,6 +49,7 @@ pub(crate) async fn open(
     slot: Slot,
     slot_use: SlotUse,
     from: LsnPosition,
+    tables: &CapturedTables,
 ) -> Result<Box<dyn Capture>, Failure> {
     let session = Session::open(endpoint, Side::Source).await?;
     slot.check(&session, from).await?;
@@ -100,7 +103,9 @@ pub(crate) async fn open(
     };
     let (sender, batches) = mpsc::channel(2);
     let confirmed = Arc::new(AtomicU64::new(0));
-    let follower = ReplicationWorker::new(session, replication, slot, from, overlap, confirmed.clone());
+    let followed = (slot_use == SlotUse::Own && tables.has_ddl()).then(|| tables.clone());
+    let watch = SchemaWatcher::new(slot, followed);
+    let follower = ReplicationWorker::new(session, replication, watch, from, overlap, confirmed.clone());
     Ok(Box::new(SlotCapture {
         batches,
         batch: Vec::new().into_iter(),

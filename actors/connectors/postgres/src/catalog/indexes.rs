@@ -24,6 +24,8 @@ pub(crate) struct Index {
     pub(crate) definition: String,
 }
 
+const CONSTRAINT_OID: &str = "coalesce((SELECT min(k.oid) FROM pg_constraint k WHERE k.conindid = c.oid AND k.conrelid = i.indrelid AND k.contype = 'u'), c.oid)";
+
 /// By table, the primary key first, then that of the replica identity, then by age.
 pub(super) async fn indexes(session: &Session, tables: &[u32]) -> Result<BTreeMap<u32, Vec<Index>>, Failure> {
     let query = format!(
@@ -31,7 +33,9 @@ pub(super) async fn indexes(session: &Session, tables: &[u32]) -> Result<BTreeMa
  ARRAY(SELECT i.indkey[n - 1] FROM generate_series(1, {parts}::int) n), \
  ARRAY(SELECT pg_get_indexdef(i.indexrelid, n, false) FROM generate_series(1, {parts}::int) n), pg_get_indexdef(i.indexrelid) \
  FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid JOIN pg_am m ON m.oid = c.relam \
- WHERE i.indrelid = ANY ($1::oid[]) AND i.indisvalid ORDER BY 3 DESC, 7 DESC, c.oid",
+ WHERE i.indrelid = ANY ($1::oid[]) AND i.indisvalid ORDER BY 3 DESC, 7 DESC, {age}",
+        // REINDEX CONCURRENTLY gives an index another OID, and leaves its constraint's.
+        age = session.since(120_000, CONSTRAINT_OID, "c.oid"),
         deferrable = session.since(90_000, "NOT i.indimmediate", "false"),
         identity = session.since(90_400, "i.indisreplident", "false"),
         parts = session.since(110_000, "i.indnkeyatts", "i.indnatts"),

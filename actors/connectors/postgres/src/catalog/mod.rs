@@ -15,5 +15,7 @@ pub(crate) use constraints::{Constraint, constraints};
 pub(crate) use indexes::Index;
 pub(crate) use large_objects::{OidContents, oid_columns};
 pub(crate) use listing::{objects, routines, triggers};
-pub(crate) use relations::{Relation, RelationKind, ReplicaIdentity, relations_by_name, relations_by_oid};
+pub(crate) use relations::{
+    Relation, RelationKind, ReplicaIdentity, relations_by_name, relations_by_oid, relations_in,
+};
 pub(crate) use tables::{Attribute, Table, load, load_relations};

@@ -121,7 +121,7 @@ async fn query(
 }
 
 /// Those of these schemas.
-pub(super) async fn relations_in(session: &Session, schemas: &[String]) -> Result<Vec<Relation>, Failure> {
+pub(crate) async fn relations_in(session: &Session, schemas: &[String]) -> Result<Vec<Relation>, Failure> {
     query(session, "n.nspname::text = ANY ($1::text[])", &schemas).await
 }
 

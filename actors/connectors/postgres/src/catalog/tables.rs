@@ -39,7 +39,9 @@ pub(crate) struct Attribute {
 impl Attribute {
     /// What rows got that were there when the column was added. `None`: it cannot be told.
     pub(crate) fn in_older_rows(&self) -> Option<Option<&str>> {
-        let is_null = self.default.is_none() && !self.is_identity;
+        // The server keeps `DEFAULT NULL` if it needs a cast.
+        let is_cast_null = |text: &str| text.starts_with("NULL::");
+        let is_null = self.default.as_deref().is_none_or(is_cast_null) && !self.is_identity;
         self.missing.as_deref().map(Some).or(is_null.then_some(None))
     }
 }
@@ -121,10 +123,12 @@ impl Table {
             invisible: false,
         };
         // Changes are ordered by the old values of every key that is listed, so only keys are listed of which these are logged.
-        let logs_all = self
-            .leaves
-            .iter()
-            .all(|leaf| leaf.identity == ReplicaIdentity::Full);
+        // A later partition does not inherit REPLICA IDENTITY FULL.
+        let logs_all = self.relation.kind != RelationKind::Partitioned
+            && self
+                .leaves
+                .iter()
+                .all(|leaf| leaf.identity == ReplicaIdentity::Full);
         let row_key = self.row_key().map(|index| &index.name);
         let keys = self
             .keys()

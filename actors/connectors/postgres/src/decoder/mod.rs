@@ -48,6 +48,8 @@ pub(crate) struct PgoutputDecoder {
     open: Option<Open>,
     builder: RowBuilder,
     scratch: Vec<u8>,
+    /// Set if a later change of any table, also a new one, must make the reader load its tables again.
+    pub(crate) catalog_read_at: Option<u64>,
 }
 
 fn corrupt() -> Failure {
@@ -65,6 +67,7 @@ impl PgoutputDecoder {
             open: None,
             builder: RowBuilder::new(),
             scratch: Vec::new(),
+            catalog_read_at: None,
         }
     }
 
@@ -100,12 +103,19 @@ impl PgoutputDecoder {
                     .and_then(|number| self.tables.get(*number as usize));
                 match (known, how) {
                     (Some(_), RedefinitionKind::Incompatibly(how)) => {
-                        return Err(Failure::new(
-                            codes::apply::DDL_NOT_FOLLOWED,
-                            format!("{table} {how}"),
-                        ));
+                        return Err(
+                            Failure::new(codes::apply::DDL_NOT_FOLLOWED, format!("{table} {how}"))
+                                .of_table(&table),
+                        );
                     }
-                    (Some(known), RedefinitionKind::Columns(at)) if known.read_at < at => {
+                    (Some(known), RedefinitionKind::Columns(at) | RedefinitionKind::Recorded(at))
+                        if known.read_at < at =>
+                    {
+                        return Err(Failure::new(codes::src::COLUMNS_CHANGED, table.to_string()));
+                    }
+                    (None, RedefinitionKind::Recorded(at))
+                        if self.catalog_read_at.is_some_and(|read| read < at) =>
+                    {
                         return Err(Failure::new(codes::src::COLUMNS_CHANGED, table.to_string()));
                     }
                     _ => {}
@@ -198,7 +208,8 @@ impl PgoutputDecoder {
             return Err(Failure::new(
                 codes::apply::DDL_NOT_FOLLOWED,
                 format!("{table} had some of its partitions truncated"),
-            ));
+            )
+            .of_table(table));
         }
         tables.retain(|table| self.numbers.contains_key(table));
         let Some(first) = tables.first() else {

@@ -114,6 +114,7 @@ impl Relation {
                     codes::apply::DDL_NOT_FOLLOWED,
                     format!("{} has its column `{}` {how}", table.name, column.name),
                 )
+                .of_table(&table.name)
             };
             match place(&column.name) {
                 Some(at) if logged.get(at).is_some_and(|logged| logged.ty == column.ty) => {

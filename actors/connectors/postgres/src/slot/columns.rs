@@ -1,15 +1,23 @@
 //! Compares a table's columns with those recorded in the publication's comment.
 
-use oms_core::{Failure, TableName};
+use std::time::Duration;
+
+use oms_connector::CapturedTable;
+use oms_core::{Failure, LsnPosition, TableName, codes};
 
 use super::{
     Slot,
     published::{self, PublicationRecord, PublishedTable},
+    watch::fingerprint,
 };
 use crate::{
     catalog::{self, Attribute, Table},
     connection::Session,
+    wal,
 };
+
+/// Looks at whether the Store has seen the present catalogue, and the pause after each.
+const AWAIT_WATCH: (u32, Duration) = (150, Duration::from_millis(200));
 
 /// A table that has gained or lost columns, and has not changed otherwise.
 pub(crate) struct AlteredTable {
@@ -25,13 +33,52 @@ impl Slot {
         &self,
         session: &Session,
     ) -> Result<(PublicationRecord, Vec<Table>), Failure> {
-        let published = PublicationRecord::read(session, self)
+        let mut published = PublicationRecord::read(session, self)
             .await?
             .ok_or_else(|| self.publication_lost())?;
+        published.tables.retain(|table| !table.is_gone);
         let oids: Vec<u32> = published.tables.iter().map(|table| table.oid).collect();
         let present =
             catalog::load_relations(session, catalog::relations_by_oid(session, &oids).await?).await?;
         Ok((published, present))
+    }
+
+    /// As [`oms_connector::ColumnChanges::captured_tables`].
+    pub(crate) async fn captured_tables(&self, session: &Session) -> Result<Vec<CapturedTable>, Failure> {
+        let asked = wal::inserted(session).await?.position;
+        let position = |lsn: Option<u64>| {
+            lsn.map(|lsn| {
+                LsnPosition {
+                    lsn,
+                    part: 0,
+                    ..asked
+                }
+                .into()
+            })
+        };
+        for _ in 0..AWAIT_WATCH.0 {
+            let record = PublicationRecord::read(session, self).await?;
+            let record = record.ok_or_else(|| self.publication_lost())?;
+            if let Some(compared) = &record.compared
+                && (compared.lsn > asked.lsn || compared.fingerprint == fingerprint(session, &record).await?)
+            {
+                let tables = record.tables.into_iter().map(|table| CapturedTable {
+                    name: table.name,
+                    redefined_at: position(table.redefined_at),
+                    how: table.how,
+                    adjusted_at: position(table.adjusted_at),
+                    columns_changed_at: position(table.columns_changed_at),
+                    is_gone: table.is_gone,
+                    obstacle: table.obstacle,
+                });
+                return Ok(tables.collect());
+            }
+            tokio::time::sleep(AWAIT_WATCH.1).await;
+        }
+        Err(Failure::new(
+            codes::src::TRANSIENT,
+            "the Store has not seen the last schema change yet",
+        ))
     }
 
     /// The published tables that were changed otherwise than by added and dropped columns, and how.

@@ -1,13 +1,15 @@
 //! The replication slot and the publication of a project, which have one name.
 
 mod columns;
+mod follow;
 mod published;
 mod requirements;
+mod signature;
 mod watch;
 
 use std::time::Duration;
 
-use oms_core::{Failure, LsnPosition, ProjectId, TableName, codes};
+use oms_core::{CapturedTables, Failure, LsnPosition, ProjectId, codes};
 
 use self::published::PublicationRecord;
 pub(crate) use self::{
@@ -123,7 +125,7 @@ impl Slot {
 
     /// Creates the publication and then the slot, each unless it was created before. What is gone since is not created again: it
     /// would lack changes, and keep WAL for a project that cannot go on.
-    pub(crate) async fn create(&self, session: &Session, tables: &[TableName]) -> Result<(), Failure> {
+    pub(crate) async fn create(&self, session: &Session, tables: &CapturedTables) -> Result<(), Failure> {
         let mut published = match PublicationRecord::read(session, self).await? {
             Some(published) if published.has_slot => return Ok(()),
             Some(published) => published,
@@ -132,7 +134,17 @@ impl Slot {
                 if let Some(problem) = server_problem(session).await? {
                     return Err(problem);
                 }
-                PublicationRecord::create(session, self, &catalog::load(session, tables).await?).await?
+                let tables = match tables {
+                    CapturedTables::These(names) => catalog::load(session, names).await?,
+                    CapturedTables::Selected { .. } => {
+                        let selected = follow::selected_tables(session, tables).await?;
+                        let mut tables = catalog::load_relations(session, selected).await?;
+                        // The precheck has passed the project's tables; the watch records these as new.
+                        tables.retain(|table| follow::obstacle(table).is_none());
+                        tables
+                    }
+                };
+                PublicationRecord::create(session, self, &tables).await?
             }
         };
         // A former owner may still wait in its creation, which ends with its connection.

@@ -5,19 +5,33 @@ use std::collections::{BTreeMap, BTreeSet};
 use oms_core::{Failure, TableName, codes, listed};
 use serde::{Deserialize, Serialize};
 
-use super::{Slot, identity_statement, unidentified, unpublishable};
+use super::{Slot, identity_statement, signature::DefinitionSignature, unpublishable};
 use crate::{
-    catalog::{Attribute, RelationKind, Table},
+    catalog::{Attribute, Relation, RelationKind, Table},
     connection::Session,
     sql,
 };
 
 /// The contents of the publication's comment. The format is persistent: add fields with defaults, and change none.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PublicationRecord {
     /// Whether the slot has been created.
     pub(super) has_slot: bool,
     pub(super) tables: Vec<PublishedTable>,
+    /// Set under `incremental.ddl: follow`. Only the Store writes the record then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) compared: Option<Comparison>,
+}
+
+/// The last comparison of the record with the catalogue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Comparison {
+    /// The schemas whose new tables it looked for.
+    pub(super) schemas: Vec<String>,
+    /// Of the catalogue before it.
+    pub(super) fingerprint: String,
+    /// It saw all commits before this LSN.
+    pub(super) lsn: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +60,72 @@ pub(super) struct PublishedTable {
     /// How it was changed beyond what can be followed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) redefined: Option<String>,
+    /// It was selected by name although it is a partition.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) is_partition: bool,
+    // The rest is used under `incremental.ddl: follow`, and is as in [`oms_connector::CapturedTable`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) redefined_at: Option<u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) how: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) adjusted_at: Option<u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) is_gone: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) obstacle: Option<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) signature: Option<DefinitionSignature>,
+    /// Partitions that it has lost, whose changes the server may still send.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) former_leaves: BTreeSet<u32>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// A new partition inherits the primary key, but not REPLICA IDENTITY FULL.
+fn takes_partitions(session: &Session, table: &Table) -> bool {
+    session.version >= 130_000
+        && table.relation.kind == RelationKind::Partitioned
+        && table.row_key().is_some_and(|key| key.is_primary)
+}
+
+/// The relations that the publication names for a table.
+pub(super) fn members<'t>(
+    session: &Session,
+    table: &'t Table,
+) -> impl Iterator<Item = &'t Relation> + use<'t> {
+    let root = takes_partitions(session, table).then_some(&table.relation);
+    table.leaves.iter().chain(root)
+}
+
+impl PublishedTable {
+    /// The table as it is now.
+    pub(super) fn of(session: &Session, table: &Table) -> Self {
+        Self {
+            oid: table.relation.oid,
+            name: table.name().clone(),
+            leaves: table.leaves.iter().map(|leaf| (leaf.oid, leaf.file)).collect(),
+            added: BTreeMap::new(),
+            takes_partitions: takes_partitions(session, table),
+            columns: table.columns.iter().map(|c| (c.number, column(c))).collect(),
+            added_columns: BTreeSet::new(),
+            dropped_columns: BTreeSet::new(),
+            columns_changed_at: None,
+            key: key(table),
+            redefined: None,
+            is_partition: table.relation.is_partition,
+            redefined_at: None,
+            how: String::new(),
+            adjusted_at: None,
+            is_gone: false,
+            obstacle: None,
+            signature: None,
+            former_leaves: BTreeSet::new(),
+        }
+    }
 }
 
 /// Name, type and modifier.
@@ -91,43 +171,20 @@ impl PublicationRecord {
         }
         let statements: Vec<String> = tables
             .iter()
-            .flat_map(|table| unidentified(table, false))
+            .flat_map(|table| table.leaves.iter().filter(|leaf| !table.is_identified(leaf)))
             .map(identity_statement)
             .collect();
         if !statements.is_empty() {
             return Err(Failure::new(codes::src::REPLICA_IDENTITY, statements.join(" ")));
         }
-        let (mut members, mut published) = (Vec::new(), Vec::new());
-        for table in tables {
-            // A new partition inherits the primary key, but not REPLICA IDENTITY FULL.
-            let takes_partitions = session.version >= 130_000
-                && table.relation.kind == RelationKind::Partitioned
-                && table.row_key().is_some_and(|key| key.is_primary);
-            let root = takes_partitions.then_some(&table.relation);
-            members.extend(
-                table
-                    .leaves
-                    .iter()
-                    .chain(root)
-                    .map(|member| format!("ONLY {}", sql::table(&member.name))),
-            );
-            published.push(PublishedTable {
-                oid: table.relation.oid,
-                name: table.name().clone(),
-                leaves: table.leaves.iter().map(|leaf| (leaf.oid, leaf.file)).collect(),
-                added: BTreeMap::new(),
-                takes_partitions,
-                columns: table.columns.iter().map(|c| (c.number, column(c))).collect(),
-                added_columns: BTreeSet::new(),
-                dropped_columns: BTreeSet::new(),
-                columns_changed_at: None,
-                key: key(table),
-                redefined: None,
-            });
-        }
+        let members = tables.iter().flat_map(|table| members(session, table));
+        let members: Vec<String> = members.map(|m| format!("ONLY {}", sql::table(&m.name))).collect();
         let published = Self {
-            has_slot: false,
-            tables: published,
+            tables: tables
+                .iter()
+                .map(|table| PublishedTable::of(session, table))
+                .collect(),
+            ..Self::default()
         };
         let members = if members.is_empty() {
             String::new()

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{Failure, TableName};
+use oms_core::{CapturedTables, Failure, TableName, codes};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Slot, columns,
-    published::{PublicationRecord, PublishedTable},
+    Slot, columns, follow,
+    published::{Comparison, PublicationRecord, PublishedTable},
 };
 use crate::{
     catalog::{self, Relation, Table},
@@ -29,6 +29,41 @@ pub(crate) enum RedefinitionKind {
     Incompatibly(String),
     /// Columns were added or dropped, which a definition that was read before this LSN may not show.
     Columns(u64),
+    /// Under `incremental.ddl: follow`: the publication's record has a change that a reader before this LSN may not have seen.
+    Recorded(u64),
+}
+
+/// Changes whenever a row of the catalogue does that concerns the record's tables.
+pub(super) async fn fingerprint(session: &Session, record: &PublicationRecord) -> Result<String, Failure> {
+    let query = "SELECT count(*) || ' ' || coalesce(sum(x::text::int8), 0) FROM (\
+ SELECT xmin AS x FROM pg_class WHERE oid = ANY ($1::oid[]) \
+ UNION ALL SELECT xmin FROM pg_attribute WHERE attrelid = ANY ($1::oid[]) AND attnum > 0 \
+ UNION ALL SELECT xmin FROM pg_index WHERE indrelid = ANY ($1::oid[]) \
+ UNION ALL SELECT xmin FROM pg_inherits UNION ALL SELECT xmin FROM pg_namespace WHERE nspname !~ '^pg_' \
+ UNION ALL SELECT xmin FROM pg_publication UNION ALL SELECT xmin FROM pg_publication_rel \
+ UNION ALL SELECT c.xmin FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+ WHERE c.relkind IN ('r', 'p') AND n.nspname::text = ANY ($2::text[]) \
+ UNION ALL SELECT xmin FROM pg_enum WHERE $3 UNION ALL SELECT xmin FROM pg_auth_members WHERE $3 \
+ UNION ALL SELECT xmin FROM pg_attrdef WHERE $3 AND adrelid = ANY ($1::oid[]) \
+ UNION ALL SELECT xmin FROM pg_constraint WHERE $3 AND conrelid = ANY ($1::oid[])) AS versions";
+    let relations = |table: &PublishedTable| {
+        table
+            .leaves
+            .keys()
+            .copied()
+            .chain([table.oid])
+            .collect::<Vec<_>>()
+    };
+    let oids: Vec<u32> = record.tables.iter().flat_map(relations).collect();
+    let schemas = record.compared.as_ref().map(|c| c.schemas.as_slice());
+    let rows = session
+        .rows(query, &[&oids, &schemas.unwrap_or_default(), &schemas.is_some()])
+        .await?;
+    Ok(rows
+        .first()
+        .map(|row| session.get(row, 0))
+        .transpose()?
+        .unwrap_or_default())
 }
 
 /// Compares the catalogue with the publication's record, and updates the record with the changes that can be
@@ -38,25 +73,28 @@ pub(crate) struct SchemaWatcher {
     published: PublicationRecord,
     /// The table of each leaf, by its place in `published`.
     tables: BTreeMap<u32, usize>,
-    /// Changes whenever a row of the catalogue does that concerns the tables.
+    /// Of the catalogue before the last comparison.
     fingerprint: String,
     /// The last that was given of each table.
-    told: BTreeMap<u32, RedefinitionKind>,
+    told: BTreeMap<(u32, TableName), RedefinitionKind>,
+    /// Set in the Store's watch under `incremental.ddl: follow`.
+    followed: Option<CapturedTables>,
 }
 
 impl SchemaWatcher {
-    pub(crate) fn new(slot: Slot) -> Self {
-        let published = PublicationRecord {
-            has_slot: true,
-            tables: Vec::new(),
-        };
+    pub(crate) fn new(slot: Slot, followed: Option<CapturedTables>) -> Self {
         Self {
             slot,
-            published,
+            published: PublicationRecord::default(),
             tables: BTreeMap::new(),
             fingerprint: String::new(),
             told: BTreeMap::new(),
+            followed,
         }
+    }
+
+    fn is_read_only(&self) -> bool {
+        self.published.compared.is_some() && self.followed.is_none()
     }
 
     /// The table whose rows a relation holds, and the relations that may have held some at the commit with this LSN.
@@ -89,6 +127,9 @@ impl SchemaWatcher {
             return Ok(());
         };
         *first = Some(lsn);
+        if self.is_read_only() {
+            return Ok(());
+        }
         session.execute(&self.published.saving(&self.slot)).await
     }
 
@@ -97,29 +138,23 @@ impl SchemaWatcher {
     /// # Errors
     /// `OMS-SRC-0008` when the publication is gone or altered.
     pub(crate) async fn look(&mut self, session: &Session) -> Result<Vec<Redefinition>, Failure> {
-        let query = "SELECT count(*) || ' ' || coalesce(sum(x::text::int8), 0) FROM (\
- SELECT xmin AS x FROM pg_class WHERE oid = ANY ($1::oid[]) \
- UNION ALL SELECT xmin FROM pg_attribute WHERE attrelid = ANY ($1::oid[]) AND attnum > 0 \
- UNION ALL SELECT xmin FROM pg_index WHERE indrelid = ANY ($1::oid[]) \
- UNION ALL SELECT xmin FROM pg_inherits UNION ALL SELECT xmin FROM pg_namespace WHERE nspname !~ '^pg_' \
- UNION ALL SELECT xmin FROM pg_publication UNION ALL SELECT xmin FROM pg_publication_rel) AS versions";
-        let roots = self.published.tables.iter().map(|table| table.oid);
-        let oids: Vec<u32> = roots.chain(self.tables.keys().copied()).collect();
-        let rows = session.rows(query, &[&oids]).await?;
-        let fingerprint: String = rows
-            .first()
-            .map(|row| session.get(row, 0))
-            .transpose()?
-            .unwrap_or_default();
-        if fingerprint != self.fingerprint {
-            self.compare(session).await?;
+        let fingerprint = fingerprint(session, &self.published).await?;
+        if fingerprint != self.fingerprint || self.is_read_only() {
+            self.compare(session, &fingerprint).await?;
             self.fingerprint = fingerprint;
         }
         let mut new = Vec::new();
         for table in &self.published.tables {
+            let recorded = table.redefined_at.max(table.adjusted_at);
+            let latest = recorded.map(|at| table.columns_changed_at.unwrap_or(at).max(at));
             let how = table.redefined.clone().map(RedefinitionKind::Incompatibly);
+            let how = how.or(latest.map(RedefinitionKind::Recorded));
             if let Some(how) = how.or(table.columns_changed_at.map(RedefinitionKind::Columns))
-                && self.told.insert(table.oid, how.clone()).as_ref() != Some(&how)
+                && self
+                    .told
+                    .insert((table.oid, table.name.clone()), how.clone())
+                    .as_ref()
+                    != Some(&how)
             {
                 new.push(Redefinition {
                     table: table.name.clone(),
@@ -132,7 +167,7 @@ impl SchemaWatcher {
         Ok(new)
     }
 
-    async fn compare(&mut self, session: &Session) -> Result<(), Failure> {
+    async fn compare(&mut self, session: &Session, fingerprint: &str) -> Result<(), Failure> {
         let recorded = PublicationRecord::read(session, &self.slot)
             .await?
             .ok_or_else(|| self.slot.publication_lost())?;
@@ -145,6 +180,61 @@ impl SchemaWatcher {
             .iter()
             .map(|row| session.get(row, 0))
             .collect::<Result<_, _>>()?;
+        self.published = match &self.followed {
+            Some(tables) => Box::pin(self.follow(session, (recorded, &members), tables, fingerprint)).await?,
+            None if recorded.compared.is_some() => recorded,
+            None => Box::pin(self.record_stops(session, recorded, &members)).await?,
+        };
+        // Of the entries that name a relation, the one that has it now counts.
+        let tables = || self.published.tables.iter().enumerate();
+        let former = tables().flat_map(|(at, t)| {
+            t.former_leaves
+                .iter()
+                .chain(t.leaves.keys())
+                .map(move |leaf| (*leaf, at))
+        });
+        let live = tables().filter(|(_, table)| !table.is_gone);
+        let present = live.flat_map(|(at, table)| table.leaves.keys().map(move |leaf| (*leaf, at)));
+        self.tables = former.chain(present).collect();
+        Ok(())
+    }
+
+    async fn follow(
+        &self,
+        session: &Session,
+        (mut record, members): (PublicationRecord, &BTreeSet<u32>),
+        tables: &CapturedTables,
+        fingerprint: &str,
+    ) -> Result<PublicationRecord, Failure> {
+        record.compared = Some(Comparison {
+            schemas: tables.databases().into_iter().map(str::to_owned).collect(),
+            fingerprint: fingerprint.to_owned(),
+            lsn: wal::inserted(session).await?.position.lsn,
+        });
+        let updating = async {
+            let mut statements =
+                vec!["SET TRANSACTION READ WRITE; SET LOCAL lock_timeout = '10s'".to_owned()];
+            statements.extend(follow::update(session, (&self.slot, tables), &mut record, members).await?);
+            statements.push(record.saving(&self.slot));
+            session.execute(&statements.join("; ")).await
+        };
+        match updating.await {
+            Ok(()) => Ok(record),
+            // The application has dropped or renamed something meanwhile.
+            Err(failure) if self::fingerprint(session, &self.published).await? != fingerprint => {
+                Err(Failure::new(codes::src::TRANSIENT, failure.to_string()))
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Records added and dropped columns, and marks the tables that have changed otherwise.
+    async fn record_stops(
+        &self,
+        session: &Session,
+        recorded: PublicationRecord,
+        members: &BTreeSet<u32>,
+    ) -> Result<PublicationRecord, Failure> {
         let oids: Vec<u32> = recorded.tables.iter().map(|table| table.oid).collect();
         let present =
             catalog::load_relations(session, catalog::relations_by_oid(session, &oids).await?).await?;
@@ -157,9 +247,21 @@ impl SchemaWatcher {
                 continue;
             };
             let known = (record.added_columns.len(), record.dropped_columns.len());
-            let how = partitions(session, record, table, &members)
+            let filled = follow::was_filled(record, table).filter(|column| column.not_null);
+            let how = partitions(session, record, table, members)
                 .await?
-                .or_else(|| columns::compare(record, table));
+                .or_else(|| columns::compare(record, table))
+                .or_else(|| {
+                    filled.map(|c| {
+                        format!(
+                            "has the new column `{}` with a default whose values were not logged",
+                            c.name
+                        )
+                    })
+                });
+            record
+                .leaves
+                .extend(table.leaves.iter().map(|leaf| (leaf.oid, leaf.file)));
             if known != (record.added_columns.len(), record.dropped_columns.len()) {
                 // Saving the record writes WAL, so every definition that is read afterwards is beyond this.
                 record.columns_changed_at = Some(wal::inserted(session).await?.position.lsn + 1);
@@ -169,20 +271,13 @@ impl SchemaWatcher {
                 record
                     .redefined
                     .get_or_insert_with(|| "has lost its replica identity".to_owned());
-                self.unpublish(session, table, &members).await?;
+                self.unpublish(session, table, members).await?;
             }
         }
         if published != recorded {
             session.execute(&published.saving(&self.slot)).await?;
         }
-        let leaves = published
-            .tables
-            .iter()
-            .enumerate()
-            .flat_map(|(at, table)| table.leaves.keys().map(move |leaf| (*leaf, at)));
-        self.tables = leaves.collect();
-        self.published = published;
-        Ok(())
+        Ok(published)
     }
 
     /// The application's updates and deletes of a table without a replica identity fail while it is published.
@@ -209,7 +304,7 @@ impl SchemaWatcher {
 }
 
 /// Records new partitions, and says what happened to rows without being logged.
-async fn partitions(
+pub(super) async fn partitions(
     session: &Session,
     record: &mut PublishedTable,
     table: &Table,
@@ -248,14 +343,19 @@ async fn partitions(
 }
 
 /// Whether a partition was attached by the transaction that created it, and that has left no rows in it.
+///
+/// Rows of its subtransactions have other transaction ids, and are known by a command id between the two statements. ATTACH rewrites
+/// every column's catalogue row, which tells it from CREATE TABLE … PARTITION OF.
 async fn began_empty(session: &Session, leaf: &Relation) -> Result<bool, Failure> {
-    let rows = match leaf.is_readable {
-        true => format!(
-            "AND NOT EXISTS (SELECT 1 FROM ONLY {} r WHERE r.xmin = i.xmin)",
-            sql::table(&leaf.name)
-        ),
-        false => return Ok(false),
-    };
+    if !leaf.is_readable {
+        return Ok(false);
+    }
+    let rows = format!(
+        "AND NOT EXISTS (SELECT 1 FROM ONLY {} r WHERE r.xmin = i.xmin \
+ OR r.cmin::text::int8 > t.cmin::text::int8 AND r.cmin::text::int8 < i.cmin::text::int8 \
+ AND NOT EXISTS (SELECT 1 FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND a.xmin = t.xmin AND a.cmin = t.cmin))",
+        sql::table(&leaf.name)
+    );
     let query = format!(
         "SELECT 1 FROM pg_inherits i JOIN pg_class c ON c.oid = i.inhrelid JOIN pg_type t ON t.oid = c.reltype WHERE c.oid = $1 AND i.xmin = t.xmin {rows}"
     );

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use oms_apply::EventSource;
 use oms_core::{Failure, Position, TableName, codes};
-use oms_schema::DdlSelection as _;
+use oms_schema::{DdlSelection as _, DdlStatement, SchemaTracker};
 
 use super::DdlReplicatorDeps;
 use crate::components::definitions::{
@@ -12,9 +12,89 @@ use crate::components::definitions::{
     backlog::DdlBacklog,
     baseline::{databases_of, for_each_ddl},
     followed::HistoryState,
+    parsed_ddl::ParsedDdl,
     selection::TakenNames,
     verdict::DdlPlanner,
 };
+use crate::components::table_sync::SchemaChange;
+
+/// The statements about selected objects before the first definitions were read. It is not known under which definition
+/// full import read each chunk, so their tables must be rebuilt.
+#[derive(Default)]
+struct EarlyDdl {
+    /// The stop at the first of them.
+    stop: Option<Failure>,
+    /// The tables and views that they name, and those of them that may be gone.
+    named: BTreeSet<TableName>,
+    removed: BTreeSet<TableName>,
+    views: BTreeSet<TableName>,
+}
+
+impl EarlyDdl {
+    /// Gives the stop back if the statement is not about tables or views that it names.
+    fn add(&mut self, ddl: ParsedDdl, stop: Failure) -> Result<(), Failure> {
+        let statement = ddl
+            .statement
+            .as_ref()
+            .filter(|s| !matches!(s, DdlStatement::Sequence { .. }));
+        let objects = statement.map(DdlStatement::objects).unwrap_or_default();
+        if objects.is_empty() {
+            return Err(self.stop.take().unwrap_or(stop));
+        }
+        let are_views = matches!(
+            statement,
+            Some(DdlStatement::CreateView(_) | DdlStatement::DropView { .. })
+        );
+        for name in objects {
+            self.named.insert(name.clone());
+            self.removed.extend(ddl.may_remove().then(|| name.clone()));
+            self.views.extend(are_views.then(|| name.clone()));
+        }
+        self.stop.get_or_insert(stop);
+        Ok(())
+    }
+
+    /// Has the objects rebuilt or parked, and gives them. The tables that were `born` meanwhile go with them, since one statement may
+    /// name both kinds.
+    async fn hand_over(
+        mut self,
+        parts: &DdlReplicatorDeps,
+        present: &SchemaTracker,
+        born: &mut BTreeSet<TableName>,
+    ) -> Result<BTreeSet<TableName>, Failure> {
+        let Some(stop) = self.stop else {
+            return Ok(self.named);
+        };
+        let Some(states) = &parts.table_states else {
+            return Err(stop);
+        };
+        self.removed.extend(born.iter().cloned());
+        self.named.append(born);
+        self.named.retain(|name| present.online_base(name).is_none());
+        let is_view = |name: &TableName| {
+            present.table(name).is_none() && (self.views.contains(name) || present.has_view(name))
+        };
+        let (views, tables): (BTreeSet<_>, BTreeSet<_>) = self.named.iter().cloned().partition(is_view);
+        for (objects, are_views) in [(tables, false), (views, true)] {
+            let change = SchemaChange {
+                may_remove: !objects.is_disjoint(&self.removed),
+                objects,
+                are_views,
+                obstacle: None,
+                code: stop.code(),
+                reason: format!("DDL ran during the import, {}", stop.detail()),
+            };
+            if change.objects.is_empty() {
+                continue;
+            }
+            if let Some(obstacle) = states.take_over(&change).await? {
+                let words = format!("{}; it is not rebuilt: {obstacle}", stop.detail());
+                return Err(Failure::new(stop.code(), words));
+            }
+        }
+        Ok(self.named)
+    }
+}
 
 /// Reads the definitions for the first time.
 pub(super) async fn first(
@@ -25,14 +105,17 @@ pub(super) async fn first(
 ) -> Result<SchemaSnapshot, Failure> {
     let databases: Vec<String> = parts.selection.databases.keys().cloned().collect();
     let mut read = parts.ports.read_source(&databases, None).await?;
-    let mut born = BTreeSet::new();
+    let (mut born, mut early) = (BTreeSet::new(), EarlyDdl::default());
     for_each_ddl(log, (from, &read.read_at), |ddl| {
         match judge.concerns(&read.tracker, &ddl) {
-            true => judge.before_reading(&read.tracker, &ddl, &mut born),
+            true => judge
+                .before_reading(&read.tracker, &ddl, &mut born)
+                .or_else(|failure| early.add(ParsedDdl::new(ddl, Some(&judge.facts)), failure)),
             false => Ok(()),
         }
     })
     .await?;
+    let rebuilt = early.hand_over(parts, &read.tracker, &mut born).await?;
     for name in &born {
         read.tracker.forget(name);
     }
@@ -46,7 +129,7 @@ pub(super) async fn first(
             format!("{name}: {reason}"),
         ));
     }
-    let unselected = |name: &TableName| !parts.selection.named.contains_key(name);
+    let unselected = |name: &TableName| !parts.selection.named.contains_key(name) && !rebuilt.contains(name);
     let excluded = read
         .tracker
         .tables()

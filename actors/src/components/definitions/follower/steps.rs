@@ -83,7 +83,7 @@ impl DdlReplicator {
         if entry.begun
             && let Err(failure) = definer.settle(&self.parts.selection.destinations()).await
         {
-            return Err(self.refused(entry, definer, "an interrupted step", failure).await);
+            return self.refused(entry, definer, "an interrupted step", failure).await;
         }
         // What the user set for the statements behind it, in a session that is gone.
         let set = entry.steps.iter().take(entry.done).map(|step| &step.sql);
@@ -98,9 +98,9 @@ impl DdlReplicator {
                     Ok(true) => {
                         definer.close().await;
                         let code = codes::schema::CONSTRUCT_NOT_SUPPORTED;
-                        return Err(self.wait(entry, code.as_str(), reason).await);
+                        return Box::pin(self.refuse(entry, code.as_str(), reason)).await;
                     }
-                    Err(failure) => return Err(self.refused(entry, definer, &step.sql, failure).await),
+                    Err(failure) => return self.refused(entry, definer, &step.sql, failure).await,
                 }
                 continue;
             }
@@ -123,9 +123,7 @@ impl DdlReplicator {
                     "whether this was executed is not known, because its owner ended meanwhile: {}",
                     shortened(&step.sql)
                 );
-                return Err(self
-                    .wait(entry, codes::apply::DDL_UNDECIDED.as_str(), reason)
-                    .await);
+                return Box::pin(self.refuse(entry, codes::apply::DDL_UNDECIDED.as_str(), reason)).await;
             }
             entry.begun = true;
             self.keep(&entry).await?;
@@ -133,7 +131,7 @@ impl DdlReplicator {
                 if let Err(failure) = definer.execute(&sql).await {
                     // If the destination refused it, it did not run.
                     entry.begun = false;
-                    return Err(self.refused(entry, definer, &sql, failure).await);
+                    return self.refused(entry, definer, &sql, failure).await;
                 }
             }
             entry.done += 1;
@@ -143,19 +141,19 @@ impl DdlReplicator {
         self.close(entry, EntryState::Done).await
     }
 
-    /// A failure that passes leaves the entry as it was kept; any other stops the project in front of the statement.
+    /// A failure that passes leaves the entry as it was kept; any other refuses the statement.
     async fn refused(
         &self,
         entry: DdlEntry,
         definer: Box<dyn DdlExecutor>,
         what: &str,
         failure: Failure,
-    ) -> Failure {
+    ) -> Result<(), Failure> {
         if failure.is_transient() || failure.is_fenced() {
-            return failure.context(format!("statement {}", entry.number));
+            return Err(failure.context(format!("statement {}", entry.number)));
         }
         definer.close().await;
         let reason = format!("{}: {}", shortened(what), failure.text());
-        self.wait(entry, failure.code().as_str(), reason).await
+        Box::pin(self.refuse(entry, failure.code().as_str(), reason)).await
     }
 }

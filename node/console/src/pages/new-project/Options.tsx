@@ -9,6 +9,7 @@ import {
   MessageFormat,
   OnExistingRows,
   SchemaOptionsSchema,
+  TableErrorPolicy,
   type FullOptions,
   type ProjectSpec,
   type SchemaOptions,
@@ -129,6 +130,13 @@ export function Options({ spec, edit }: Draft): ReactNode {
               defaulting(DdlSynchronization, DdlSynchronization.STOP),
               spec.incremental?.ddl,
               (spec, value) => ((spec.incremental ??= create(IncrementalOptionsSchema)).ddl = value),
+            )}
+          {spec.steps?.incremental &&
+            choice(
+              t("After an error of one table"),
+              defaulting(TableErrorPolicy, TableErrorPolicy.STOP),
+              spec.incremental?.onTableError,
+              (spec, value) => ((spec.incremental ??= create(IncrementalOptionsSchema)).onTableError = value),
             )}
           {choice(
             t("Alert level"),

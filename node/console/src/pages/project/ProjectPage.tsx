@@ -17,6 +17,7 @@ import { Settings } from "./Settings";
 import { Summary } from "./Summary";
 import { SwitchoverView } from "./switchover/SwitchoverView";
 import { Tables } from "./Tables";
+import { TableStates } from "./TableStates";
 import { Verification } from "./Verification";
 
 /** The views that a project's steps give it, as path, name and content. */
@@ -68,6 +69,7 @@ export default function ProjectPage({ id, view }: { id: string; view: string }):
             }
           >
             <Failure project={project} snapshot={snapshot} />
+            <TableStates project={project} />
             <Tabs
               label={t("Project")}
               tabs={offered.map(([path, name]) => [`/projects/${id}${path && "/"}${path}`, name])}

@@ -3,7 +3,7 @@ import type { ReactNode } from "react";
 import { projects } from "../../api/clients";
 import { useOnce } from "../../api/queries";
 import { objectName } from "../../text/format";
-import { t } from "../../text/translate";
+import { t, type Text } from "../../text/translate";
 import { Action } from "../../ui/Action";
 import { Loaded } from "../../ui/Loaded";
 
@@ -13,11 +13,17 @@ interface Request {
   tables: Pick<ObjectName, "database" | "table">[];
 }
 
+const LABELS: Partial<Record<RecopyMode, Text>> = {
+  [RecopyMode.REPAIR]: "Repair",
+  [RecopyMode.REBUILD]: "Rebuild",
+  [RecopyMode.ALL]: "Copy everything again",
+};
+
 function DryRun({ request }: { request: Request }): ReactNode {
   const plan = useOnce(["recopy", request], () => projects.recopyTables({ ...request, dryRun: true }));
   return (
     <Loaded from={plan}>
-      {({ emptied, repaired }) => (
+      {({ emptied, repaired, rebuilt, online }) => (
         <>
           {repaired.length > 0 && (
             <p>
@@ -35,14 +41,26 @@ function DryRun({ request }: { request: Request }): ReactNode {
               )}
             </p>
           )}
-          <p>{t("Incremental synchronization waits meanwhile, and a verification follows.")}</p>
+          {rebuilt.length > 0 && (
+            <p className="notice warn">
+              {t(
+                "These tables are created from the source's present definitions, copied, and replace the destination's: {0}",
+                rebuilt.map(objectName).join(", "),
+              )}
+            </p>
+          )}
+          <p>
+            {online
+              ? t("The other tables are replicated meanwhile, and a verification follows.")
+              : t("Incremental synchronization waits meanwhile, and a verification follows.")}
+          </p>
         </>
       )}
     </Loaded>
   );
 }
 
-/** Repairs tables or copies them again, after showing which ones that concerns. */
+/** Repairs, rebuilds or recopies tables, after showing which ones that concerns. */
 export function Recopy({
   project,
   mode,
@@ -53,12 +71,10 @@ export function Recopy({
   tables?: Request["tables"];
 }): ReactNode {
   const request = { project: project.id, mode, tables };
-  const label =
-    mode === RecopyMode.REPAIR ? t("Repair") : mode === RecopyMode.ALL ? t("Copy everything again") : t("Copy again");
   return (
     <Action
       primary={mode === RecopyMode.REPAIR}
-      label={label}
+      label={t(LABELS[mode] ?? "Copy again")}
       confirm={project.spec?.name}
       run={() => projects.recopyTables(request)}
     >

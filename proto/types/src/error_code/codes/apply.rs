@@ -9,7 +9,7 @@ area! {
         "Stop whatever else writes to the destination. `omsnode project repair PROJECT --until verified` then makes the table equal and goes on. `omsnode project failed-change PROJECT` shows the key; `project resume` also takes `--safe-mode`, or `--skip-transaction NUMBER`.";
     DDL_NOT_FOLLOWED = "OMS-APPLY-0003", StopAndAsk, "a table of the project was changed by DDL",
         "The source executed a statement that changes the definition of a migrated table; this project does not replicate DDL.",
-        "Apply the statement at the destination, then `omsnode project resume PROJECT --ddl-applied`. To have later ones replicated, first run `omsnode project set PROJECT incremental.ddl=follow`. If the table was dropped or renamed, take it out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume. From PostgreSQL, drop a changed table at the destination and `omsnode project recopy PROJECT --all`.";
+        "Apply the statement at the destination, then `omsnode project resume PROJECT --ddl-applied`. To have later ones replicated, first run `omsnode project set PROJECT incremental.ddl=follow`. If the table was dropped or renamed, take it out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume. From PostgreSQL, set `incremental.ddl=follow` and resume: the table is then rebuilt. From MySQL and MariaDB, `omsnode project rebuild PROJECT --table DB.TABLE` does that.";
     FENCED = "OMS-APPLY-0004", Fenced, "another owner has taken over",
         "A newer owner of this component has claimed the destination.",
         "Nothing: the newer owner continues. If no newer owner is running, restart the component.";
@@ -30,7 +30,7 @@ area! {
         "Point the data source at the server that the positions belong to and resume, or go on with this server: `omsnode project recopy PROJECT --all`. GTID mode lets positions outlive a failover.";
     DDL_UNDECIDED = "OMS-APPLY-0011", StopAndAsk, "a DDL statement waits for a decision",
         "The source executed a statement that changes what is migrated, and it cannot be carried over as it is, or the destination refused what it became.",
-        "Look at it with `omsnode project ddl list`. Fix the cause at the destination and resume, or say what is to be executed instead (`project ddl edit`), or leave the change out (`project ddl skip`), then resume.";
+        "Look at it with `omsnode project ddl list`. Fix the cause at the destination and resume, or say what is to be executed instead (`project ddl edit`), or leave the change out (`project ddl skip`), then resume. Or have the table created and copied again: `omsnode project rebuild PROJECT --table DB.TABLE`.";
     DDL_TOO_EARLY = "OMS-APPLY-0012", StopAndAsk, "a table was redefined before its changes could be applied",
         "The source executed a statement that changes the definition of a migrated table after capture began and before incremental synchronization did. Under which definition rows were copied cannot be told.",
         "Apply the statement at the destination, or drop the table there, then `omsnode project recopy PROJECT --all`. Change no definitions until the project synchronizes incrementally.";
@@ -52,6 +52,9 @@ area! {
     DIRECTION_MAY_HAVE_ENDED = "OMS-APPLY-0018", StopAndAsk, "the project may have ended after the backup",
         "The backup is of a version that did not record a switchover or a release at the destination, and the destination looks as it would after one. Nothing was written.",
         "If it has ended, `omsnode project release PROJECT --force`. If it has not, `omsnode project resume PROJECT --accept-destination`.";
+    TABLE_NOT_STREAMING = "OMS-APPLY-0019", StopAndAsk, "a table is not being replicated",
+        "It is parked after an error, or its definition has changed and it is not rebuilt without your consent. `omsnode project show` names the cause.",
+        "Remove the cause, then copy the table again. `omsnode project rebuild PROJECT --table DB.TABLE` takes the source's present definition; `omsnode project recopy PROJECT --table DB.TABLE` keeps the destination's. Or take it out with `omsnode project objects remove PROJECT --table DB.TABLE`.";
     CRASHED = "OMS-APPLY-0010", Bug, "the component crashed again and again",
         "Its worker ended abnormally several times in a row on this node.",
         "Another node takes the component over if there is one. Report it with the component's log.";

@@ -70,12 +70,7 @@ impl ProjectSchemaCheck {
         destination: &mut ServerSession,
         found: &mut SchemaFindings,
     ) -> Result<(), Failure> {
-        let spec = &self.spec;
-        if !spec.reverse_of.is_empty() {
-            // Its tables are those of the other direction.
-            return Ok(());
-        }
-        let selection = NewTables::of(spec)?;
+        let selection = NewTables::of(&self.spec)?;
         let listed: BTreeSet<TableName> = self.listed.iter().map(|name| source.folded(name)).collect();
         let taken: BTreeSet<TableName> = self
             .tables

@@ -1,0 +1,108 @@
+//! Repairs a table by comparing it with the source, and moves a checkpoint to where a copy begins.
+
+use std::sync::Arc;
+
+use oms_core::{
+    AppliedSet, ApplyMode, Claim, ClaimToken, ContinuityProof, Failure, LaneId, LaneState, Position, RowOp,
+    Sink, SinkOptions, Source, TableNameMapping, Watermark, codes,
+};
+use oms_plan::server_charsets;
+use oms_verify::{Reconciler, ReconcilerOutput, SourceAndSink};
+use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::pairs::load_pairs;
+
+/// Changes on their way from the comparison, and in one transaction of a repair.
+const REPAIR_ROWS: usize = 64;
+
+pub(super) fn lane_state(applied: u64, position: Position) -> LaneState {
+    LaneState {
+        watermark: Watermark { applied, position },
+        above: AppliedSet::default(),
+        newest: ContinuityProof::default(),
+    }
+}
+
+/// Makes the claim's checkpoint exactly this position, and gives the state that says so.
+pub(super) async fn move_checkpoint(claim: &dyn Claim, to: &Position) -> Result<LaneState, Failure> {
+    // The highest number of all lanes decides.
+    let last = claim.checkpoint().await?.map_or(0, |checkpoint| {
+        let above = checkpoint.above.ranges().last();
+        above.map_or(checkpoint.watermark.applied, |range| range.1)
+    });
+    let state = lane_state(last.saturating_add(1), to.clone());
+    let mut applier = claim.applier(LaneId(0)).await?;
+    applier.begin().await?;
+    applier.commit(&state).await?;
+    Ok(state)
+}
+
+/// Writes the rows of a table with a key that differ.
+///
+/// The source changes meanwhile, as it does during an import by chunks; the replay in safe mode makes up for both.
+pub(super) struct TableRepair {
+    pub(super) source: Arc<dyn Source>,
+    pub(super) sink: Arc<dyn Sink>,
+    pub(super) token: ClaimToken,
+    /// Nothing is deleted: the destination has rows of its own.
+    pub(super) keeps_rows: bool,
+}
+
+impl TableRepair {
+    /// Claims, commits with this state, and gives the number of changes.
+    pub(super) async fn run(self, table: &TableNameMapping, state: &LaneState) -> Result<u64, Failure> {
+        let pairs = load_pairs(&*self.source, &*self.sink, std::slice::from_ref(table)).await?;
+        if pairs.iter().any(|pair| pair.key.is_none()) {
+            return Err(Failure::new(
+                codes::schema::DEFINITION_DIFFERS,
+                format!("{} has lost its key", table.source),
+            ));
+        }
+        let options = SinkOptions {
+            tables: pairs.clone(),
+            lanes: 1,
+            conflicts: None,
+        };
+        let claim = self.sink.claim(self.token, options).await?;
+        let sides = SourceAndSink {
+            source: self.source,
+            sink: self.sink,
+        };
+        let (sender, mut receiver) = mpsc::channel(REPAIR_ROWS);
+        let reconciler = Reconciler::new(pairs, Arc::new(sides), server_charsets());
+        let comparing = AbortOnDropHandle::new(tokio::spawn(reconciler.run(sender)));
+        let mut applier = claim.applier(LaneId(0)).await?;
+        let (mut found, mut changes) = (Vec::new(), 0);
+        while receiver.recv_many(&mut found, REPAIR_ROWS).await > 0 {
+            let mut ops: Vec<RowOp> = found.drain(..).filter_map(overwriting).collect();
+            ops.retain(|op| op.after.is_some() || !self.keeps_rows);
+            if ops.is_empty() {
+                continue;
+            }
+            applier.begin_writing(&ops).await?;
+            applier.commit(state).await?;
+            changes += ops.len() as u64;
+        }
+        comparing
+            .await
+            .map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))??;
+        Ok(changes)
+    }
+}
+
+/// The change as one that is right whatever the destination holds.
+fn overwriting(found: ReconcilerOutput) -> Option<RowOp> {
+    // What was written before a comparison begins again is right, too.
+    let ReconcilerOutput::Change(change) = found else {
+        return None;
+    };
+    Some(RowOp {
+        table: change.table,
+        mode: ApplyMode::Safe,
+        before: change.before.filter(|_| change.after.is_none()),
+        after: change.after,
+        origin: None,
+        cascades: false,
+    })
+}

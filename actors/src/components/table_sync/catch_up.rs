@@ -1,0 +1,151 @@
+//! Applies the changes of a batch's tables from the project's change log, never beyond the main stream.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use oms_apply::{AfterDdl, DdlHandler, SyncConfig, SyncEnd, SyncPlan, Synchronizer};
+use oms_core::{
+    ClaimToken, Failure, LoggedDdl, Position, SinkOptions, Source, TableMap, TableName, TablePair, Watermark,
+    codes,
+};
+use parking_lot::Mutex;
+use tokio::{sync::watch, time::Instant};
+
+use super::{TableStates, worker::WorkerProgress};
+use crate::{
+    Context,
+    components::{
+        failed_change::FailedChangeSearch, failed_change::is_about_a_row, log_feed::LogEventSource,
+    },
+};
+
+/// The main stream waits for the last round. After a round as short as this, or no shorter than the one before, that is the next.
+const SHORT_ROUND: Duration = Duration::from_secs(2);
+/// Lanes and bytes beside those of the main stream.
+const LANES: u32 = 4;
+const MEMORY_BYTES: usize = 32 << 20;
+
+/// The copies of a batch, complete but for the changes since its start.
+pub(super) struct CatchUp {
+    pub(super) states: Arc<TableStates>,
+    pub(super) context: Context,
+    pub(super) token: ClaimToken,
+    pub(super) source: Arc<dyn Source>,
+    pub(super) pairs: Arc<Vec<TablePair>>,
+    pub(super) snapshots: Vec<(TableName, Position)>,
+    pub(super) safe_until: Position,
+}
+
+/// Passes DDL, which the main stream has judged. It does not see a TRUNCATE that is logged as a change of rows.
+struct TruncateOnly;
+
+#[async_trait]
+impl DdlHandler for TruncateOnly {
+    fn concerns(&self, ddl: &LoggedDdl) -> bool {
+        !ddl.context.truncated.is_empty()
+    }
+
+    async fn on_ddl(&self, ddl: &LoggedDdl, _: &Watermark) -> Result<AfterDdl, Failure> {
+        let failure = Failure::new(codes::src::COLUMNS_CHANGED, ddl.statement.clone());
+        Err(ddl.context.truncated.iter().fold(failure, Failure::of_table))
+    }
+}
+
+impl CatchUp {
+    /// Follows the main stream until it is close to it, and past the end of safe mode.
+    pub(super) async fn follow(
+        &self,
+        main: &mut watch::Receiver<Position>,
+        progress: &Mutex<WorkerProgress>,
+    ) -> Result<(), Failure> {
+        let mut before = Duration::MAX;
+        loop {
+            // A full change log stalls the main stream until this has released a part of it.
+            drop(tokio::time::timeout(SHORT_ROUND, main.wait_for(|at| *at >= self.safe_until)).await);
+            let (target, began) = (main.borrow().clone(), Instant::now());
+            let reached = self.run_to(&target).await?;
+            let is_ready = target >= self.safe_until && reached <= target;
+            progress.lock().applied = Some(reached);
+            let took = began.elapsed();
+            if is_ready && (took <= SHORT_ROUND || took >= before) {
+                return Ok(());
+            }
+            before = took;
+        }
+    }
+
+    /// Applies every change up to a position that the main stream has passed, and gives its own position.
+    pub(super) async fn run_to(&self, target: &Position) -> Result<Position, Failure> {
+        let settings = &self.states.settings;
+        let config = SyncConfig {
+            lanes: settings.apply.lanes.min(LANES),
+            adaptive: None,
+            memory_bytes: MEMORY_BYTES,
+            ..settings.apply.clone()
+        };
+        let claim = || async {
+            let options = SinkOptions {
+                tables: self.pairs.clone(),
+                lanes: config.lanes,
+                conflicts: None,
+            };
+            let claim = settings.sink.claim(self.token.clone(), options).await?;
+            let lost = || {
+                Failure::new(
+                    codes::apply::POSITION_BEHIND_STORE,
+                    "the copy has lost its checkpoint",
+                )
+            };
+            let checkpoint = claim.checkpoint().await?.ok_or_else(lost)?;
+            Ok::<_, Failure>((claim, checkpoint))
+        };
+        let tables = Arc::new(TableMap::new(
+            self.pairs.iter().map(|p| p.source.clone()).collect(),
+        ));
+        let snapshots = self.snapshots.iter();
+        let plan = SyncPlan {
+            tables: self.pairs.clone(),
+            foreign_keys: Vec::new(),
+            skip_until: snapshots
+                .filter_map(|(name, at)| Some((tables.find(name)?, at.clone())))
+                .collect(),
+            safe_until: Some(self.safe_until.clone()),
+            always_safe: settings
+                .always_safe
+                .iter()
+                .filter_map(|name| tables.find(name))
+                .collect(),
+            stop_at: Some(target.clone()),
+        };
+        let log = LogEventSource {
+            log_registry: settings.log_registry.clone(),
+            project: settings.project.clone(),
+            reader: settings.project.clone(),
+            source: self.source.clone(),
+            tables,
+            marks: Arc::default(),
+            link: Arc::default(),
+            log: self.context.log.clone(),
+        };
+        let engine = Synchronizer::new(plan.clone(), config.clone()).following(Arc::new(TruncateOnly));
+        let (held, checkpoint) = claim().await?;
+        let failure = match Box::pin(engine.run(&*held, &log, checkpoint, &self.context.cancel)).await {
+            Ok(SyncEnd::Reached(reached)) => return Ok(reached.position),
+            Ok(_) => return Err(Failure::new(codes::dst::TRANSIENT, "catching up was interrupted")),
+            Err(failure) if is_about_a_row(&failure) => failure,
+            Err(failure) => return Err(failure),
+        };
+        let (claim, checkpoint) = claim().await?;
+        let search = FailedChangeSearch {
+            plan,
+            config: &config,
+            ddl: Arc::new(TruncateOnly),
+            claim,
+            last_number: checkpoint.watermark.applied.saturating_add(config.window as u64),
+            checkpoint,
+            log: &log,
+            key_format: None,
+        };
+        Err(Box::pin(search.run(&self.context)).await?.unwrap_or(failure))
+    }
+}

@@ -1,0 +1,181 @@
+//! Ends a batch: swaps its tables in and hands them back to the main stream, or removes what it has left.
+
+use std::collections::BTreeSet;
+
+use oms_connector::RebuiltTable;
+use oms_core::{Claim, ClaimToken, DdlExecutor, Epoch, Failure, SinkOptions, TableName};
+
+use super::{
+    TableStates,
+    record::{CopyMode, TablePhase, rebuilt_table},
+};
+use crate::{Context, ReportedFact, components::plural::counted};
+
+impl TableStates {
+    /// A DDL session. With `settles` it waits until no interrupted statement on these tables is running.
+    pub(super) async fn ddl_session(
+        &self,
+        claim: &dyn Claim,
+        tables: &[RebuiltTable],
+        settles: bool,
+    ) -> Result<Box<dyn DdlExecutor>, Failure> {
+        let mut session = claim
+            .definer(&self.settings.rebuilder()?.settings().await?)
+            .await?;
+        if settles {
+            let databases: BTreeSet<&str> = tables
+                .iter()
+                .map(|t| t.names.destination.database.as_str())
+                .collect();
+            session.settle(&Vec::from_iter(databases)).await?;
+        }
+        Ok(session)
+    }
+
+    pub(super) async fn report_gone(&self, gone: Vec<TableName>) -> Result<(), Failure> {
+        if gone.is_empty() {
+            return Ok(());
+        }
+        let added = Vec::new();
+        self.owner()?
+            .0
+            .reporter
+            .facts(ReportedFact::Tables { added, gone })
+            .await
+    }
+
+    /// Hands the batch's tables back. Their copies must be exactly at the main stream's checkpoint.
+    pub(super) async fn join(&self) -> Result<(), Failure> {
+        let (record, (context, claim)) = (self.record(), self.owner()?);
+        let Some(batch) = &record.batch else { return Ok(()) };
+        let rebuilt = record.rebuilt();
+        if !rebuilt.is_empty() {
+            let (rebuilder, project) = (
+                self.settings.rebuilder()?,
+                self.settings.with_project(Clone::clone)?,
+            );
+            let keys = match &batch.swap {
+                Some(keys) => keys.clone(),
+                None => rebuilder.referring_keys(&project, &rebuilt).await?,
+            };
+            self.update(|record| {
+                record
+                    .batch
+                    .iter_mut()
+                    .for_each(|batch| batch.swap = Some(keys.clone()))
+            })
+            .await?;
+            let mut session = self.ddl_session(&*claim, &rebuilt, batch.swap.is_some()).await?;
+            let swapped = rebuilder.swap(&project, &rebuilt, &keys, &mut *session).await;
+            session.close().await;
+            swapped?.into_iter().for_each(|warning| context.log.warn(warning));
+        }
+        let joined: Vec<TableName> = record
+            .in_phase(TablePhase::Copying)
+            .map(|(name, _)| name.clone())
+            .collect();
+        let gone = joined.iter().filter(|name| batch.dropped.contains(name));
+        self.report_gone(gone.cloned().collect()).await?;
+        self.update(|record| {
+            record
+                .tables
+                .retain(|_, table| table.phase != TablePhase::Copying);
+            record.batch = None;
+        })
+        .await?;
+        let names: Vec<String> = joined.iter().map(ToString::to_string).collect();
+        let names = oms_core::listed(&names);
+        context.log.info(format!(
+            "{} up to date again: {names}",
+            counted(joined.len(), "table")
+        ));
+        Ok(())
+    }
+
+    /// Drops the shadow tables of tables that have left a batch for good. What the destination refuses is only a warning.
+    pub(super) async fn drop_shadows(
+        &self,
+        context: &Context,
+        claim: &dyn Claim,
+        tables: &[RebuiltTable],
+    ) -> Result<(), Failure> {
+        let Some(rebuilder) = self.settings.rebuilder.as_deref().filter(|_| !tables.is_empty()) else {
+            return Ok(());
+        };
+        let mut session = self.ddl_session(claim, tables, false).await?;
+        let dropped = rebuilder.drop_shadows(tables, &mut *session).await;
+        session.close().await;
+        match dropped {
+            Err(failure) if !failure.is_transient() && !failure.is_fenced() => {
+                context.log.warn(format!(
+                    "a table `_omsnode_new_…` is left at the destination: {failure}"
+                ));
+                Ok(())
+            }
+            dropped => dropped,
+        }
+    }
+
+    /// Forgets the tables that the user has removed from the project.
+    pub(super) async fn forget_removed(&self) -> Result<(), Failure> {
+        let record = self.record();
+        let removed: Vec<RebuiltTable> = self.settings.with_project(|project| {
+            let removed = record
+                .tables
+                .iter()
+                .filter(|(name, _)| self.settings.destination(project, name).is_none());
+            removed
+                .map(|(name, table)| rebuilt_table(name, table, false))
+                .collect()
+        })?;
+        let (context, claim) = self.owner()?;
+        self.drop_shadows(&context, &*claim, &removed).await?;
+        self.update(|record| {
+            removed
+                .iter()
+                .for_each(|table| record.remove(&table.names.source))
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Fences the copies for good, and removes their shadow tables and checkpoints.
+    pub(crate) async fn remove(&self, context: &Context) -> Result<(), Failure> {
+        self.load(context).await?;
+        let record = self.record();
+        if record.last_batch == 0 {
+            return Ok(());
+        }
+        let token = ClaimToken {
+            component: self.settings.copy_component()?,
+            epoch: Epoch::ENDED,
+        };
+        let options = SinkOptions {
+            tables: std::sync::Arc::default(),
+            lanes: 0,
+            conflicts: None,
+        };
+        let claim = self.settings.sink.claim(token.clone(), options).await?;
+        // An interrupted swap has dropped foreign keys, and may have left old tables.
+        if let Some(keys) = record.batch.as_ref().and_then(|batch| batch.swap.as_ref()) {
+            let (rebuilt, project) = (record.rebuilt(), self.settings.with_project(Clone::clone)?);
+            let mut session = self.ddl_session(&*claim, &rebuilt, true).await?;
+            let swapped = self
+                .settings
+                .rebuilder()?
+                .swap(&project, &rebuilt, keys, &mut *session)
+                .await;
+            session.close().await;
+            swapped?.into_iter().for_each(|warning| context.log.warn(warning));
+        }
+        let shadowed = record
+            .tables
+            .iter()
+            .filter(|(_, t)| t.mode == CopyMode::Rebuild && !t.is_view);
+        let shadowed: Vec<RebuiltTable> = shadowed
+            .map(|(name, table)| rebuilt_table(name, table, false))
+            .collect();
+        self.drop_shadows(context, &*claim, &shadowed).await?;
+        self.settings.sink.forget(&token.component).await
+    }
+}

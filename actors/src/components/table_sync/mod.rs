@@ -1,0 +1,21 @@
+//! Parks, copies and rebuilds single tables while incremental synchronization applies the others
+//! (`node/docs/design/table-states.md`).
+
+mod batch;
+mod catalog;
+mod catch_up;
+mod coordinator;
+mod ddl;
+mod join;
+mod policy;
+mod record;
+mod settings;
+mod states;
+mod worker;
+
+pub(crate) use coordinator::TableCoordinator;
+pub(crate) use ddl::DetachedTableDdl;
+pub(crate) use policy::SchemaChange;
+pub(crate) use record::restart_table_copies;
+pub(crate) use settings::{CopySourceFactory, TableSyncSettings};
+pub(crate) use states::TableStates;

@@ -1,0 +1,245 @@
+//! Decides whether a schema change or an error of a table leads to a rebuild, parks the table, or stops the project.
+
+use std::collections::BTreeSet;
+
+use oms_core::{ErrorCode, Failure, Position, TableName, TablePair, codes};
+use oms_plan::all_mappings;
+use oms_proto::{
+    Feature,
+    meta::ProjectRecord,
+    v1::{ObjectKind, ObjectState},
+};
+
+use super::{
+    TableStates,
+    batch::present_tables,
+    record::{CascadeTie, CopyMode, DetachedTable, ParkCause, TablePhase, add_tied},
+};
+
+/// A schema change that cannot be executed at the destination.
+#[derive(Clone, Debug)]
+pub(crate) struct SchemaChange {
+    /// The tables or views that it names. Those that are not selected are ignored.
+    pub(crate) objects: BTreeSet<TableName>,
+    pub(crate) are_views: bool,
+    /// It may have dropped or renamed them.
+    pub(crate) may_remove: bool,
+    /// Why a rebuild would not help, or is not safe.
+    pub(crate) obstacle: Option<&'static str>,
+    pub(crate) code: ErrorCode,
+    /// For people.
+    pub(crate) reason: String,
+}
+
+/// What the last run of the main stream knew of its tables.
+#[derive(Debug, Default)]
+pub(super) struct StreamingTables {
+    pub(super) ties: Vec<CascadeTie>,
+    /// Those with columns that only the destination has.
+    extended: BTreeSet<TableName>,
+}
+
+impl StreamingTables {
+    pub(super) fn of(pairs: &[TablePair], has_ties: bool) -> Self {
+        let mut tables = Self::default();
+        for pair in pairs {
+            let name = &pair.source.name;
+            let keys = pair.source.cascades.iter().filter(|_| has_ties);
+            tables
+                .ties
+                .extend(keys.map(|key| (name.clone(), key.parent.clone())));
+            let stored = pair.destination.columns.iter().filter(|c| c.generated.is_none());
+            if stored.count() > pair.columns.len() {
+                tables.extended.insert(name.clone());
+            }
+        }
+        tables
+    }
+}
+
+impl TableStates {
+    /// What a rebuild of this table would lose or expose.
+    pub(super) fn customization(&self, project: &ProjectRecord, name: &TableName) -> Option<String> {
+        let is_users = project.objects.iter().any(|o| {
+            let was_there = o.kind() == ObjectKind::Table && o.started_at_ms == 0;
+            (&o.database, &o.table) == (&name.database, &name.table)
+                && o.state() != ObjectState::Removed
+                && (o.edited || was_there)
+        });
+        let what = if self.settings.filtered.contains(name) {
+            "has a filter or a choice of columns"
+        } else if is_users {
+            "was created or edited by hand at the destination"
+        } else if self.streaming.lock().extended.contains(name) {
+            "has columns that only the destination has"
+        } else if project.existing_rows_accepted {
+            "may have rows that only the destination has"
+        } else {
+            return None;
+        };
+        Some(format!("{name} {what}"))
+    }
+
+    /// Why these tables are not rebuilt without asking.
+    pub(super) async fn rebuild_obstacle(
+        &self,
+        tables: &BTreeSet<TableName>,
+    ) -> Result<Option<String>, Failure> {
+        let limit = match &self.settings.automatic_rebuild {
+            Ok(limit) => *limit,
+            Err(obstacle) => return Ok(Some(obstacle.clone())),
+        };
+        if !self.settings.metadata.state()?.supports(Feature::TableStates) {
+            return Ok(Some(format!(
+                "that needs feature level {}",
+                Feature::TableStates.level()
+            )));
+        }
+        let mut group = tables.clone();
+        add_tied(&mut group, &self.streaming.lock().ties);
+        let customized =
+            |project: &ProjectRecord| group.iter().find_map(|name| self.customization(project, name));
+        if let Some(customization) = self.settings.with_project(customized)? {
+            return Ok(Some(customization));
+        }
+        let bytes: u64 = match present_tables(&*(self.settings.source)()?, &Vec::from_iter(group)).await {
+            Ok(present) => present.iter().map(|table| table.estimated_bytes).sum(),
+            Err(failure) if failure.is_transient() => return Err(failure),
+            Err(failure) => return Ok(Some(failure.to_string())),
+        };
+        Ok((bytes > limit).then(|| {
+            format!(
+                "it would copy about {} MiB, and `incremental.max_rebuild_mib` is {}",
+                bytes.div_ceil(1 << 20),
+                limit >> 20
+            )
+        }))
+    }
+
+    /// Whether the user has asked for copies of all these tables since a schema change at this position.
+    pub(crate) fn were_requested_after(&self, tables: &BTreeSet<TableName>, change: &Position) -> bool {
+        let record = self.record();
+        tables.iter().all(|name| {
+            record
+                .tables
+                .get(name)
+                .is_some_and(|t| t.was_requested_after(change))
+        })
+    }
+
+    /// Rebuilds or parks the tables of a change. If neither is allowed, gives why they are not rebuilt: the project must stop.
+    pub(crate) async fn take_over(&self, change: &SchemaChange) -> Result<Option<String>, Failure> {
+        let record = self.record();
+        let is_queued = |name: &TableName| {
+            let table = record.tables.get(name);
+            table.is_some_and(|t| t.mode == CopyMode::Rebuild && !t.is_parked() && t.requested_at.is_none())
+        };
+        let obstacle = if let Some(obstacle) = change.obstacle {
+            Some(obstacle.to_owned())
+        } else if change.objects.iter().all(is_queued) {
+            None
+        } else if change.are_views {
+            self.rebuild_obstacle(&BTreeSet::new()).await?
+        } else {
+            self.rebuild_obstacle(&change.objects).await?
+        };
+        let is_parked = |name: &TableName| record.tables.get(name).is_some_and(DetachedTable::is_parked);
+        let cause = match obstacle {
+            None => None,
+            Some(obstacle) if self.settings.parks || change.objects.iter().all(is_parked) => {
+                let words = format!("{}; it is not rebuilt: {obstacle}", change.reason);
+                Some(ParkCause::from(&Failure::new(change.code, words)))
+            }
+            obstacle => return Ok(obstacle),
+        };
+        self.detach(change, cause).await?;
+        Ok(None)
+    }
+
+    /// Lets the tables of a change wait for their rebuild, or parks them.
+    pub(super) async fn detach(
+        &self,
+        change: &SchemaChange,
+        cause: Option<ParkCause>,
+    ) -> Result<(), Failure> {
+        let now_ms = self.settings.metadata.now_ms();
+        let tables = self.settings.with_project(|project| {
+            let listed: BTreeSet<TableName> = all_mappings(project).into_iter().map(|m| m.source).collect();
+            let table = |name: &TableName| {
+                let destination = self.settings.destination(project, name)?;
+                let table = DetachedTable {
+                    is_view: change.are_views,
+                    is_new: !change.are_views && !listed.contains(name),
+                    may_be_gone: change.may_remove && self.settings.new_tables.is_some(),
+                    phase: cause.clone().map_or(TablePhase::Waiting, TablePhase::Parked),
+                    ..DetachedTable::waiting(destination, CopyMode::Rebuild, change.reason.clone(), now_ms)
+                };
+                Some((name.clone(), table))
+            };
+            change.objects.iter().filter_map(table).collect::<Vec<_>>()
+        })?;
+        self.update(|record| {
+            tables
+                .into_iter()
+                .for_each(|(name, table)| record.detach(&name, table))
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Parks the table of a failure if the project asks for that. Otherwise gives the failure back.
+    pub(crate) async fn park(&self, failure: Failure) -> Result<(), Failure> {
+        let (record, passes) = (self.record(), failure.is_transient() || failure.is_fenced());
+        let Some(name) = failure.table().filter(|_| self.settings.parks && !passes) else {
+            return Err(failure);
+        };
+        let known = record.tables.get(name).cloned();
+        let destination = self
+            .settings
+            .with_project(|project| self.settings.destination(project, name))?;
+        let Some(destination) = destination.filter(|_| !known.as_ref().is_some_and(DetachedTable::is_parked))
+        else {
+            return Err(failure);
+        };
+        let now_ms = self.settings.metadata.now_ms();
+        let table = DetachedTable {
+            phase: TablePhase::Parked(ParkCause::from(&failure)),
+            ..known.unwrap_or_else(|| {
+                DetachedTable::waiting(destination, CopyMode::Recopy, String::new(), now_ms)
+            })
+        };
+        self.update(|record| record.detach(name, table)).await.map(drop)
+    }
+
+    /// Rebuilds the table of a failure that a schema change has caused, or parks it. Otherwise gives the failure back.
+    pub(crate) async fn rebuild(&self, failure: Failure) -> Result<(), Failure> {
+        let (record, passes) = (self.record(), failure.is_transient() || failure.is_fenced());
+        let is_left_out = |name: &&TableName| {
+            record
+                .tables
+                .get(*name)
+                .is_some_and(|t| t.mode == CopyMode::Rebuild)
+        };
+        let Some(name) = failure.table().filter(|name| !passes && !is_left_out(name)) else {
+            return self.park(failure).await;
+        };
+        let change = SchemaChange {
+            objects: BTreeSet::from([name.clone()]),
+            are_views: false,
+            may_remove: false,
+            obstacle: (failure.code() == codes::dst::PRIVILEGE_MISSING).then_some("that would not help"),
+            code: failure.code(),
+            reason: failure.detail().to_owned(),
+        };
+        match self.take_over(&change).await? {
+            Some(obstacle) => Err(not_rebuilt(&change, &obstacle)),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The stop for a change that needs the user's decision.
+pub(super) fn not_rebuilt(change: &SchemaChange, obstacle: &str) -> Failure {
+    let words = format!("{}; it is not rebuilt: {obstacle}", change.reason);
+    Failure::new(codes::apply::TABLE_NOT_STREAMING, words)
+}

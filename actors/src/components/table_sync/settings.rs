@@ -1,0 +1,90 @@
+//! What copying single tables needs of its project.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use oms_apply::{CascadeScope, ImportConfig, ImportTuning, SyncConfig};
+use oms_connector::TableRebuilder;
+use oms_core::{ComponentId, ComponentKind, Failure, ProjectId, Sink, Source, TableName, codes};
+use oms_plan::{NewTables, server_id, table_name};
+use oms_proto::{meta::ProjectRecord, v1::ObjectState};
+
+use crate::{Live, LogRegistry, Metadata};
+
+/// Opens the source with its present definitions and the project's filters. Each copy needs its own: a standby is only as
+/// recent as the primary was when the first reader was opened.
+pub(crate) type CopySourceFactory = Box<dyn Fn() -> Result<Arc<dyn Source>, Failure> + Send + Sync>;
+
+/// The connections and options for copying single tables.
+pub(crate) struct TableSyncSettings {
+    pub(crate) metadata: Metadata,
+    pub(crate) project: ProjectId,
+    pub(crate) log_registry: Arc<LogRegistry>,
+    pub(crate) source: CopySourceFactory,
+    pub(crate) sink: Arc<dyn Sink>,
+    /// `None` if the destination's tables cannot be replaced.
+    pub(crate) rebuilder: Option<Arc<dyn TableRebuilder>>,
+    pub(crate) import: ImportConfig,
+    pub(crate) tuning: Live<ImportTuning>,
+    pub(crate) apply: SyncConfig,
+    pub(crate) cascades: CascadeScope,
+    /// Tables with a DML filter.
+    pub(crate) always_safe: Vec<TableName>,
+    /// An error of one table parks it.
+    pub(crate) parks: bool,
+    /// The most bytes that are rebuilt without asking, or why none are.
+    pub(crate) automatic_rebuild: Result<u64, String>,
+    /// Tables with a filter or a choice of columns. These name columns, so after a change they may no longer hide what they should.
+    pub(crate) filtered: BTreeSet<TableName>,
+    /// `None` unless DDL is replicated.
+    pub(crate) new_tables: Option<NewTables>,
+}
+
+impl TableSyncSettings {
+    /// Reads this node's copy of the project's record.
+    pub(super) fn with_project<T>(&self, read: impl FnOnce(&ProjectRecord) -> T) -> Result<T, Failure> {
+        let state = self.metadata.state()?;
+        let record = state.project(self.project.as_str());
+        record
+            .map(read)
+            .ok_or_else(|| Failure::new(codes::apply::FENCED, "the project was deleted"))
+    }
+
+    /// Where a table or view goes; `None` if it is not selected.
+    pub(super) fn destination(&self, project: &ProjectRecord, name: &TableName) -> Option<TableName> {
+        let is_removed = project.objects.iter().any(|o| {
+            o.state() == ObjectState::Removed
+                && o.part.is_empty()
+                && (&o.database, &o.table) == (&name.database, &name.table)
+        });
+        let mut selected = project.selection.iter();
+        let listed = selected.find(|o| {
+            o.source
+                .as_ref()
+                .is_some_and(|s| s.table == name.table && s.database == name.database)
+        });
+        match listed {
+            _ if is_removed => None,
+            Some(object) => object.destination.as_ref().map(table_name),
+            None => self.new_tables.as_ref()?.destination(name),
+        }
+    }
+
+    pub(super) fn rebuilder(&self) -> Result<&dyn TableRebuilder, Failure> {
+        let words = "tables of this destination cannot be replaced; alter the table there and recopy it";
+        self.rebuilder
+            .as_deref()
+            .ok_or_else(|| Failure::new(codes::apply::TABLE_NOT_STREAMING, words))
+    }
+
+    /// The name under which copies claim the destination, for a checkpoint and chunk receipts of their own. It is of the
+    /// project's family, so that loop prevention and a switchover know these writes.
+    pub(super) fn copy_component(&self) -> Result<ComponentId, Failure> {
+        let own = format!("t{:06x}", server_id(self.project.as_str()) & 0xff_ffff);
+        let project = self
+            .project
+            .reverse(&own)
+            .or_else(|_| ProjectId::from_suffix(&own));
+        let project = project.map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))?;
+        Ok(ComponentId::new(project, ComponentKind::IncrSync))
+    }
+}

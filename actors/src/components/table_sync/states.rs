@@ -1,0 +1,256 @@
+//! Keeps the table states at the destination, under the claim of incremental synchronization, and reports them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use oms_core::{Claim, Failure, TableName, TableNameMapping, codes};
+use oms_meta::{LISTED_TABLE_STATES, MetaCommand};
+use oms_plan::{all_mappings, table_name};
+use oms_proto::{
+    meta::{ReportTableStates, TableRequest},
+    v1::{ErrorInfo, ObjectName, TableState, TableStatus},
+};
+use parking_lot::Mutex;
+
+use super::{
+    TableSyncSettings,
+    policy::StreamingTables,
+    record::{CopyMode, DetachedTable, TablePhase, TableStateRecord, rebuilt_table},
+};
+use crate::{Context, ReportedFact};
+
+/// Characters of a reason or an error in the metadata.
+const REPORTED_CHARACTERS: usize = 600;
+
+/// The states of a project's tables. Only the task of the main stream changes them, between two runs or at DDL.
+pub(crate) struct TableStates {
+    pub(super) settings: TableSyncSettings,
+    record: Mutex<Arc<TableStateRecord>>,
+    owner: Mutex<Option<(Context, Arc<dyn Claim>)>>,
+    pub(super) streaming: Mutex<StreamingTables>,
+    pub(super) is_catching_up: AtomicBool,
+    /// The last report of this run; locked while one is made.
+    reported: tokio::sync::Mutex<Option<ReportTableStates>>,
+}
+
+impl TableStates {
+    pub(crate) fn new(settings: TableSyncSettings) -> Self {
+        Self {
+            settings,
+            record: Mutex::default(),
+            owner: Mutex::default(),
+            streaming: Mutex::default(),
+            is_catching_up: AtomicBool::new(false),
+            reported: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Works under this claim of the main stream from now on.
+    pub(crate) fn renew(&self, context: &Context, claim: Arc<dyn Claim>) {
+        *self.owner.lock() = Some((context.clone(), claim));
+    }
+
+    pub(super) fn owner(&self) -> Result<(Context, Arc<dyn Claim>), Failure> {
+        let owner = self.owner.lock().clone();
+        owner.ok_or_else(|| Failure::new(codes::apply::INTERNAL, "table states are used before a claim"))
+    }
+
+    /// Reads the stored states, after a claim.
+    pub(super) async fn load(&self, context: &Context) -> Result<(), Failure> {
+        let stored = match self.settings.sink.records(&context.id) {
+            Some(reader) => TableStateRecord::load(&*reader).await?,
+            None => None,
+        };
+        *self.record.lock() = Arc::new(stored.unwrap_or_default());
+        *self.reported.lock().await = None;
+        Ok(())
+    }
+
+    pub(super) fn record(&self) -> Arc<TableStateRecord> {
+        self.record.lock().clone()
+    }
+
+    /// The tables and views that the main stream leaves out.
+    pub(crate) fn detached(&self) -> BTreeSet<TableName> {
+        self.record().tables.keys().cloned().collect()
+    }
+
+    pub(crate) fn parks(&self) -> bool {
+        self.settings.parks
+    }
+
+    /// Changes the states durably, and says whether they differ.
+    pub(super) async fn update(&self, change: impl FnOnce(&mut TableStateRecord)) -> Result<bool, Failure> {
+        let before = self.record();
+        let mut after = TableStateRecord::clone(&before);
+        change(&mut after);
+        after.release_children();
+        if after == *before {
+            return Ok(false);
+        }
+        let (context, claim) = self.owner()?;
+        after.save(&*claim.record_writer()?).await?;
+        for (name, table) in &after.tables {
+            match &table.phase {
+                phase if before.tables.get(name).is_some_and(|t| t.phase == *phase) => {}
+                TablePhase::Waiting => context
+                    .log
+                    .info(format!("{name} waits to be copied: {}", table.reason)),
+                TablePhase::Parked(cause) => {
+                    context
+                        .log
+                        .error(format!("{name} is parked: {} {}", cause.code, cause.message));
+                }
+                TablePhase::Copying => {}
+            }
+        }
+        *self.record.lock() = Arc::new(after);
+        Ok(true)
+    }
+
+    pub(super) fn pending_requests(&self) -> Result<Vec<TableRequest>, Failure> {
+        let taken = self.record().last_request;
+        self.settings.with_project(|project| {
+            let pending = project.table_requests.iter().filter(|r| r.number > taken);
+            pending.cloned().collect()
+        })
+    }
+
+    /// Lets the tables of new requests wait for their copy.
+    pub(crate) async fn take_requests(&self) -> Result<(), Failure> {
+        let requests = self.pending_requests()?;
+        let Some(last) = requests.last().map(|request| request.number) else {
+            return Ok(());
+        };
+        let now = (self.settings.source)()?.current_position().await?;
+        let (record, now_ms) = (self.record(), self.settings.metadata.now_ms());
+        let mut modes = BTreeMap::new();
+        for request in &requests {
+            let lists = [
+                (&request.repaired, CopyMode::Repair),
+                (&request.emptied, CopyMode::Recopy),
+                (&request.rebuilt, CopyMode::Rebuild),
+            ];
+            for (names, mode) in lists {
+                modes.extend(names.iter().map(|name| (table_name(name), mode)));
+            }
+        }
+        let requested = self.settings.with_project(|project| {
+            let table = |(name, mode): (TableName, CopyMode)| {
+                let destination = self.settings.destination(project, &name)?;
+                let table = DetachedTable {
+                    is_view: record.tables.get(&name).is_some_and(|table| table.is_view),
+                    requested_at: Some(now.clone()),
+                    ..DetachedTable::waiting(destination, mode, "requested".to_owned(), now_ms)
+                };
+                Some((name, table))
+            };
+            modes.into_iter().filter_map(table).collect::<Vec<_>>()
+        })?;
+        let is_given_up = |(name, table): &&(TableName, DetachedTable)| {
+            table.mode != CopyMode::Rebuild && !table.is_view && self.is_rebuilt(name)
+        };
+        let given_up = requested.iter().filter(is_given_up);
+        let given_up: Vec<_> = given_up
+            .map(|(name, table)| rebuilt_table(name, table, false))
+            .collect();
+        self.update(|record| {
+            record.last_request = last;
+            for (name, table) in requested {
+                record.detach(&name, table);
+            }
+        })
+        .await?;
+        let (context, claim) = self.owner()?;
+        self.drop_shadows(&context, &*claim, &given_up).await
+    }
+
+    /// Tells the metadata of the states and of new tables. It must know them before the checkpoint moves on, or the project would
+    /// count as caught up.
+    pub(crate) async fn report(&self) -> Result<(), Failure> {
+        let mut reported = self.reported.lock().await;
+        let (record, (context, _)) = (self.record(), self.owner()?);
+        let mut tables: Vec<TableStatus> = record
+            .tables
+            .iter()
+            .map(|(name, t)| self.status(name, t))
+            .collect();
+        tables.sort_by_key(|status| status.state() != TableState::Parked);
+        let unlisted = tables.len().saturating_sub(LISTED_TABLE_STATES);
+        tables.truncate(LISTED_TABLE_STATES);
+        let report = ReportTableStates {
+            project: self.settings.project.to_string(),
+            epoch: context.epoch.0,
+            tables,
+            unlisted: u32::try_from(unlisted).unwrap_or(u32::MAX),
+            taken_request: record.last_request,
+        };
+        if reported.as_ref() == Some(&report) {
+            return Ok(());
+        }
+        let (added, is_known) = self.settings.with_project(|project| {
+            let listed: BTreeSet<TableName> = all_mappings(project).into_iter().map(|m| m.source).collect();
+            let added = record
+                .tables
+                .iter()
+                .filter(|(name, t)| !t.is_view && !listed.contains(name));
+            let added = added.map(|(name, table)| TableNameMapping {
+                source: name.clone(),
+                destination: table.destination.clone(),
+            });
+            let is_known = project.taken_table_request == report.taken_request
+                && project
+                    .public
+                    .as_ref()
+                    .is_some_and(|p| p.table_states == report.tables);
+            (added.collect::<Vec<_>>(), is_known)
+        })?;
+        if !is_known {
+            let command = MetaCommand::ReportTableStates(report.clone());
+            self.settings.metadata.propose(command).await?;
+        }
+        if !added.is_empty() {
+            let gone = Vec::new();
+            context
+                .reporter
+                .facts(ReportedFact::Tables { added, gone })
+                .await?;
+        }
+        *reported = Some(report);
+        Ok(())
+    }
+
+    fn status(&self, name: &TableName, table: &DetachedTable) -> TableStatus {
+        let shortened = |text: &str| text.chars().take(REPORTED_CHARACTERS).collect();
+        let (state, error) = match &table.phase {
+            TablePhase::Waiting => (TableState::Waiting, None),
+            TablePhase::Copying if self.is_catching_up.load(Ordering::Relaxed) => {
+                (TableState::CatchingUp, None)
+            }
+            TablePhase::Copying => (TableState::Copying, None),
+            TablePhase::Parked(cause) => (TableState::Parked, Some(cause)),
+        };
+        TableStatus {
+            table: Some(ObjectName {
+                database: name.database.clone(),
+                table: name.table.clone(),
+            }),
+            state: state as i32,
+            reason: match error {
+                Some(_) => String::new(),
+                None => shortened(&table.reason),
+            },
+            error: error.map(|cause| ErrorInfo {
+                code: cause.code.clone(),
+                message: shortened(&cause.message),
+                failed_at_ms: table.since_ms,
+            }),
+            since_ms: table.since_ms,
+        }
+    }
+}

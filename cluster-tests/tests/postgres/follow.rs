@@ -1,0 +1,104 @@
+//! `incremental.ddl: follow`: changed tables are rebuilt, and new ones join.
+
+use oms_proto::v1::TableState;
+
+use super::{Bed, reverse::omsnode};
+
+const TABLES: &str = "
+    CREATE TYPE role AS ENUM ('user', 'admin');
+    CREATE TABLE member (id int PRIMARY KEY, name varchar(5) NOT NULL, role role);
+    CREATE TABLE post (id int PRIMARY KEY, member int REFERENCES member);
+    CREATE TABLE obsolete (id int PRIMARY KEY);
+    CREATE TABLE event (m int, id int, PRIMARY KEY (m, id)) PARTITION BY LIST (m);
+    CREATE TABLE event_1 PARTITION OF event FOR VALUES IN (1);
+    CREATE TABLE event_2 PARTITION OF event FOR VALUES IN (2);
+    INSERT INTO member VALUES (1, 'a', 'user'), (2, 'b', 'admin');
+    INSERT INTO post VALUES (1, 1);
+    INSERT INTO event VALUES (1, 1), (2, 2);";
+
+const NAMES: &str = "SELECT table_name FROM information_schema.tables WHERE table_schema = 'shop' ORDER BY 1";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deployment_stops_nothing() {
+    let bed = Bed::usual(TABLES).await;
+    bed.migrate("incremental: {ddl: columns}").await;
+    bed.run("ALTER TABLE member ALTER name TYPE varchar(50), ALTER name DROP NOT NULL")
+        .await;
+    bed.assert_stops("OMS-APPLY-0003", &["member"]).await;
+    omsnode(&bed.node, 0, "project set test incremental.ddl=follow");
+    bed.resume().await;
+    for statements in [
+        "INSERT INTO member VALUES (3, NULL, 'user'), (4, 'a longer name', NULL)",
+        "CREATE TABLE tag (id int PRIMARY KEY, label varchar(9) UNIQUE); INSERT INTO tag VALUES (1, 'x'), (2, 'y')",
+        "ALTER TABLE post RENAME TO article; ALTER TABLE article ADD token uuid DEFAULT gen_random_uuid()",
+        "DROP TABLE obsolete",
+        "ALTER TABLE event DETACH PARTITION event_1",
+        "CREATE TABLE keyless (n int); INSERT INTO keyless VALUES (1)",
+    ] {
+        bed.run(statements).await;
+    }
+    // It is not published, because the application could then no longer update it.
+    let is_alone =
+        |p: &oms_proto::v1::Project| matches!(&*p.table_states, [only] if only.state() == TableState::Parked);
+    bed.project
+        .wait(&bed.node, "one parked table", is_alone)
+        .await
+        .unwrap();
+    assert!(omsnode(&bed.node, 1, "project wait test").contains("REPLICA IDENTITY FULL"));
+    bed.run("UPDATE keyless SET n = 2; ALTER TABLE keyless REPLICA IDENTITY FULL")
+        .await;
+    bed.project
+        .wait(&bed.node, "all tables", |p| p.table_states.is_empty())
+        .await
+        .unwrap();
+
+    // The old values of the second unique key are not logged.
+    for statements in [
+        "UPDATE tag SET label = 'z' WHERE id = 1",
+        "UPDATE tag SET label = 'x' WHERE id = 2",
+        "DELETE FROM tag WHERE id = 1",
+        "INSERT INTO tag VALUES (3, 'z')",
+        "TRUNCATE keyless; INSERT INTO keyless VALUES (3), (3)",
+        "INSERT INTO event_1 VALUES (1, 5); ALTER TABLE tag ADD note text DEFAULT 'n'",
+        "ALTER TYPE role RENAME VALUE 'user' TO 'reader'",
+    ] {
+        bed.run(statements).await;
+    }
+    bed.caught_up().await;
+    for table in ["member", "article", "tag", "event", "event_1", "keyless"] {
+        bed.assert_same("*", table).await;
+    }
+    let names = bed.at_destination(NAMES).await.concat();
+    assert_eq!(names, ["article", "event", "event_1", "keyless", "member", "tag"]);
+    let keys = "SELECT table_name, referenced_table_name FROM information_schema.referential_constraints";
+    assert_eq!(bed.at_destination(keys).await, [["article", "member"]]);
+    omsnode(&bed.node, 0, "project watch test --until verified --timeout 2m");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn routine_ddl_needs_no_rebuild() {
+    let bed = Bed::usual(
+        "CREATE TABLE bill (y int, id int, number int, PRIMARY KEY (y, id), UNIQUE (y, number)) PARTITION BY LIST (y);
+         CREATE TABLE bill_1 PARTITION OF bill FOR VALUES IN (1);
+         CREATE TABLE pair (a int NOT NULL UNIQUE, b int NOT NULL UNIQUE);
+         CREATE TABLE person (id int PRIMARY KEY);
+         ALTER TABLE bill REPLICA IDENTITY FULL; ALTER TABLE bill_1 REPLICA IDENTITY FULL; ALTER TABLE pair REPLICA IDENTITY FULL;
+         INSERT INTO bill VALUES (1, 1, 1); INSERT INTO pair VALUES (1, 1); INSERT INTO person VALUES (1)",
+    )
+    .await;
+    bed.migrate("incremental: {ddl: columns}").await;
+    for statements in [
+        "CREATE TABLE bill_2 PARTITION OF bill FOR VALUES IN (2)",
+        "INSERT INTO bill VALUES (2, 1, 1), (2, 2, 2); DELETE FROM bill WHERE id = 2",
+        "REINDEX INDEX CONCURRENTLY pair_a_key",
+        "INSERT INTO pair VALUES (2, 2)",
+        "ALTER TABLE person ADD nickname varchar(255) DEFAULT NULL",
+        "INSERT INTO person VALUES (2, 'b')",
+    ] {
+        bed.run(statements).await;
+    }
+    bed.caught_up().await;
+    for table in ["bill", "pair", "person"] {
+        bed.assert_same("*", table).await;
+    }
+}

@@ -30,8 +30,8 @@ pub use components::{
     FailedChange, FollowedSelection, FullImport, FullImportSettings, FullVerification,
     FullVerificationSettings, IncrSync, IncrSyncSettings, LogConsumer, LogReaders, LogRegistration,
     LogRegistry, LogStart, LogStream, LoopCount, NewTables, NoOtherNodes, OpenLog, OtherNodes,
-    ReconcileSettings, SchemaHistoryReader, SettleTarget, SharedStore, Store, StoreSettings, StoreSite,
-    UserInterventions, load_pairs_each, log_consumer,
+    ReconcileSettings, SchemaHistoryReader, SettleTarget, SharedStore, SkippedChange, Store, StoreSettings,
+    StoreSite, UserInterventions, load_pairs_each, log_consumer,
 };
 pub use components::{
     PrimaryWatch, SwitchoverDatabases, precheck_items, refuse_cycles, reverse_missing, shared_topics,

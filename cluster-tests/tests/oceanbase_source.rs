@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 
 use oms_proto::v1::{
     AddObjectsRequest, CreateProjectRequest, DatabaseSelection, DdlSynchronization, ListComponentsRequest,
-    LostChanges, Project, ProjectSpec, ProjectState, SetProjectRequest, Setting, StepKind, StepState,
-    TableSelection,
+    Project, ProjectSpec, ProjectState, SetProjectRequest, Setting, StepKind, StepState, TableSelection,
 };
 use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 
@@ -337,7 +336,9 @@ async fn nothing_is_skipped_that_the_source_has_forgotten() {
     let mut client = scenario.source.client().await.unwrap();
     client.query_drop("CREATE DATABASE `load`").await.unwrap();
     prepare(&scenario).await;
-    scenario.launch(scenario.spec(&["load"])).await.unwrap();
+    let mut spec = scenario.spec(&["load"]);
+    spec.incremental.get_or_insert_default().ddl = DdlSynchronization::Follow.into();
+    scenario.launch(spec).await.unwrap();
     let project = scenario.project.clone();
     project.wait_caught_up(&scenario.node).await.unwrap();
 
@@ -364,15 +365,16 @@ async fn nothing_is_skipped_that_the_source_has_forgotten() {
     assert_eq!(code, "OMS-SRC-0008", "{message}");
     make_up_for_it(&scenario).await;
     scenario.assert_equal("load", &OTHERS).await.unwrap();
-    client
-        .query_drop("UPDATE load.swaps SET u = u + 1000")
-        .await
-        .unwrap();
+    let later = [
+        "ALTER TABLE load.swaps ADD n INT",
+        "UPDATE load.swaps SET u = u + 1000, n = 1",
+    ];
+    client.run_all(&later).await.unwrap();
     project.wait_caught_up(&scenario.node).await.unwrap();
     scenario.assert_equal("load", &OTHERS).await.unwrap();
 }
 
-/// Tables cannot be merged, none be added, and statements not be followed where lost changes are made up for.
+/// Tables can be neither merged nor added.
 #[tokio::test(flavor = "multi_thread")]
 async fn refuses_what_rounds_cannot_do() {
     let scenario = Scenario::start(ServerKind::SeekDb, ServerKind::MariaDb)
@@ -399,22 +401,17 @@ async fn refuses_what_rounds_cannot_do() {
         ..scenario.spec(&[])
     };
     let mut client = scenario.node.projects().await.unwrap();
-    let mut follows = spec.clone();
-    let incremental = follows.incremental.get_or_insert_default();
-    incremental.ddl = DdlSynchronization::Follow.into();
-    incremental.lost_changes = LostChanges::Reconcile.into();
     let merges = ProjectSpec {
         merge_tables: true,
         ..spec.clone()
     };
-    for (spec, words) in [
-        (follows, "`reconcile` and `incremental.ddl: follow`"),
-        (merges, format!("OceanBase {CANNOT_MERGE}").as_str()),
-    ] {
-        let request = CreateProjectRequest { spec: Some(spec) };
-        let refused = client.create_project(request).await.unwrap_err();
-        assert!(refused.message().contains(words), "{}", refused.message());
-    }
+    let request = CreateProjectRequest { spec: Some(merges) };
+    let refused = client.create_project(request).await.unwrap_err();
+    assert!(
+        refused.message().contains(&format!("OceanBase {CANNOT_MERGE}")),
+        "{}",
+        refused.message()
+    );
     scenario.launch(spec).await.unwrap();
     let project = &scenario.project;
     project.wait_caught_up(&scenario.node).await.unwrap();

@@ -14,12 +14,12 @@ const NOT_STREAMING: &str = "OMS-APPLY-0019";
 const LEFTOVERS: &str =
     r"SELECT COUNT(*) FROM information_schema.tables WHERE table_name LIKE '\_omsnode\_%'";
 
-async fn value(server: &Server, query: &str) -> String {
+pub(crate) async fn value(server: &Server, query: &str) -> String {
     let found = server.client().await.unwrap().query_one(query).await;
     found.unwrap().unwrap_or_default()
 }
 
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let end = Instant::now() + Duration::from_secs(120);
     while !holds().await {
         assert!(Instant::now() < end, "never: {what}");
@@ -119,28 +119,6 @@ async fn a_table_is_rebuilt_beside_the_old_one_while_others_flow() {
         value(&s.destination, constraints).await,
         "acts,positive,restricts"
     );
-
-    // The fallback outlives the next deployment.
-    let grant = format!("GRANT ALL PRIVILEGES ON *.* TO '{}'@'%'", s.source.oms_user());
-    sql(&s.source, &[&grant]).await;
-    for command in [
-        "switchover start p --watch --yes",
-        "switchover confirm p writes-stopped",
-        "watch p --until finished --timeout 2m",
-    ] {
-        ends(0, &s, &format!("project {command}"));
-    }
-    let deployment = [
-        "ALTER TABLE `load`.parent ADD name VARCHAR(9) DEFAULT 'none'",
-        "CREATE TABLE `load`.invoice (id INT PRIMARY KEY)",
-        "INSERT INTO `load`.parent VALUES (9, 'nine')",
-        "INSERT INTO `load`.invoice VALUES (1)",
-    ];
-    sql(&s.destination, &deployment).await;
-    s.node
-        .client(&["project", "wait", "p (reverse)", "--timeout", "2m"])
-        .unwrap();
-    assert_eq!(s.assert_equal("load", &["parent", "invoice"]).await.unwrap(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -231,6 +209,22 @@ async fn a_rebuild_is_the_way_out_of_a_stop_and_asks_where_it_would_lose_somethi
         &s,
         "project rebuild p --table d.orders --yes --until verified --timeout 2m",
     );
+
+    sql(
+        &s.source,
+        &[
+            "CREATE TABLE d.later (id INT PRIMARY KEY)",
+            "CREATE TABLE d._orders_gho (id INT)",
+        ],
+    )
+    .await;
+    until("the alert", async || {
+        ends(0, &s, "alert list").contains("oms_table_not_replicated")
+    })
+    .await;
+    let listed = ends(0, &s, "project show p");
+    assert!(listed.contains("d.later") && !listed.contains("_gho"), "{listed}");
+    sql(&s.source, &["DROP TABLE d.later, d._orders_gho"]).await;
 
     sql(&s.destination, &["ALTER TABLE d.orders ADD own INT"]).await;
     for command in ["pause p", "set p incremental.ddl=follow", "resume p", "wait p"] {

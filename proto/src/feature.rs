@@ -110,6 +110,8 @@ pub enum Feature {
     LateFullImport,
     /// Single tables are parked, copied again and rebuilt while the others flow.
     TableStates,
+    /// `project verify` adds the verification step to a project that lacks it.
+    LateVerification,
 }
 
 impl Feature {
@@ -161,6 +163,7 @@ impl Feature {
             | Self::WholeDatabaseSelection
             | Self::LateFullImport
             | Self::TableStates
+            | Self::LateVerification
             | Self::CopiedGeneratedColumns
             | Self::CycleCheck => 8,
         }

@@ -2,7 +2,9 @@
 
 use prost_types::Timestamp;
 
-use crate::v1::{DatabaseSelection, DdlSynchronization, KafkaOptions, ProjectSpec, TableErrorPolicy};
+use crate::v1::{
+    BadValuePolicy, DatabaseSelection, DdlSynchronization, KafkaOptions, ProjectSpec, TableErrorPolicy,
+};
 
 /// The zone of `shareplex`'s times unless another is chosen.
 pub const SHAREPLEX_ZONE: &str = "+08:00";
@@ -31,6 +33,12 @@ impl ProjectSpec {
     pub fn parks_tables(&self) -> bool {
         self.incremental
             .is_some_and(|i| i.on_table_error() == TableErrorPolicy::Park)
+    }
+
+    /// Whether a change with a value that the destination cannot hold is skipped and recorded.
+    pub fn skips_bad_values(&self) -> bool {
+        self.incremental
+            .is_some_and(|i| i.on_bad_value() == BadValuePolicy::Skip)
     }
 
     /// Whether omsnode's writes are recorded in a journal, so that a reverse project can run at the same time.

@@ -21,6 +21,8 @@ pub struct Capabilities {
     pub upserts: bool,
     /// Its log can be searched by time (`incremental.start_at`).
     pub seek_by_time: bool,
+    /// Capture can begin at a position that a user names (`start_position`).
+    pub seek_by_position: bool,
     /// One capture delivers the changes of all tables, so projects can share it (`share_log`) and objects can be added.
     pub shared_log: bool,
     /// Rows can be read as of an earlier position (`incremental.lost_changes: reconcile`).
@@ -52,6 +54,7 @@ impl Capabilities {
         cells: false,
         upserts: false,
         seek_by_time: false,
+        seek_by_position: false,
         shared_log: false,
         as_of_reads: false,
         ddl_replication: false,

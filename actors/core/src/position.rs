@@ -31,6 +31,12 @@ pub enum Position {
 }
 
 impl Position {
+    /// Whether only a change log that carries this very position can continue from it. Another capture of the same source has other
+    /// polling cycles, and a cycle cannot be applied from its middle.
+    pub fn ends_polling_cycle(&self) -> bool {
+        matches!(self, Self::Scn(_))
+    }
+
     /// The stable text form: JSON, for the destination's checkpoint rows and the change log.
     pub fn encode(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()

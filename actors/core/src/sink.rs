@@ -7,8 +7,8 @@ use oms_types::{ClaimNumber, ComponentId, ComponentKind, Epoch, ProjectId, codes
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ApplyCheckpoint, ChunkRange, ConflictRule, Failure, LaneState, Position, PressureGauge, RecordReader,
-    RecordWriter, Row, TableName, TablePair, TableSchema,
+    ApplyCheckpoint, ChunkRange, ConflictRule, ErrorCode, Failure, LaneState, Position, PressureGauge,
+    RecordReader, RecordWriter, Row, TableName, TablePair, TableSchema,
 };
 
 /// A database that rows are written to. Cheap to share.
@@ -366,6 +366,16 @@ pub trait Applier: Send {
     /// # Errors
     /// `OMS-APPLY-0001`/`-0002` in strict mode, naming the table and key columns but no values.
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure>;
+
+    /// Like [`Applier::write`], but a failure that `is_refusal` accepts is given back with this call undone and the transaction
+    /// still open. A destination without savepoints fails as `write` does.
+    async fn try_write(
+        &mut self,
+        ops: &[RowOp],
+        _is_refusal: fn(ErrorCode) -> bool,
+    ) -> Result<Option<Failure>, Failure> {
+        self.write(ops).await.map(|()| None)
+    }
 
     /// Reports, as part of the transaction, that everything the source committed up to this time (microseconds since
     /// the epoch) has been written.

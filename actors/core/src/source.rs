@@ -92,6 +92,16 @@ pub trait Source: Send + Sync + std::fmt::Debug {
         Err(Failure::new(codes::api::INVALID_ARGUMENT, words))
     }
 
+    /// Returns the position that a user has named in the source's own terms, exactly.
+    ///
+    /// # Errors
+    /// `OMS-SRC-0008` when the log does not reach back that far; `OMS-API-0001` if the text names no position between two of its
+    /// transactions.
+    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
+        let words = format!("capture from this source cannot begin at {text:?}");
+        Err(Failure::new(codes::api::INVALID_ARGUMENT, words))
+    }
+
     /// Checks that the log can still be read from the position.
     ///
     /// # Errors

@@ -65,6 +65,10 @@ fn capture(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
         Some(format!(
             "incremental.start_at: {product} has no log that could be searched by time; changes are captured from the start of the project"
         ))
+    } else if !spec.start_position.is_empty() && !source.seek_by_position {
+        Some(format!(
+            "start_position: capture from {product} cannot begin at an earlier position; use the step `full`"
+        ))
     } else if spec.replicates_ddl() && source.column_changes {
         let obstacle = table_obstacle(TableOperation::Rebuild, spec, source)?;
         Some(format!(
@@ -88,10 +92,15 @@ fn capture(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
     }
 }
 
-/// A parked table comes back only by a copy.
+/// A parked or incomplete table comes back only by a copy.
 fn parking(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
-    let obstacle = table_obstacle(TableOperation::Copy, spec, source).filter(|_| spec.parks_tables())?;
-    Some(format!("incremental.on_table_error: {obstacle}; set `stop`"))
+    let keys = [
+        ("on_table_error", spec.parks_tables()),
+        ("on_bad_value", spec.skips_bad_values()),
+    ];
+    let (key, _) = keys.into_iter().find(|(_, is_set)| *is_set)?;
+    let obstacle = table_obstacle(TableOperation::Copy, spec, source)?;
+    Some(format!("incremental.{key}: {obstacle}; set `stop`"))
 }
 
 fn lost_changes(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
@@ -102,9 +111,6 @@ fn lost_changes(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
             "incremental.lost_changes: {} cannot be read as of an earlier position; import the tables again instead",
             source.product
         ))
-    } else if spec.replicates_ddl() {
-        Some("incremental.lost_changes: `reconcile` and `incremental.ddl: follow` do not go together: DDL that was lost with the \
-             changes could not be replicated".to_owned())
     } else {
         None
     }
@@ -220,7 +226,7 @@ mod tests {
             (out, false, reconcile(plain), ""),
             ((&WITH_LOG, &WITH_LOG), false, both_ways, "leave it out"),
             (back, false, reconcile(plain), "MariaDB cannot be read as of"),
-            (out, false, follow(reconcile(plain)), "do not go together"),
+            (out, false, follow(reconcile(plain)), ""),
             (out, false, follow(both_ways), "`incremental.ddl: stop`"),
             (out, false, reconcile(both_ways), "would be lost"),
             (out, true, follow(plain), "emptied"),

@@ -29,16 +29,19 @@ pub fn table_obstacle(
 }
 
 fn copy_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
-    if source.net_changes || source.as_of_reads || source.cells {
+    if source.cells {
         return Some(format!(
             "single tables of {} cannot be copied while its changes are applied",
             source.product
         ));
     }
+    let has_all_rows = has_step(spec, StepKind::FullTransfer)
+        || !spec.reverse_of.is_empty()
+        || !spec.start_position.is_empty();
     let obstacle = if spec.publishes() {
         "single tables cannot be sent to a queue again"
-    } else if !has_step(spec, StepKind::FullTransfer) || !has_step(spec, StepKind::IncrTransfer) {
-        "single tables are copied only in a project with the steps `full` and `incremental`"
+    } else if !has_all_rows || !has_step(spec, StepKind::IncrTransfer) {
+        "single tables are copied only in a project with the step `incremental`, and with the step `full`, `start_position` or `reverse_of`"
     } else if spec.merge_tables {
         "merged tables cannot be copied while changes are applied"
     } else if spec.is_bidirectional() || spec.conflicts.is_some() {

@@ -6,6 +6,7 @@ use oms_core::{Capabilities, LoopPrevention};
 pub(crate) const WITH_LOG: Capabilities = Capabilities {
     product: "MariaDB",
     seek_by_time: true,
+    seek_by_position: true,
     shared_log: true,
     ddl_replication: true,
     loop_prevention: LoopPrevention::LogMarker,

@@ -29,6 +29,23 @@ pub struct FailedChange {
 }
 
 impl FailedChange {
+    /// Describes a change, without its transaction.
+    pub(super) fn of(
+        op: &RowOp,
+        pair: &TablePair,
+        dialect: &dyn SqlDialect,
+        charsets: &dyn Charsets,
+    ) -> Self {
+        let row = op.before.as_ref().or(op.after.as_ref());
+        Self {
+            transaction: 0,
+            change: kind_of(op),
+            condition: row.map_or_else(String::new, |row| {
+                condition(pair, row, op.cascades, dialect, charsets)
+            }),
+        }
+    }
+
     /// The last one that incremental synchronization noted.
     ///
     /// # Errors
@@ -112,15 +129,7 @@ impl FailedChangeSearch<'_> {
         };
         let change = FailedChange {
             transaction: origin.number,
-            change: kind_of(&op),
-            condition: op
-                .before
-                .iter()
-                .chain(&op.after)
-                .next()
-                .map_or_else(String::new, |row| {
-                    condition(pair, row, op.cascades, dialect, charsets)
-                }),
+            ..FailedChange::of(&op, pair, dialect, charsets)
         };
         if let Err(why) = keep(&*self.claim, &change).await {
             context

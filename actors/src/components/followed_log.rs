@@ -92,6 +92,8 @@ pub(crate) struct ResumingLogReader {
     log: Arc<ComponentLog>,
     /// The last border that was handed out.
     border: Border,
+    /// Another log must carry that very position.
+    exact: bool,
     next: Option<(LogId, LogSeq)>,
     last_time_us: i64,
     /// A part of a transaction was handed out.
@@ -108,7 +110,8 @@ enum Border {
 }
 
 impl ResumingLogReader {
-    /// Opens the log behind a position; waits for the Store, and for the log to come there.
+    /// Opens the log behind a position; waits for the Store, and for the log to come there. Unless `exact`, a transaction that
+    /// began before the position may come first.
     ///
     /// # Errors
     /// `OMS-APPLY-0006` when the log does not reach back to the position; others that do not pass by
@@ -116,7 +119,7 @@ impl ResumingLogReader {
     pub(crate) async fn open(
         log_registry: Arc<LogRegistry>,
         (project, reader): (ProjectId, &ProjectId),
-        from: &Position,
+        (from, exact): (&Position, bool),
         link: Arc<CurrentLogHandle>,
         log: Arc<ComponentLog>,
     ) -> Result<Self, Failure> {
@@ -128,6 +131,7 @@ impl ResumingLogReader {
             link,
             log,
             border: Border::Known(from.clone()),
+            exact,
             next: None,
             last_time_us: 0,
             within: false,
@@ -149,7 +153,7 @@ impl ResumingLogReader {
     pub(crate) async fn open_needed(
         log_registry: Arc<LogRegistry>,
         who: (ProjectId, &ProjectId),
-        from: &Position,
+        from: (&Position, bool),
         link: Arc<CurrentLogHandle>,
         log: Arc<ComponentLog>,
     ) -> Result<Self, Failure> {
@@ -261,6 +265,7 @@ impl ResumingLogReader {
             },
             next: self.next,
             consumer: self.consumer.clone(),
+            exact: self.exact,
         })
     }
 
@@ -325,6 +330,11 @@ impl ResumingLogReader {
                 codes::apply::POSITION_BEHIND_STORE,
                 format!("{border}: {}", failure.detail()),
             ));
+        }
+        if self.exact && failure.code() == codes::store::POSITION_UNKNOWN {
+            // Not waited for: the next log begins at the checkpoint, which may be before the border.
+            let words = "the change log has other polling cycles than were applied, and is begun again";
+            return Err(Failure::new(codes::src::TRANSIENT, words));
         }
         if !failure.is_transient() && failure.code() != codes::store::POSITION_PURGED {
             return Err(failure);

@@ -7,7 +7,7 @@ use oms_connector::{SchemaCheck, SchemaFindings};
 use oms_core::{
     Backoff, ClaimToken, Failure, Sink, SinkOptions, Source, TableName, TableNameMapping, TablePair, codes,
 };
-use oms_proto::v1::{TableState, TableStatus};
+use oms_proto::v1::TableStatus;
 use oms_types::{ComponentId, ComponentKind};
 use oms_verify::{
     Charsets, ReplicationBarrier, RunScope, RunSummary, SourceAndSink, TableResult, TableStage, TableVerdict,
@@ -99,7 +99,7 @@ impl FullVerification {
     /// Waits until tables that are copied again have joined, and the skipped or replayed changes are passed, so that the run sees
     /// their effect.
     pub(super) async fn await_backlog(&self, context: &Context) -> Result<(), Failure> {
-        let is_copied = |status: &TableStatus| status.state() != TableState::Parked;
+        let is_copied = |status: &TableStatus| status.error.is_none();
         while self.settings.synchronized && self.settings.table_states.now().iter().any(is_copied) {
             context
                 .progress

@@ -77,12 +77,19 @@ impl PositionIndex {
 #[async_trait]
 impl EventSource for LogEventSource {
     async fn open(&self, from: &Position) -> Result<Box<dyn EventFeed>, Failure> {
+        self.open_at(from, from.ends_polling_cycle()).await
+    }
+}
+
+impl LogEventSource {
+    /// Unless `exact`, the feed begins with the polling cycle that the position lies in.
+    pub(super) async fn open_at(&self, from: &Position, exact: bool) -> Result<Box<dyn EventFeed>, Failure> {
         let decoder = self.source.decoder(self.tables.clone(), from)?;
         let who = (self.project.clone(), &self.reader);
         let reader = ResumingLogReader::open_needed(
             self.log_registry.clone(),
             who,
-            from,
+            (from, exact),
             self.link.clone(),
             self.log.clone(),
         )

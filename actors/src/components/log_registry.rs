@@ -7,6 +7,7 @@ use oms_changelog::{ChangeLog, ChangeLogError, LogId, LogReader, LogRecord, LogS
 use oms_core::Failure;
 use oms_types::ProjectId;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     other_nodes::{LogConsumer, LogStart, LogStream, NoOtherNodes, OtherNodes},
@@ -22,6 +23,8 @@ pub struct OpenLog {
     /// Its identity: another one each time a log is recreated.
     pub log_id: LogId,
     pub(crate) preview: LogPreview,
+    /// Cancelled when a reader stands inside one of its polling cycles. The Store then begins a log at the applied position.
+    pub(crate) misaligned: CancellationToken,
 }
 
 impl OpenLog {
@@ -31,6 +34,7 @@ impl OpenLog {
             log,
             log_id,
             preview: LogPreview::default(),
+            misaligned: CancellationToken::new(),
         }
     }
 
@@ -39,13 +43,18 @@ impl OpenLog {
     ///
     /// # Errors
     /// `OMS-STORE-0004` when the log does not reach back, `OMS-STORE-0007` when it has not come as far,
-    /// `OMS-STORE-0005` when the position does not compare with those of the log.
+    /// `OMS-STORE-0005` when the position does not compare with those of the log, or must be exact and is not.
     pub async fn open_reader(&self, from: &LogStart) -> Result<Box<dyn LogReader>, ChangeLogError> {
-        let from = match from.next {
+        let start = match from.next {
             Some((log_id, seq)) if log_id == self.log_id => ReadFrom::Seq(seq),
+            _ if from.exact => ReadFrom::Position(from.position.clone()),
             _ => ReadFrom::Behind(from.position.clone()),
         };
-        self.log.open_reader(from).await
+        let opened = self.log.open_reader(start).await;
+        if from.exact && matches!(opened, Err(ChangeLogError::PositionUnknown { .. })) {
+            self.misaligned.cancel();
+        }
+        opened
     }
 
     /// Says that incremental synchronization, which the log knows by this name, will not ask for a record before this one.

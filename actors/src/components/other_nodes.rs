@@ -35,6 +35,8 @@ pub struct LogStart {
     pub next: Option<(LogId, LogSeq)>,
     /// The name by which the log remembers what this reader needs ([`log_consumer`]).
     pub consumer: String,
+    /// A record must carry `position` ([`Position::ends_polling_cycle`]).
+    pub exact: bool,
 }
 
 /// The name by which the change log of a project remembers what another project, or its own, needs of it.

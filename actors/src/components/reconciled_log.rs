@@ -30,6 +30,8 @@ pub type AsOfSourceFactory = Arc<dyn Fn(&Position) -> Result<Arc<dyn Source>, Fa
 pub struct ReconcileSettings {
     /// Whether that is wanted. Otherwise it stops.
     pub wanted: Live<bool>,
+    /// DDL is replicated, so the tables must be the same before and after the gap.
+    pub follows_ddl: bool,
     /// Shows the source as it was.
     pub as_of: AsOfSourceFactory,
     /// Decodes texts where both sides use different character sets.
@@ -78,8 +80,17 @@ impl ReconciledLog {
     ) -> Result<(Box<dyn EventFeed>, Comparison), Failure> {
         // The log comes to the present within a round. Earlier positions that it has may not be shown any more.
         let now = self.log.source.current_position().await?;
-        let mut feed = self.log.open(&now).await?;
+        let mut feed = self.log.open_at(&now, false).await?;
         let (at, source_time_us, rest) = next_border(&mut *feed).await?;
+        if how.follows_ddl
+            && !matches!((from, &at), (Position::Scn(a), Position::Scn(b)) if a.shape == b.shape)
+        {
+            let words = format!(
+                "tables were created or redefined after {from}, and that DDL is lost with the changes. Apply it at the destination, \
+                 then recopy all tables; for a reverse project use `restart-capture`, `verify` and `repair`"
+            );
+            return Err(Failure::new(codes::apply::POSITION_BEHIND_STORE, words));
+        }
         self.log.log.warn(format!(
             "the source has lost the changes after {from}: all rows are compared with those it had at {at}"
         ));

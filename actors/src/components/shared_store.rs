@@ -55,7 +55,14 @@ impl SharedStore {
         };
         let who = (self.log_project.clone(), context.id.project());
         let link = Arc::default();
-        match ResumingLogReader::open(self.log_registry.clone(), who, &start, link, context.log.clone()).await
+        match ResumingLogReader::open(
+            self.log_registry.clone(),
+            who,
+            (&start, false),
+            link,
+            context.log.clone(),
+        )
+        .await
         {
             Ok(_) => Ok(Some(start)),
             Err(failure) if failure.code() == codes::apply::POSITION_BEHIND_STORE => Ok(None),

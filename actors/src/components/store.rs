@@ -56,6 +56,8 @@ pub struct StoreSettings {
     pub start: Option<Position>,
     /// Without a start: the time from which on changes are wanted, in microseconds since 1970; `None`: from now on.
     pub start_at_us: Option<i64>,
+    /// The same as a position in the source's terms.
+    pub start_position: Option<String>,
     /// What incremental synchronization has noted as applied, if anything: a log that is begun anew
     /// begins here.
     pub applied: Option<Position>,
@@ -296,6 +298,9 @@ impl Store {
             read = reading => read,
             failure = self.other_primary() => Err(failure),
             failure = until_reset(&*self.source, &**log) => Err(failure),
+            () = open_log.misaligned.cancelled() => {
+                Err(Failure::new(codes::src::TRANSIENT, "no polling cycle of the change log ends at the applied position"))
+            }
             never = retention::publish(context, &*self.source, &**log) => match never {},
         };
         let ended = ended.and(recorder.finish().await);

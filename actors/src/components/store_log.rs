@@ -58,15 +58,16 @@ pub(crate) async fn open(
             ));
             position
         }
-        None => match settings.start_at_us {
-            Some(time_us) => match source.position_at(time_us).await {
+        None => match (&settings.start_position, settings.start_at_us) {
+            (Some(text), _) => source.position_named(text).await?,
+            (None, Some(time_us)) => match source.position_at(time_us).await {
                 // One of several projects asks for too early a time, which its precheck tells it.
                 Err(failure) if settings.readers.is_some() && is_gone(&failure) => {
                     source.start_position().await?
                 }
                 found => found?,
             },
-            None => source.start_position().await?,
+            (None, None) => source.start_position().await?,
         },
     };
     begin(settings, start).await
@@ -131,6 +132,13 @@ async fn lacking(
 ) -> Result<Option<usize>, Failure> {
     for (at, position) in needed.iter().enumerate() {
         let Some(why) = misses(segments, position).await? else {
+            // Such a log is of no use, even if the source has lost the position.
+            if is_inside_cycle(segments, position).await {
+                log.warn(
+                    "no polling cycle of the change log on this node ends at what is needed; it is discarded",
+                );
+                return Ok(Some(at));
+            }
             continue;
         };
         match source.check_position(position).await {
@@ -145,6 +153,14 @@ async fn lacking(
         }
     }
     Ok(None)
+}
+
+async fn is_inside_cycle(log: &SegmentLog, position: &Position) -> bool {
+    position.ends_polling_cycle()
+        && matches!(
+            log.open_reader(ReadFrom::Position(position.clone())).await,
+            Err(ChangeLogError::PositionUnknown { .. })
+        )
 }
 
 /// The first of the positions from which the source can give its log. The last one is not asked about: capture says what is

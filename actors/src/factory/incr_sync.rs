@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, TableName, codes};
 use oms_plan::{
-    all_mappings, facts, mappings,
+    NewTables, all_mappings, facts, mappings,
     options::{conflicts::conflict_rule, incremental},
     position, table_name, transformed, transforms,
 };
@@ -17,7 +17,8 @@ use oms_proto::{
 use super::{Assignment, ddl, reconciling, shared_log};
 use crate::{
     Behavior, DdlPosition, IncrSync, IncrSyncSettings, SettleTarget, UserInterventions,
-    components::cascade_scope, destination::DestinationGuard,
+    components::{NewTableWatch, cascade_scope},
+    destination::DestinationGuard,
 };
 
 impl Assignment<'_> {
@@ -47,6 +48,7 @@ impl Assignment<'_> {
         let follows_catalog = spec.replicates_ddl() && source.capabilities().column_changes;
         let sync = IncrSync::new(log, sink, self.factory.log_registry.clone(), settings)
             .guarded(guard)
+            .watching(self.new_table_watch()?)
             .with_history(history)
             .leaving_out(left_out)
             .comparing_columns(columns, spec.follows_columns() || follows_catalog)
@@ -71,6 +73,24 @@ impl Assignment<'_> {
                 server,
             )?),
             false => sync,
+        }))
+    }
+
+    fn new_table_watch(&self) -> Result<Option<NewTableWatch>, Failure> {
+        let project = self.project.public.as_ref();
+        // A sub-project has the spec of the added objects alone.
+        if project.is_some_and(|p| !p.parent.is_empty()) || self.source.capabilities().cells {
+            return Ok(None);
+        }
+        // Selecting nothing still clears an earlier report.
+        let selection = match self.spec.replicates_ddl() {
+            true => NewTables::of(&ProjectSpec::default())?,
+            false => NewTables::of(&self.spec)?,
+        };
+        Ok(Some(NewTableWatch {
+            metadata: self.metadata(),
+            source: self.source.clone(),
+            selection,
         }))
     }
 

@@ -37,6 +37,7 @@ pub(super) fn how(
     if !source.capabilities().as_of_reads {
         return None;
     }
+    let follows_ddl = oms_plan::spec_of(record).replicates_ddl();
     let (source, record) = (source.clone(), record.clone());
     let as_of = move |position: &Position| {
         let rows = source.as_source()?.source(SourceOptions {
@@ -48,6 +49,7 @@ pub(super) fn how(
     };
     Some(ReconcileSettings {
         wanted: is_wanted(metadata, project),
+        follows_ddl,
         as_of: Arc::new(as_of),
         charsets: server_charsets(),
     })

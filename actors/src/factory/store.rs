@@ -26,6 +26,7 @@ impl Assignment<'_> {
                 None => position(Some(&project.log_start))?,
             },
             start_at_us: incremental::start_at_us(spec),
+            start_position: Some(spec.start_position.clone()).filter(|text| !text.is_empty()),
             readers: None,
             applied: position(applied.as_deref())?,
         };

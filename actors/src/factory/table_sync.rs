@@ -28,7 +28,8 @@ impl Assignment<'_> {
             return Ok(None);
         }
         let route = self.source.route_to(&self.destination)?;
-        let rebuilder = self.destination.as_destination()?.rebuilder(route);
+        let destination = self.destination.as_destination()?;
+        let rebuilder = destination.rebuilder(route);
         let is_sub_project = project.public.as_ref().is_some_and(|p| !p.parent.is_empty());
         let automatic_rebuild = match table_obstacle(TableOperation::AutomaticRebuild, spec, capabilities) {
             Some(obstacle) => Err(obstacle),
@@ -50,6 +51,7 @@ impl Assignment<'_> {
             always_safe: sync.always_safe.clone(),
             // A sub-project takes no requests, so its tables could not come back.
             parks: spec.parks_tables() && !is_sub_project,
+            skips_bad_values: (spec.skips_bad_values() && !is_sub_project).then(|| destination.dialect()),
             automatic_rebuild,
             filtered: transforms(spec, &project.selection).into_keys().collect(),
             new_tables: spec.replicates_ddl().then(|| NewTables::of(spec)).transpose()?,
@@ -67,6 +69,12 @@ impl Assignment<'_> {
             ..self.source_options(&format!("{}.tables", self.id))
         };
         let (source, project) = (self.source.clone(), self.project.clone());
-        Box::new(move || Ok(transformed(source.as_source()?.source(options.clone())?, &project).0))
+        Box::new(move |as_of| {
+            let options = SourceOptions {
+                as_of: as_of.cloned(),
+                ..options.clone()
+            };
+            Ok(transformed(source.as_source()?.source(options)?, &project).0)
+        })
     }
 }

@@ -325,6 +325,7 @@ impl Node {
             retention: Duration::from_secs(3_600),
             start: self.meta.start_position(),
             start_at_us: None,
+            start_position: None,
             readers: None,
             applied: self.meta.applied(),
         };

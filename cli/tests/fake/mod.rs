@@ -370,6 +370,12 @@ impl project_service_server::ProjectService for Fake {
     async fn get_failed_change(&self, _: Request<ProjectRequest>) -> Result<Response<FailedChange>, Status> {
         Err(Status::unimplemented("tested against real servers"))
     }
+    async fn list_skipped_changes(
+        &self,
+        _: Request<ProjectRequest>,
+    ) -> Result<Response<oms_proto::v1::ListSkippedChangesResponse>, Status> {
+        Err(Status::unimplemented("tested against real servers"))
+    }
     async fn list_conflicts(
         &self,
         r: Request<ListConflictsRequest>,

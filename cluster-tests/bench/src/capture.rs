@@ -125,6 +125,7 @@ async fn ours(server: &Server, log: &LoggedFile) -> anyhow::Result<f64> {
         retention: Duration::from_secs(3_600),
         start: Some(begin),
         start_at_us: None,
+        start_position: None,
         readers: None,
         applied: None,
     };

@@ -254,9 +254,13 @@ async fn a_broken_changefeed_stops_the_project_and_nothing_is_lost() {
     bed.omsnode("project resume test").unwrap();
     bed.assert_caught_up(&["notes"]).await;
 
-    // Rows are read as of the start of capture, so only all tables can be copied again.
-    let refusal = bed.omsnode("project recopy test --table shop.notes").unwrap_err();
-    assert!(refusal.contains("--all"), "{refusal}");
+    bed.there()
+        .await
+        .query_drop("DELETE FROM shop.notes")
+        .await
+        .unwrap();
+    bed.omsnode("project recopy test --table shop.notes").unwrap();
+    bed.assert_caught_up(&["notes"]).await;
     bed.there()
         .await
         .query_drop("DELETE FROM shop.notes")

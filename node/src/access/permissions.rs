@@ -66,6 +66,7 @@ const TABLE: &[(AllowedRoles, CallEffect, &[&str])] = &[
             "GetEffectiveSpec",
             "ListProjects",
             "GetFailedChange",
+            "ListSkippedChanges",
             "ListLabels",
             "ListTemplates",
             "WatchProject",

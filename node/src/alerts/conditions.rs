@@ -8,7 +8,7 @@ use oms_proto::{
     meta::{ComponentRecord, Desired, ProjectRecord},
     v1::{
         Alert, AlertLevel, Component, ComponentState, NodeLoad, NodeState, Project, ProjectState, StepKind,
-        StepProgress, StepState, TicketKind,
+        StepProgress, StepState, TableState, TicketKind,
     },
 };
 
@@ -187,6 +187,52 @@ impl AlertConditions {
         }
     }
 
+    fn of_tables(&mut self, subject: &Subject<'_>, project: &Project) {
+        if matches!(project.state(), ProjectState::Releasing | ProjectState::Released) {
+            return;
+        }
+        let in_state = |state: TableState| -> Vec<String> {
+            let tables = project
+                .table_states
+                .iter()
+                .filter(|status| status.state() == state);
+            let causes = tables.filter_map(|status| status.table.as_ref().zip(status.error.as_ref()));
+            causes
+                .map(|(name, error)| format!("{}.{} ({})", name.database, name.table, error.code))
+                .collect()
+        };
+        let new = project
+            .new_tables
+            .iter()
+            .map(|name| format!("{}.{}", name.database, name.table));
+        let conditions = [
+            (
+                "oms_table_parked",
+                "Tables are parked and not replicated",
+                in_state(TableState::Parked),
+                "`omsnode project show` has the causes",
+            ),
+            (
+                "oms_table_incomplete",
+                "Changes of these tables were skipped",
+                in_state(TableState::Incomplete),
+                "`omsnode project skipped-changes` has their keys",
+            ),
+            (
+                "oms_table_not_replicated",
+                "New tables are not replicated",
+                new.collect(),
+                "`omsnode project objects add` adds them",
+            ),
+        ];
+        for (event, what, tables, advice) in conditions {
+            if !tables.is_empty() {
+                let message = format!("{what}: {}. {advice}.", oms_core::listed(&tables));
+                self.add(event, subject, (0, None), message);
+            }
+        }
+    }
+
     fn of_project(
         &mut self,
         subject: &Subject<'_>,
@@ -218,19 +264,7 @@ impl AlertConditions {
                 message,
             );
         }
-        let parked = project.table_states.iter().filter_map(|status| {
-            let (name, error) = status.table.as_ref().zip(status.error.as_ref())?;
-            Some(format!("{}.{} ({})", name.database, name.table, error.code))
-        });
-        let parked: Vec<String> = parked.collect();
-        if !parked.is_empty() && !matches!(project.state(), ProjectState::Releasing | ProjectState::Released)
-        {
-            let message = format!(
-                "Tables are parked and not replicated: {}. `omsnode project show` has the causes.",
-                oms_core::listed(&parked)
-            );
-            self.add("oms_table_parked", subject, (0, None), message);
-        }
+        self.of_tables(subject, project);
         if let Some(found) = project.verification.filter(|found| !found.consistent) {
             let message = format!(
                 "Verification {} found differences: rows only at the source {}, only at the destination {}, different {}; tables that failed {}.",

@@ -297,6 +297,14 @@ impl ProjectService for ProjectApi {
         found.map(Response::new).map_err(status)
     }
 
+    async fn list_skipped_changes(
+        &self,
+        request: Request<ProjectRequest>,
+    ) -> Result<Response<oms_proto::v1::ListSkippedChangesResponse>, Status> {
+        let found = self.skipped_changes(&request.into_inner().project).await;
+        found.map(Response::new).map_err(status)
+    }
+
     async fn set_project(
         &self,
         request: Request<SetProjectRequest>,

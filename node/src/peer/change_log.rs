@@ -129,6 +129,7 @@ fn start(open: &OpenChangeLog) -> Result<LogStart, String> {
         position,
         next,
         consumer,
+        exact: open.exact,
     })
 }
 

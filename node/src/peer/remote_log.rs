@@ -76,6 +76,7 @@ impl RemoteStream {
                 .map_or_else(Bytes::new, |(id, _)| Bytes::copy_from_slice(&id.0)),
             credit_bytes: CREDIT,
             consumer: from.consumer.clone(),
+            exact: from.exact,
         }));
         let mut client = PeerServiceClient::new(channel)
             .accept_compressed(CompressionEncoding::Zstd)

@@ -141,6 +141,7 @@ impl Bed {
 
 fn start(at: u64) -> LogStart {
     LogStart {
+        exact: false,
         position: position(at),
         next: None,
         consumer: "incr-sync".into(),
@@ -370,6 +371,7 @@ async fn a_reset_within_a_transaction_costs_nothing() {
     let mut resets = 0;
     while seen.len() < 80 {
         let from = LogStart {
+            exact: false,
             position: position(0),
             next: seen.last().map(|r: &LogRecord| (LogId([1; 16]), r.seq.next())),
             consumer: "incr-sync".into(),
@@ -445,6 +447,7 @@ async fn a_log_that_was_begun_anew_is_read_behind_the_position() {
     write(&mut *writer, 3..9, 4, 100).await;
     let border = seen[..14].iter().rev().find_map(|r| r.position.clone()).unwrap();
     let from = LogStart {
+        exact: false,
         position: border.decode().unwrap(),
         next: Some((LogId([1; 16]), LogSeq(15))),
         consumer: "incr-sync".into(),

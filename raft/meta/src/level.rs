@@ -153,7 +153,9 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             Feature::CaptureRestart.level()
         }
         Body::StartRecopy(_) | Body::ReportRecopy(_) => Feature::Recopy.level(),
-        Body::RequestTableCopy(_) | Body::ReportTableStates(_) => Feature::TableStates.level(),
+        Body::RequestTableCopy(_) | Body::ReportTableStates(_) | Body::ReportNewTables(_) => {
+            Feature::TableStates.level()
+        }
         Body::ReportBlocker(_) => Feature::ResumeOptions.level(),
         Body::ChangeOperations(_) => Feature::Operations.level(),
         Body::StartSwitchover(c) if c.moves_programs || c.move_accounts => {

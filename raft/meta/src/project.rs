@@ -95,6 +95,7 @@ impl MetaState {
         // Nodes below this level would go on counting as before.
         let fences_runs = level >= Feature::VerificationFencing.level();
         let verifies_failed = level >= Feature::VerifyFailedProject.level();
+        let verifies_late = level >= Feature::LateVerification.level();
         self.not_a_log(&c.id)?;
         let Some(record) = self.project_mut(&c.id) else {
             return refuse(codes::api::NOT_FOUND, format!("project {} does not exist", c.id));
@@ -164,7 +165,7 @@ impl MetaState {
                 release(record, c.force);
             }
             ProjectChange::Verify => {
-                verification::repeat(record, c.verify_scope, fences_runs, now)?;
+                verification::begin(record, c.verify_scope, (fences_runs, verifies_late), now)?;
             }
             ProjectChange::SkipVerification => {
                 let Some(step) = project

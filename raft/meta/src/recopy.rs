@@ -71,7 +71,7 @@ pub fn combined_recopy(record: &ProjectRecord, wanted: &Recopy) -> Recopy {
 }
 
 /// Whether a DML filter keeps some changes from the destination.
-fn filters_dml(project: &Project) -> bool {
+pub(crate) fn filters_dml(project: &Project) -> bool {
     project.spec.as_ref().is_some_and(|spec| {
         let mut tables = spec.databases.iter().flat_map(|d| &d.tables);
         spec.incremental.is_some_and(|i| i.dml.is_some()) || tables.any(|t| t.dml.is_some())
@@ -103,6 +103,33 @@ impl MetaState {
 
     /// Why the project cannot begin such a recopy now, with the way out. The tables of `wanted` do not matter.
     pub fn recopy_obstacle(&self, record: &ProjectRecord, wanted: &Recopy) -> Option<String> {
+        self.copy_obstacle(
+            record,
+            wanted,
+            self.may_add_import(record.public.as_ref()?, wanted),
+        )
+    }
+
+    /// The same for a copy that incremental synchronization does, which needs no step `full`.
+    pub fn table_copy_obstacle(&self, record: &ProjectRecord) -> Option<String> {
+        let project = record.public.as_ref()?;
+        let was_loaded = project
+            .spec
+            .as_ref()
+            .is_some_and(|spec| !spec.start_position.is_empty());
+        self.copy_obstacle(
+            record,
+            &Recopy::default(),
+            was_loaded || self.reverses_full_copy(project),
+        )
+    }
+
+    fn copy_obstacle(
+        &self,
+        record: &ProjectRecord,
+        wanted: &Recopy,
+        needs_no_import: bool,
+    ) -> Option<String> {
         use ProjectState as S;
         const RESTART: &str =
             "if the source's log is lost, `omsnode project restart-capture PROJECT` goes on without a copy";
@@ -134,7 +161,7 @@ impl MetaState {
             "capture is being restarted; wait until it runs".to_owned()
         } else if state_of(project, StepKind::FullTransfer).is_none()
             && !wanted.capture_only
-            && !self.may_add_import(project, wanted)
+            && !needs_no_import
         {
             format!("the project has no full migration; to get one, {NEW_PROJECT}; {RESTART}")
         } else if !state_of(project, StepKind::TransferPrecheck).is_none_or(is_passed) {

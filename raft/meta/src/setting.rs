@@ -73,6 +73,10 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
         SettingEffect::Restarts(ComponentKind::IncrSync),
     ),
     (
+        "incremental.on_bad_value",
+        SettingEffect::Restarts(ComponentKind::IncrSync),
+    ),
+    (
         "incremental.rebuild",
         SettingEffect::Restarts(ComponentKind::IncrSync),
     ),

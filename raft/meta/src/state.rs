@@ -124,6 +124,7 @@ impl MetaState {
             Some(Body::StartRecopy(c)) => self.start_recopy(now, c),
             Some(Body::RequestTableCopy(c)) => self.request_table_copy(now, c),
             Some(Body::ReportTableStates(c)) => self.report_table_states(now, c),
+            Some(Body::ReportNewTables(c)) => self.report_new_tables(now, c),
             Some(Body::ReportRecopy(c)) => self.report_recopy(now, c),
             Some(Body::ReportBlocker(c)) => self.report_blocker(now, c),
             Some(Body::RegisterNode(c)) => self.register_node(now, c.node.as_ref()),

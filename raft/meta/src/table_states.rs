@@ -1,10 +1,10 @@
-//! Requests to copy single tables while the others flow, and the list of tables that are not streaming. The states
+//! Requests to copy single tables while the others flow, and the lists of tables that are not streaming or new. The states
 //! themselves are kept at the destination: see `node/docs/design/table-states.md`.
 
 use std::collections::BTreeSet;
 
 use oms_proto::{
-    meta::{ProjectRecord, Recopy, ReportTableStates, RequestTableCopy, TableRequest},
+    meta::{ProjectRecord, ReportNewTables, ReportTableStates, RequestTableCopy, TableRequest},
     v1::{InterventionKind, ObjectName, Project, TableState, TableStatus},
 };
 use oms_types::{ComponentKind, codes};
@@ -48,7 +48,7 @@ impl MetaState {
         let Some(record) = self.projects.get(&c.project) else {
             return refuse(codes::api::NOT_FOUND, missing());
         };
-        if let Some(obstacle) = self.recopy_obstacle(record, &Recopy::default()) {
+        if let Some(obstacle) = self.table_copy_obstacle(record) {
             return refuse(codes::api::WRONG_STATE, obstacle);
         }
         if !takes_table_requests(record) {
@@ -112,14 +112,22 @@ impl MetaState {
         }
         version
     }
+
+    pub(crate) fn report_new_tables(&mut self, now: i64, c: &ReportNewTables) -> CommandResult {
+        let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
+        if let Some(project) = record.public.as_mut() {
+            project.new_tables = c.tables.iter().take(LISTED_TABLE_STATES).cloned().collect();
+        }
+        bump(record, now)
+    }
 }
 
-/// The listed tables, each with whether it is parked.
+/// The listed tables, each with whether it has an error.
 fn left_out(record: &ProjectRecord) -> BTreeSet<(String, String, bool)> {
     let states = record.public.iter().flat_map(|project| &project.table_states);
     let key = |status: &TableStatus| {
         let name = status.table.clone().unwrap_or_default();
-        (name.database, name.table, status.state() == TableState::Parked)
+        (name.database, name.table, status.error.is_some())
     };
     states.map(key).collect()
 }

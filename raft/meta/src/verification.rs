@@ -8,6 +8,7 @@ use oms_types::{ComponentKind, codes};
 
 use crate::{
     expiry::is_reverification,
+    recopy::filters_dml,
     state::{CommandResult, refuse},
     steps::is_passed,
 };
@@ -17,8 +18,44 @@ pub fn verifies_failed(record: &ProjectRecord) -> bool {
     record.stops.as_ref().is_some_and(|stops| stops.verifies_failed)
 }
 
+/// Begins a verification on request. With `adds_step` also of a project that was made without one, such as a reverse project.
+pub(crate) fn begin(
+    record: &mut ProjectRecord,
+    scope: i32,
+    (fences, adds_step): (bool, bool),
+    now: i64,
+) -> CommandResult {
+    if !(adds_step && record.public.as_ref().is_some_and(may_add_step)) {
+        return repeat(record, scope, fences, now);
+    }
+    // A refusal must change nothing.
+    let mut with_step = record.clone();
+    let ended = Step {
+        kind: StepKind::FullVerifier as i32,
+        state: StepState::Finished as i32,
+        ..Default::default()
+    };
+    with_step
+        .public
+        .iter_mut()
+        .for_each(|project| project.steps.push(ended.clone()));
+    repeat(&mut with_step, VerifyScope::All as i32, fences, now)?;
+    *record = with_step;
+    Ok(0)
+}
+
+/// Whether the project lacks the step, and should have the same rows at both ends.
+fn may_add_step(project: &Project) -> bool {
+    let has = |kind: StepKind| project.steps.iter().any(|s| s.kind() == kind);
+    !has(StepKind::FullVerifier)
+        && !has(StepKind::TransferAppSwitch)
+        && (has(StepKind::FullTransfer) || has(StepKind::IncrTransfer))
+        && !filters_dml(project)
+        && project.spec.as_ref().is_some_and(|spec| !spec.publishes())
+}
+
 /// Begins another verification. A FAILED project stays so. `fences`: the cluster raises the epoch for that.
-pub(crate) fn repeat(record: &mut ProjectRecord, scope: i32, fences: bool, now: i64) -> CommandResult {
+fn repeat(record: &mut ProjectRecord, scope: i32, fences: bool, now: i64) -> CommandResult {
     let Some(project) = record.public.as_mut() else {
         return refuse(codes::api::INTERNAL, "the project's record is empty");
     };

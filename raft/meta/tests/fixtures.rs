@@ -246,6 +246,7 @@ fn project() -> ProjectRecord {
             department: String::new(),
             table_states: Vec::new(),
             unlisted_table_states: 0,
+            new_tables: Vec::new(),
             safe_mode_until: String::new(),
             interventions: Vec::new(),
             id: "p_1".into(),
@@ -770,6 +771,17 @@ fn commands() -> Vec<(&'static str, command::Body)> {
             }),
         ),
         (
+            "report_new_tables",
+            B::ReportNewTables(ReportNewTables {
+                project: "p_1".into(),
+                epoch: 2,
+                tables: vec![v1::ObjectName {
+                    database: "a".into(),
+                    table: "b".into(),
+                }],
+            }),
+        ),
+        (
             "change_operations",
             oms_meta::operation(change_operations::Change::ResolveAlert(4)),
         ),
@@ -818,7 +830,7 @@ fn shape(name: &str) -> u32 {
         | "set_followed_tables" => 4,
         "start_switchover" | "decide_switchover" | "advance_switchover" | "report_switchover" => 5,
         "start_recopy" | "report_recopy" | "report_blocker" | "change_operations" => 7,
-        "request_table_copy" | "report_table_states" => 8,
+        "request_table_copy" | "report_table_states" | "report_new_tables" => 8,
         _ => 2,
     }
 }

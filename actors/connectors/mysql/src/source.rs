@@ -224,6 +224,18 @@ impl Source for MysqlSource {
             .await
     }
 
+    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
+        let position = Box::pin(binlog::position_named(
+            &self.inner.endpoint,
+            &self.for_capture(),
+            text,
+        ))
+        .await?;
+        let flavor = self.info().await?.flavor;
+        self.asked(binlog::with_proof(self.endpoint(), flavor, position))
+            .await
+    }
+
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
         let (mut conn, info) = self.open().await?;
         self.asked(binlog::check_position(&mut conn, &info, position))

@@ -28,6 +28,7 @@ const POLLED: ConnectorDescriptor = ConnectorDescriptor {
     capabilities: Capabilities {
         product: "OceanBase",
         net_changes: true,
+        seek_by_position: true,
         as_of_reads: true,
         ddl_replication: true,
         loop_prevention: LoopPrevention::Journal,

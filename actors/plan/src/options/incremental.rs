@@ -138,10 +138,18 @@ pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {
 /// Checks from when on changes are taken.
 fn check_start(spec: &ProjectSpec, problems: &mut Vec<String>) {
     let start_at = spec.incremental.map_or(0, |i| i.start_at);
+    let has = |kind: StepKind| has_step(spec, kind);
+    if !spec.start_position.is_empty() {
+        if has(StepKind::FullTransfer) || !has(StepKind::IncrTransfer) {
+            problems.push("start_position: needs `steps` with `incremental` and without `full`".to_owned());
+        }
+        if start_at != 0 || spec.share_log {
+            problems.push("start_position: not with `incremental.start_at` or `share_log`".to_owned());
+        }
+    }
     if start_at == 0 {
         return;
     }
-    let has = |kind: StepKind| has_step(spec, kind);
     if start_at < 0 {
         problems.push("incremental.start_at: before 1970".to_owned());
     }
@@ -158,7 +166,7 @@ fn check_start(spec: &ProjectSpec, problems: &mut Vec<String>) {
     if !spec.publishes() {
         problems.push(
             "incremental.start_at: only for projects to Kafka and RocketMQ: which of the changes since then a database's tables hold already \
-             is not known"
+             is not known; name the position of the backup as `start_position`"
                 .to_owned(),
         );
     }

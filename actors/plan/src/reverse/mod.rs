@@ -12,9 +12,9 @@ use oms_meta::has_step;
 use oms_proto::{
     meta::{ProjectRecord, QualifiedName, SelectedObject},
     v1::{
-        ConflictOptions, ConflictWinner, DatabaseSelection, DdlSynchronization, IncrementalOptions,
-        MatchRules, NameRule, ObjectKind, ObjectState, PrecheckOptions, Project, ProjectSpec, StepKind,
-        Steps, Switchover, TableSelection,
+        BadValuePolicy, ConflictOptions, ConflictWinner, DatabaseSelection, DdlSynchronization,
+        IncrementalOptions, MatchRules, NameRule, ObjectKind, ObjectState, PrecheckOptions, Project,
+        ProjectSpec, StepKind, Steps, Switchover, TableSelection,
     },
 };
 use oms_types::ProjectId;
@@ -32,6 +32,7 @@ pub fn named_besides(asked: &ProjectSpec) -> Vec<String> {
         ("verify", asked.verify.is_some()),
         ("conflicts", asked.conflicts.is_some()),
         ("merge_tables", asked.merge_tables),
+        ("start_position", !asked.start_position.is_empty()),
         ("kafka", asked.kafka.is_some()),
         ("rocketmq", asked.rocketmq.is_some()),
     ];
@@ -96,6 +97,8 @@ pub struct ReverseProjectRequest {
     pub lower_case: bool,
     /// It replicates DDL. Only after a switchover.
     pub follows_ddl: bool,
+    /// It skips values that the old database cannot hold, and parks tables if its project does. Only after a switchover.
+    pub outlasts_errors: bool,
     /// The tables that the forward destination has now. If they are given, whole databases are whole in the reverse project, too,
     /// except for those of these tables that the forward project does not write.
     pub present_tables: Option<BTreeSet<TableName>>,
@@ -142,7 +145,8 @@ pub fn reverse_record(
         false => wanted.name,
     };
     let incremental = wanted.incremental.or_else(|| {
-        let mut options = spec.incremental?;
+        let has_own = wanted.follows_ddl || wanted.outlasts_errors;
+        let mut options = spec.incremental.or(has_own.then(IncrementalOptions::default))?;
         options.set_ddl(match wanted.follows_ddl {
             true => DdlSynchronization::Follow,
             false => DdlSynchronization::Unspecified,
@@ -150,8 +154,11 @@ pub fn reverse_record(
         // What is said of the other log.
         options.start_at = 0;
         options.lost_changes = 0;
-        // It has no import to copy a table with.
-        options.on_table_error = 0;
+        if !wanted.outlasts_errors {
+            (options.on_table_error, options.on_bad_value) = (0, 0);
+        } else if options.on_bad_value() == BadValuePolicy::Unspecified {
+            options.set_on_bad_value(BadValuePolicy::Skip);
+        }
         Some(options)
     });
     // Both directions note what they write, or neither does.

@@ -55,6 +55,7 @@ fn wanted(start: ReverseStart) -> ReverseProjectRequest {
         start,
         lower_case: false,
         follows_ddl: false,
+        outlasts_errors: false,
         present_tables: None,
     }
 }

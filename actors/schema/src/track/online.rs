@@ -1,6 +1,8 @@
 //! Tracks online schema changes by gh-ost, Spirit and pt-online-schema-change. These tools fill a shadow table and finally
 //! swap it with the original by renaming both.
 
+use std::collections::BTreeSet;
+
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +48,12 @@ impl OnlineTable {
             list.extend(bases(base));
         }
         some(list).map(Self::Replaced)
+    }
+
+    /// Whether a tool made this table for another one of `all`.
+    pub fn is_among(table: &TableName, all: &BTreeSet<TableName>) -> bool {
+        let exists = |base: &String| all.contains(&TableName::new(&table.database, base));
+        Self::of(&table.table).is_some_and(|tool| tool.bases().iter().any(exists))
     }
 
     /// Names of the table that it may be for.

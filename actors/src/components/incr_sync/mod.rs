@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::tables::SchemaOrigin;
 use super::{
-    TableStates,
+    NewTableWatch, TableStates,
     definitions::{DdlDecision, FollowedSelection, HistorySettings, TableList},
     followed_log::CurrentLogHandle,
     log_feed::{LogEventSource, PositionIndex},
@@ -126,6 +126,7 @@ pub struct IncrSync {
     /// `incremental.ddl: follow` from a source that logs no DDL.
     follows_catalog: bool,
     table_states: Option<Arc<TableStates>>,
+    new_tables: Option<NewTableWatch>,
     left_out: Option<Arc<FilterCounters>>,
     loops: Option<LoopCount>,
     reconciling: Option<ReconcileSettings>,
@@ -162,6 +163,7 @@ impl IncrSync {
             follows_columns: false,
             follows_catalog: false,
             table_states: None,
+            new_tables: None,
             left_out: None,
             loops: None,
             reconciling: None,
@@ -220,6 +222,12 @@ impl IncrSync {
             follows_catalog,
             ..self
         }
+    }
+
+    /// The same, which reports new tables that it does not replicate.
+    #[must_use]
+    pub(crate) fn watching(self, new_tables: Option<NewTableWatch>) -> Self {
+        Self { new_tables, ..self }
     }
 
     /// The same, which reproduces the actions of foreign keys that the source does not log, and stops at keys of which it cannot.
@@ -452,6 +460,9 @@ impl IncrSync {
         };
         let start = restart.as_ref().unwrap_or(&self.settings.start);
         let mut checkpoint = resume_or_initialize(&*claim, start).await?;
+        if checkpoint.watermark.position.ends_polling_cycle() {
+            Box::pin(numbering::end_at_cycle(context, &*claim, &mut checkpoint)).await?;
+        }
         if self.settings.source_awaits_apply {
             // These numbers may name other transactions by now.
             checkpoint.above = AppliedSet::default();
@@ -593,8 +604,12 @@ impl IncrSync {
             (list, coordinator),
             caught_up,
         );
+        let claim = match &self.table_states {
+            Some(states) => states.skipping_bad_values(round.claim, round.pairs),
+            None => round.claim,
+        };
         tokio::select! {
-            end = synchronizer.run(&*round.claim, &feed, round.checkpoint, &context.cancel) => end.map(Some),
+            end = synchronizer.run(&*claim, &feed, round.checkpoint, &context.cancel) => end.map(Some),
             failed = follow => failed.map(|()| None),
             failed = note => failed.map(|()| None),
             failed = attend => failed.map(|()| None),
@@ -602,9 +617,8 @@ impl IncrSync {
     }
 }
 
-#[async_trait]
-impl Behavior for IncrSync {
-    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
+impl IncrSync {
+    async fn synchronize_across_upgrade(&self, context: &Context) -> Result<RunCompletion, Failure> {
         // A history that began in memory is stored as soon as the cluster is upgraded.
         if let Some(history) = self
             .history
@@ -622,6 +636,20 @@ impl Behavior for IncrSync {
             }
         }
         self.synchronize(context).await
+    }
+}
+
+#[async_trait]
+impl Behavior for IncrSync {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
+        let synchronizing = Box::pin(self.synchronize_across_upgrade(context));
+        let Some(new_tables) = &self.new_tables else {
+            return synchronizing.await;
+        };
+        tokio::select! {
+            end = synchronizing => end,
+            never = new_tables.run(context) => match never {},
+        }
     }
 
     async fn remove(&self, context: &Context) -> Result<(), Failure> {

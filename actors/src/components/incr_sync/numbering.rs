@@ -1,15 +1,47 @@
 //! Checks that a checkpoint's transaction numbers still identify the same transactions after a restore or failover of
-//! the source.
+//! the source, or a new capture of a polled one.
 
 use std::time::Duration;
 
 use oms_apply::EventSource;
-use oms_core::{ApplyCheckpoint, BinlogPosition, Failure, GtidState, LogEvent, Position, Source, codes};
+use oms_core::{
+    ApplyCheckpoint, BinlogPosition, Claim, Failure, GtidState, LaneId, LogEvent, Position, Source, codes,
+};
+
+use crate::{Context, ReportedFact, components::repair::lane_state};
 
 /// Bytes of rows that are read at a time.
 const BATCH: usize = 1 << 20;
 /// Between two questions to the source while the change log ends before the checkpoint.
 const PAUSE: Duration = Duration::from_secs(2);
+
+/// Moves the watermark of a polled source to the end of the last applied cycle, and tells the Store of it. A new change log has other
+/// cycles under the same numbers, and must begin exactly there. Cycles commit in order, so all before the last one are applied.
+pub(super) async fn end_at_cycle(
+    context: &Context,
+    claim: &dyn Claim,
+    checkpoint: &mut ApplyCheckpoint,
+) -> Result<(), Failure> {
+    let last = checkpoint.above.ranges().last().map(|range| range.1);
+    if let Some((number, end)) = checkpoint
+        .newest
+        .0
+        .clone()
+        .filter(|newest| Some(newest.0) == last)
+    {
+        let state = lane_state(number, end);
+        let mut applier = claim.applier(LaneId(0)).await?;
+        applier.begin().await?;
+        applier.commit(&state).await?;
+        *checkpoint = ApplyCheckpoint {
+            watermark: state.watermark,
+            above: state.above,
+            newest: state.newest,
+        };
+    }
+    let applied = ReportedFact::Applied(checkpoint.watermark.position.clone());
+    context.reporter.facts(applied).await
+}
 
 /// Transactions above the watermark are known only by their numbers in the log of its server. If the change log has lost them and
 /// was captured again from a promoted replica, it must have that server's next transactions there, in their order. This is looked

@@ -181,13 +181,19 @@ impl IncrSync {
         loop {
             match Box::pin(self.apply(context, &mut session)).await {
                 Err(failure) if session.coordinator.is_some() => Box::pin(self.recover(failure)).await?,
-                ended => return ended,
+                Err(failure) => return Err(failure),
+                Ok(Some(completion)) => return Ok(completion),
+                Ok(None) => {}
             }
         }
     }
 
-    /// Runs the engine from the checkpoint, again and again, until it fails or is stopped.
-    async fn apply(&self, context: &Context, session: &mut ApplySession) -> Result<RunCompletion, Failure> {
+    /// Runs the engine from the checkpoint, again and again, until it fails or is stopped. `None`: it must be called again.
+    async fn apply(
+        &self,
+        context: &Context,
+        session: &mut ApplySession,
+    ) -> Result<Option<RunCompletion>, Failure> {
         let settings = &self.settings;
         let ApplySession {
             manual,
@@ -202,7 +208,7 @@ impl IncrSync {
         // Both may wait for the log.
         let opening = Box::pin(self.open_definitions(context, manual, coordinator));
         let Some(opened) = context.cancel.run_until_cancelled(opening).await else {
-            return Ok(RunCompletion::Stopped);
+            return Ok(Some(RunCompletion::Stopped));
         };
         let (mut definitions, mut start) = opened?;
         loop {
@@ -211,7 +217,7 @@ impl IncrSync {
             }
             let reading = Box::pin(self.run_tables(context, &mut definitions, &start));
             let Some(tables) = context.cancel.run_until_cancelled(reading).await else {
-                return Ok(RunCompletion::Stopped);
+                return Ok(Some(RunCompletion::Stopped));
             };
             let RunTables {
                 pairs,
@@ -242,7 +248,7 @@ impl IncrSync {
                 let advancing =
                     Box::pin(self.advance_copies(context, coordinator, &definitions, &round.checkpoint));
                 match context.cancel.run_until_cancelled(advancing).await.transpose()? {
-                    None => return Ok(RunCompletion::Stopped),
+                    None => return Ok(Some(RunCompletion::Stopped)),
                     Some(true) => continue,
                     Some(false) => {}
                 }
@@ -260,7 +266,7 @@ impl IncrSync {
                         context.log.info(format!("settled at {at}"));
                         context.reporter.facts(ReportedFact::Settled(at.clone())).await?;
                         context.cancel.cancelled().await;
-                        return Ok(RunCompletion::Stopped);
+                        return Ok(Some(RunCompletion::Stopped));
                     }
                     Some(self.source.current_position().await?)
                 }
@@ -283,6 +289,13 @@ impl IncrSync {
                     if let SchemaOrigin::Manual(history) = &definitions {
                         Box::pin(history.forget_misfit(&failure)).await?;
                     }
+                    if self
+                        .table_states
+                        .as_ref()
+                        .is_some_and(|states| states.begins_to_skip(&failure))
+                    {
+                        return Ok(None);
+                    }
                     let ddl = (&*manual, &definitions);
                     return Err(Box::pin(self.diagnose(context, (failure, next), plan, ddl)).await);
                 }
@@ -303,7 +316,7 @@ impl IncrSync {
                         checkpoint: watermark,
                     };
                 }
-                None | Some(SyncEnd::Cancelled) => return Ok(RunCompletion::Stopped),
+                None | Some(SyncEnd::Cancelled) => return Ok(Some(RunCompletion::Stopped)),
                 Some(SyncEnd::Reached(watermark)) if until.is_some() => {
                     context
                         .log
@@ -315,11 +328,11 @@ impl IncrSync {
                 }
                 // The next claim tells whether this is where it settles.
                 Some(SyncEnd::Reached(watermark)) if settings.settle.is_some() => tokio::select! {
-                    () = context.cancel.cancelled() => return Ok(RunCompletion::Stopped),
+                    () = context.cancel.cancelled() => return Ok(Some(RunCompletion::Stopped)),
                     () = tokio::time::sleep(SETTLE) => start.checkpoint = watermark,
                 },
                 Some(SyncEnd::Reached(w) | SyncEnd::FeedEnded(w)) => {
-                    return Ok(RunCompletion::Done(format!("applied up to {}", w.position)));
+                    return Ok(Some(RunCompletion::Done(format!("applied up to {}", w.position))));
                 }
             }
         }

@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Instant};
 
 use oms_connector::{DataSource, Route, SourceDatabase, SourceOptions};
 use oms_core::{
-    Failure, META_DATABASE, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, PrecheckSteps,
-    Projection, TableName, TableNameMapping, TableSchema, are_connected, codes, listed,
+    CapturedTables, Failure, META_DATABASE, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus,
+    PrecheckSteps, Projection, TableName, TableNameMapping, TableSchema, are_connected, codes, listed,
 };
 use oms_meta::has_step;
 use oms_plan::{
@@ -94,8 +94,8 @@ async fn check_once(
         if let Some(route) = route.filter(|_| plan.steps.schema) {
             items.push(conversions(&*route, spec, selection).await);
         }
-        if let Some(time_us) = start_at_us(spec) {
-            items.push(start_time(spec, database, time_us).await);
+        if start_at_us(spec).is_some() || !spec.start_position.is_empty() {
+            items.push(start(spec, database, &plan).await);
         }
     }
     for item in items.iter_mut().filter(|_| applies_partial_rows(spec)) {
@@ -163,16 +163,20 @@ fn projection(spec: &ProjectSpec, selection: &[SelectedObject]) -> Projection {
     })
 }
 
-/// Whether the source's log reaches back to the time from which on changes are wanted.
-async fn start_time(spec: &ProjectSpec, source: &dyn SourceDatabase, time_us: i64) -> PrecheckItem {
-    let number = server_id(&format!("{}/precheck", spec.name));
-    let found = match source.source(SourceOptions {
-        reader_id: number,
-        ..SourceOptions::default()
-    }) {
-        Ok(source) => source.position_at(time_us).await,
-        Err(failure) => Err(failure),
+/// Whether the source's log reaches back to the time or position from which on changes are wanted.
+async fn start(spec: &ProjectSpec, source: &dyn SourceDatabase, plan: &PrecheckPlan) -> PrecheckItem {
+    let finding = async {
+        let source = source.source(SourceOptions {
+            reader_id: server_id(&format!("{}/precheck", spec.name)),
+            tables: CapturedTables::these(plan.tables.iter().map(|(table, _)| table.clone())),
+            ..SourceOptions::default()
+        })?;
+        match start_at_us(spec) {
+            Some(time_us) => source.position_at(time_us).await,
+            None => source.position_named(&spec.start_position).await,
+        }
     };
+    let found = finding.await;
     let (status, code, message, action) = match found {
         Ok(position) => (
             PrecheckStatus::Passed,
@@ -184,7 +188,7 @@ async fn start_time(spec: &ProjectSpec, source: &dyn SourceDatabase, time_us: i6
             PrecheckStatus::Failed,
             Some(failure.code()),
             failure.detail().to_owned(),
-            "Make the project with a later `incremental.start_at`, or with the step `full` instead.",
+            "Make the project with a `start_position` or `incremental.start_at` that the log has, or with the step `full` instead.",
         ),
     };
     PrecheckItem {

@@ -106,7 +106,13 @@ async fn a_preview_that_was_lost_is_continued_by_position() {
     before.commit(vec![whole(1)]).await;
     let guard = log_registry.put(project.clone(), before.open_log.clone());
     let (who, from) = ((project.clone(), &project), position(0));
-    let opened = ResumingLogReader::open(log_registry.clone(), who, &from, Arc::default(), Arc::new(lines));
+    let opened = ResumingLogReader::open(
+        log_registry.clone(),
+        who,
+        (&from, false),
+        Arc::default(),
+        Arc::new(lines),
+    );
     let mut followed = opened.await.unwrap();
     assert_eq!(followed.next_batch(1 << 20).await.unwrap().len(), 1);
 

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use oms_core::{ClaimToken, Failure, ObjectType, PrecheckSide, codes};
 use oms_meta::{MetaCommand, MetaState, switched_over};
 use oms_plan::{
-    NewTables, ReverseProjectRequest, ReverseStart, check_ends, check_spec, reverse_record, server_id,
-    spec_of,
+    NewTables, ReverseProjectRequest, ReverseStart, TableOperation, check_ends, check_spec, reverse_record,
+    server_id, spec_of, table_obstacle,
 };
 use oms_proto::{
     Feature,
@@ -15,7 +15,10 @@ use oms_proto::{
         ChangeProject, CreateProject, ProjectChange, ProjectRecord,
         report_switchover::Outcome as ReportOutcome,
     },
-    v1::{PrecheckStatus, Project, ProjectState, Side, SourceWrites, Step, StepKind, StepState},
+    v1::{
+        DdlSynchronization, PrecheckStatus, Project, ProjectState, Side, SourceWrites, Step, StepKind,
+        StepState,
+    },
 };
 
 use super::{Report, SwitchoverDatabases};
@@ -109,8 +112,8 @@ pub(super) async fn loop_test(
     }))
 }
 
-/// The record of the reverse project of a project's switchover. It replicates DDL if the project does and both databases allow it:
-/// a fallback without DDL is better than none.
+/// The record of the reverse project of a project's switchover. It replicates DDL unless the project says `stop` or the databases
+/// do not allow it: a fallback without DDL is better than none.
 async fn made(
     state: &MetaState,
     ends: &SwitchoverDatabases,
@@ -140,8 +143,11 @@ async fn made(
         }
         false => None,
     };
-    let follows = inherits && spec.replicates_ddl();
-    let wanted = ReverseProjectRequest {
+    let follows = inherits
+        && spec
+            .incremental
+            .is_none_or(|i| i.ddl() != DdlSynchronization::Stop);
+    let mut wanted = ReverseProjectRequest {
         name: free_name(&spec.name, |name| state.project(name).is_some()),
         labels: spec.labels,
         own: own.chars().take(OWN).collect(),
@@ -150,8 +156,12 @@ async fn made(
         start,
         lower_case,
         follows_ddl: false,
+        outlasts_errors: false,
         present_tables,
     };
+    let plain = spec_of(&checked_record(ends, wanted.clone())?);
+    wanted.outlasts_errors = state.supports(Feature::TableStates)
+        && table_obstacle(TableOperation::Copy, &plain, ends.destination.capabilities()).is_none();
     let following = ReverseProjectRequest {
         follows_ddl: true,
         ..wanted.clone()
@@ -247,11 +257,9 @@ impl ReverseStep<'_> {
                 self.resumed.store(self.attempt, Ordering::Relaxed);
             }
             ProjectState::Running if is_passed(back) => {
-                let follows =
-                    |project: &Project| project.spec.as_ref().is_some_and(|spec| spec.replicates_ddl());
-                let ddl = match follows(&own) && !follows(back) {
-                    true => ", but DDL does not: the databases or their accounts do not allow it",
-                    false => "",
+                let ddl = match back.spec.as_ref().is_some_and(|spec| spec.replicates_ddl()) {
+                    true => "",
+                    false => ", which stops at DDL",
                 };
                 let words = format!("changes of the destination come back by project {name:?}{ddl}");
                 let allowed = match before {

@@ -87,7 +87,7 @@ impl TableStates {
     /// # Errors
     /// With [`Failure::table`] if one of them cannot be copied.
     pub(super) async fn begin_batch(&self, from: &Position) -> Result<(), Failure> {
-        let (record, source) = (self.record(), (self.settings.source)()?);
+        let (record, source) = (self.record(), (self.settings.source)(None)?);
         let waiting = || {
             record
                 .in_phase(TablePhase::Waiting)

@@ -136,7 +136,7 @@ impl TableCoordinator {
         if let Some((_, start)) = known.filter(|(then, _)| Arc::ptr_eq(then, &record)) {
             return *at >= start;
         }
-        let asking = async { (self.states.settings.source)()?.current_position().await };
+        let asking = async { (self.states.settings.source)(None)?.current_position().await };
         let Ok(Ok(start)) = tokio::time::timeout(ASK_SOURCE, asking).await else {
             tokio::time::sleep(10 * TICK).await;
             return false;
@@ -184,7 +184,10 @@ impl TableCoordinator {
             .map_err(|e| Failure::new(codes::apply::INTERNAL, format!("a table worker broke off: {e}")))?;
         let reached = async {
             let catch_up = catch_up?;
-            Ok::<_, Failure>(catch_up.run_to(at).await? <= *at && catch_up.safe_until <= *at)
+            let reached = catch_up.run_to(at).await?;
+            // A new change log may have no polling cycle that ends there.
+            let is_short = at.ends_polling_cycle() && reached < *at;
+            Ok::<_, Failure>(reached <= *at && !is_short && catch_up.safe_until <= *at)
         };
         match Box::pin(reached).await {
             Ok(true) => return Ok(Some(tables)),
@@ -236,13 +239,21 @@ impl TableCoordinator {
     /// Whether all tables are streaming, so that the checkpoint speaks for all of them.
     ///
     /// # Errors
-    /// `OMS-APPLY-0019` if a table is parked, since that does not end by itself.
+    /// `OMS-APPLY-0019` if a table is parked or incomplete, since that does not end by itself.
     pub(crate) fn all_stream(&self) -> Result<bool, Failure> {
         let record = self.states.record();
-        match record.tables.iter().find(|(_, table)| table.is_parked()) {
-            Some((name, _)) => Err(Failure::new(
+        let parked = record.tables.iter().filter(|(_, table)| table.is_parked());
+        let incomplete = record
+            .incomplete
+            .keys()
+            .filter(|name| !record.tables.contains_key(name));
+        let mut stuck = parked
+            .map(|(name, _)| (name, "parked"))
+            .chain(incomplete.map(|name| (name, "incomplete")));
+        match stuck.next() {
+            Some((name, state)) => Err(Failure::new(
                 codes::apply::TABLE_NOT_STREAMING,
-                format!("{name} is parked"),
+                format!("{name} is {state}"),
             )),
             None => Ok(record.tables.is_empty()),
         }

@@ -76,7 +76,9 @@ impl TableStates {
             .collect();
         let gone = joined.iter().filter(|name| batch.dropped.contains(name));
         self.report_gone(gone.cloned().collect()).await?;
+        self.forget_skipped(&joined).await?;
         self.update(|record| {
+            record.incomplete.retain(|name, _| !joined.contains(name));
             record
                 .tables
                 .retain(|_, table| table.phase != TablePhase::Copying);
@@ -130,13 +132,17 @@ impl TableStates {
         })?;
         let (context, claim) = self.owner()?;
         self.drop_shadows(&context, &*claim, &removed).await?;
-        self.update(|record| {
-            removed
-                .iter()
-                .for_each(|table| record.remove(&table.names.source))
-        })
-        .await
-        .map(drop)
+        let unselected: Vec<TableName> = self.settings.with_project(|project| {
+            let names = record.tables.keys().chain(record.incomplete.keys());
+            names
+                .filter(|name| self.settings.destination(project, name).is_none())
+                .cloned()
+                .collect()
+        })?;
+        self.forget_skipped(&unselected).await?;
+        self.update(|record| unselected.iter().for_each(|name| record.remove(name)))
+            .await
+            .map(drop)
     }
 
     /// Fences the copies for good, and removes their shadow tables and checkpoints.

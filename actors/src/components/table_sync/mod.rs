@@ -1,6 +1,7 @@
 //! Parks, copies and rebuilds single tables while incremental synchronization applies the others
 //! (`node/docs/design/table-states.md`).
 
+mod bad_values;
 mod batch;
 mod catalog;
 mod catch_up;
@@ -13,6 +14,7 @@ mod settings;
 mod states;
 mod worker;
 
+pub use bad_values::SkippedChange;
 pub(crate) use coordinator::TableCoordinator;
 pub(crate) use ddl::DetachedTableDdl;
 pub(crate) use policy::SchemaChange;

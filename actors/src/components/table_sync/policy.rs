@@ -102,7 +102,7 @@ impl TableStates {
         if let Some(customization) = self.settings.with_project(customized)? {
             return Ok(Some(customization));
         }
-        let bytes: u64 = match present_tables(&*(self.settings.source)()?, &Vec::from_iter(group)).await {
+        let bytes: u64 = match present_tables(&*(self.settings.source)(None)?, &Vec::from_iter(group)).await {
             Ok(present) => present.iter().map(|table| table.estimated_bytes).sum(),
             Err(failure) if failure.is_transient() => return Err(failure),
             Err(failure) => return Ok(Some(failure.to_string())),

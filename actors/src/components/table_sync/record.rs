@@ -131,6 +131,9 @@ pub(super) struct TableStateRecord {
     /// For a source that logs no DDL: each table's last schema change that was acted on.
     #[serde(with = "pairs")]
     pub(super) seen_changes: BTreeMap<TableName, Position>,
+    /// Tables of which changes were skipped, with the first cause and its time. They stay in the main stream.
+    #[serde(default, with = "pairs")]
+    pub(super) incomplete: BTreeMap<TableName, (ParkCause, i64)>,
 }
 
 impl TableStateRecord {
@@ -200,6 +203,7 @@ impl TableStateRecord {
             self.restart(name);
         }
         self.tables.remove(name);
+        self.incomplete.remove(name);
     }
 
     /// Lets the children that were parked with their parent wait again, once that is no longer parked.

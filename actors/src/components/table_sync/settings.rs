@@ -4,15 +4,18 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use oms_apply::{CascadeScope, ImportConfig, ImportTuning, SyncConfig};
 use oms_connector::TableRebuilder;
-use oms_core::{ComponentId, ComponentKind, Failure, ProjectId, Sink, Source, TableName, codes};
+use oms_core::{
+    ComponentId, ComponentKind, Failure, Position, ProjectId, Sink, Source, SqlDialect, TableName, codes,
+};
 use oms_plan::{NewTables, server_id, table_name};
 use oms_proto::{meta::ProjectRecord, v1::ObjectState};
 
 use crate::{Live, LogRegistry, Metadata};
 
 /// Opens the source with its present definitions and the project's filters. Each copy needs its own: a standby is only as
-/// recent as the primary was when the first reader was opened.
-pub(crate) type CopySourceFactory = Box<dyn Fn() -> Result<Arc<dyn Source>, Failure> + Send + Sync>;
+/// recent as the primary was when the first reader was opened. A source that can shows its rows as of the position.
+pub(crate) type CopySourceFactory =
+    Box<dyn Fn(Option<&Position>) -> Result<Arc<dyn Source>, Failure> + Send + Sync>;
 
 /// The connections and options for copying single tables.
 pub(crate) struct TableSyncSettings {
@@ -31,6 +34,8 @@ pub(crate) struct TableSyncSettings {
     pub(crate) always_safe: Vec<TableName>,
     /// An error of one table parks it.
     pub(crate) parks: bool,
+    /// A change with a value that the destination cannot hold is skipped, and its key is written in this SQL.
+    pub(crate) skips_bad_values: Option<Arc<dyn SqlDialect>>,
     /// The most bytes that are rebuilt without asking, or why none are.
     pub(crate) automatic_rebuild: Result<u64, String>,
     /// Tables with a filter or a choice of columns. These name columns, so after a change they may no longer hide what they should.

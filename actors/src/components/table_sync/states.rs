@@ -20,20 +20,24 @@ use parking_lot::Mutex;
 use super::{
     TableSyncSettings,
     policy::StreamingTables,
-    record::{CopyMode, DetachedTable, TablePhase, TableStateRecord, rebuilt_table},
+    record::{CopyMode, DetachedTable, ParkCause, TablePhase, TableStateRecord, rebuilt_table},
 };
 use crate::{Context, ReportedFact};
 
 /// Characters of a reason or an error in the metadata.
 const REPORTED_CHARACTERS: usize = 600;
 
-/// The states of a project's tables. Only the task of the main stream changes them, between two runs or at DDL.
+/// The states of a project's tables. Only the main stream changes them: between two runs, at DDL, or when it skips a change.
 pub(crate) struct TableStates {
     pub(super) settings: TableSyncSettings,
     record: Mutex<Arc<TableStateRecord>>,
     owner: Mutex<Option<(Context, Arc<dyn Claim>)>>,
     pub(super) streaming: Mutex<StreamingTables>,
     pub(super) is_catching_up: AtomicBool,
+    /// A value was refused, so that writes need savepoints.
+    pub(super) expects_bad_values: AtomicBool,
+    /// Held by the lane that records a skipped change.
+    pub(super) skipping: tokio::sync::Mutex<()>,
     /// The last report of this run; locked while one is made.
     reported: tokio::sync::Mutex<Option<ReportTableStates>>,
 }
@@ -46,6 +50,8 @@ impl TableStates {
             owner: Mutex::default(),
             streaming: Mutex::default(),
             is_catching_up: AtomicBool::new(false),
+            expects_bad_values: AtomicBool::new(false),
+            skipping: tokio::sync::Mutex::default(),
             reported: tokio::sync::Mutex::default(),
         }
     }
@@ -127,7 +133,7 @@ impl TableStates {
         let Some(last) = requests.last().map(|request| request.number) else {
             return Ok(());
         };
-        let now = (self.settings.source)()?.current_position().await?;
+        let now = (self.settings.source)(None)?.current_position().await?;
         let (record, now_ms) = (self.record(), self.settings.metadata.now_ms());
         let mut modes = BTreeMap::new();
         for request in &requests {
@@ -178,9 +184,17 @@ impl TableStates {
         let mut tables: Vec<TableStatus> = record
             .tables
             .iter()
-            .map(|(name, t)| self.status(name, t))
+            .map(|(name, t)| self.detached_status(name, t))
             .collect();
-        tables.sort_by_key(|status| status.state() != TableState::Parked);
+        let incomplete = record
+            .incomplete
+            .iter()
+            .filter(|(name, _)| !record.tables.contains_key(name));
+        tables
+            .extend(incomplete.map(|(name, (cause, since_ms))| {
+                status(name, TableState::Incomplete, Err(cause), *since_ms)
+            }));
+        tables.sort_by_key(|status| status.error.is_none());
         let unlisted = tables.len().saturating_sub(LISTED_TABLE_STATES);
         tables.truncate(LISTED_TABLE_STATES);
         let report = ReportTableStates {
@@ -225,32 +239,34 @@ impl TableStates {
         Ok(())
     }
 
-    fn status(&self, name: &TableName, table: &DetachedTable) -> TableStatus {
-        let shortened = |text: &str| text.chars().take(REPORTED_CHARACTERS).collect();
-        let (state, error) = match &table.phase {
-            TablePhase::Waiting => (TableState::Waiting, None),
+    fn detached_status(&self, name: &TableName, table: &DetachedTable) -> TableStatus {
+        let (state, why) = match &table.phase {
+            TablePhase::Waiting => (TableState::Waiting, Ok(table.reason.as_str())),
             TablePhase::Copying if self.is_catching_up.load(Ordering::Relaxed) => {
-                (TableState::CatchingUp, None)
+                (TableState::CatchingUp, Ok(table.reason.as_str()))
             }
-            TablePhase::Copying => (TableState::Copying, None),
-            TablePhase::Parked(cause) => (TableState::Parked, Some(cause)),
+            TablePhase::Copying => (TableState::Copying, Ok(table.reason.as_str())),
+            TablePhase::Parked(cause) => (TableState::Parked, Err(cause)),
         };
-        TableStatus {
-            table: Some(ObjectName {
-                database: name.database.clone(),
-                table: name.table.clone(),
-            }),
-            state: state as i32,
-            reason: match error {
-                Some(_) => String::new(),
-                None => shortened(&table.reason),
-            },
-            error: error.map(|cause| ErrorInfo {
-                code: cause.code.clone(),
-                message: shortened(&cause.message),
-                failed_at_ms: table.since_ms,
-            }),
-            since_ms: table.since_ms,
-        }
+        status(name, state, why, table.since_ms)
+    }
+}
+
+/// `why` is the reason of a copy, or an error.
+fn status(name: &TableName, state: TableState, why: Result<&str, &ParkCause>, since_ms: i64) -> TableStatus {
+    let shortened = |text: &str| text.chars().take(REPORTED_CHARACTERS).collect();
+    TableStatus {
+        table: Some(ObjectName {
+            database: name.database.clone(),
+            table: name.table.clone(),
+        }),
+        state: state as i32,
+        reason: shortened(why.unwrap_or_default()),
+        error: why.err().map(|cause| ErrorInfo {
+            code: cause.code.clone(),
+            message: shortened(&cause.message),
+            failed_at_ms: since_ms,
+        }),
+        since_ms,
     }
 }

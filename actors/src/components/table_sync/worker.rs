@@ -55,9 +55,15 @@ pub(super) struct TableWorker {
     pub(super) progress: Arc<Mutex<WorkerProgress>>,
 }
 
-/// Whether the copy must begin again: the log that it needs is gone, or has a change that it cannot replay.
+/// Whether the copy must begin again: the log that it needs is gone or has a change that it cannot replay, or a polled source
+/// no longer shows the rows of the batch's start.
 pub(super) fn is_outdated(failure: &Failure) -> bool {
-    [codes::src::COLUMNS_CHANGED, codes::apply::POSITION_BEHIND_STORE].contains(&failure.code())
+    [
+        codes::src::COLUMNS_CHANGED,
+        codes::src::REDEFINED,
+        codes::apply::POSITION_BEHIND_STORE,
+    ]
+    .contains(&failure.code())
 }
 
 impl TableWorker {
@@ -65,7 +71,7 @@ impl TableWorker {
     pub(super) async fn run(mut self) -> Result<CatchUp, Failure> {
         let mut errors = 0;
         loop {
-            let source = (self.states.settings.source)()?;
+            let source = (self.states.settings.source)(Some(&self.batch.from))?;
             match Box::pin(self.attempt(source.clone())).await {
                 Err(failure) if failure.is_fenced() || is_outdated(&failure) => return Err(failure),
                 Err(failure) if failure.is_transient() => {

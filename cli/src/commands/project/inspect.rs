@@ -283,6 +283,7 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
     for status in &project.table_states {
         let label = match status.state() {
             TableState::Parked => "Parked",
+            TableState::Incomplete => "Incomplete",
             TableState::Copying => "Copying",
             TableState::CatchingUp => "Catching up",
             TableState::Waiting | TableState::Unspecified => "Waiting for copy",
@@ -296,6 +297,15 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
         table.property(
             label,
             format!("{}.{}  since {since}  {why}", name.database, name.table),
+        );
+    }
+    for name in &project.new_tables {
+        table.property(
+            "Not replicated",
+            format!(
+                "{}.{}  is new, and DDL is not followed",
+                name.database, name.table
+            ),
         );
     }
     if project.unlisted_table_states > 0 {

@@ -97,6 +97,11 @@ pub(crate) enum ProjectCommand {
         /// Name or id
         name: String,
     },
+    /// List the changes that were skipped because the destination cannot hold a value, with their keys
+    SkippedChanges {
+        /// Name or id
+        name: String,
+    },
     /// Compare tables and write the rows that differ, then go on and verify
     Repair(recopy::RepairArgs),
     /// Empty tables at the destination and copy them again, then go on and verify
@@ -313,6 +318,7 @@ pub(crate) async fn run(command: ProjectCommand, context: &Context) -> Result<Ex
             watching,
         } => lifecycle::resume(context, name, decision, &watching).await,
         C::FailedChange { name } => recopy::failed_change(context, name).await,
+        C::SkippedChanges { name } => recopy::skipped_changes(context, name).await,
         C::Rebuild(arguments) => recopy::rebuild(context, arguments).await,
         C::Repair(arguments) => recopy::repair(context, arguments).await,
         C::RestartCapture(arguments) => recopy::restart_capture(context, arguments).await,

@@ -1,4 +1,4 @@
-//! `omsnode project recopy`, `repair`, `rebuild`, `restart-capture` and `failed-change`: recovery from inconsistent rows.
+//! `omsnode project recopy`, `repair`, `rebuild`, `restart-capture`, `failed-change` and `skipped-changes`: recovery from inconsistent rows.
 
 use clap::Args;
 use oms_proto::v1::{ObjectName, ProjectRequest, RecopyMode, RecopyTablesRequest, RecopyTablesResponse};
@@ -193,5 +193,32 @@ pub(super) async fn failed_change(context: &Context, name: String) -> Result<Exi
     table.property("Change", found.change().name());
     table.property("Row", &found.condition);
     context.out.table(&table)?;
+    Ok(Exit::Ok)
+}
+
+pub(super) async fn skipped_changes(context: &Context, name: String) -> Result<Exit, CliError> {
+    let mut client = context.projects().await?;
+    let found = client
+        .list_skipped_changes(ProjectRequest { project: name })
+        .await;
+    let found = found.map_err(context.failed())?.into_inner();
+    let rows = found.changes.iter().map(|change| {
+        let name = change.table.clone().unwrap_or_default();
+        [
+            format!("{}.{}", name.database, name.table),
+            change.change().name().to_owned(),
+            change.condition.clone(),
+            change.description.clone(),
+        ]
+    });
+    context.out.list(
+        &found,
+        ["TABLE", "CHANGE", "ROW", "CAUSE"],
+        rows,
+        "no change was skipped",
+    )?;
+    if found.truncated {
+        context.out.note("more changes were skipped than are listed")?;
+    }
     Ok(Exit::Ok)
 }

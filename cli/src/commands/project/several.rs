@@ -345,6 +345,7 @@ fn filled(spec: ProjectSpec, template: ProjectSpec) -> ProjectSpec {
         hbase: spec.hbase.or(template.hbase),
         share_log: spec.share_log,
         reverse_of: spec.reverse_of,
+        start_position: spec.start_position,
         alert_level: if spec.alert_level == 0 {
             template.alert_level
         } else {

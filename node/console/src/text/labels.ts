@@ -99,6 +99,7 @@ const LABELS: Record<string, [Text, Tone?]> = {
   COPYING: ["Copying", "busy"],
   CATCHING_UP: ["Catching up", "busy"],
   PARKED: ["Parked", "bad"],
+  INCOMPLETE: ["Incomplete", "bad"],
   PARK: ["Park the table"],
   DDL_APPLIED: ["The DDL is applied"],
   TRANSACTION_SKIPPED: ["Skip the transaction"],

@@ -8,6 +8,7 @@ export const zh = {
   Copying: "复制中",
   "Park the table": "搁置该表",
   Parked: "已搁置",
+  Incomplete: "不完整",
   Rebuild: "重建",
   "rows: about {0} · {1}": "约 {0} 行，{1}",
   "0.11 or later: exactly once": "0.11 及以上：精确一次",

@@ -38,7 +38,8 @@ impl ProjectApi {
         let number = project.changes.last().map_or(0, |c| c.number).saturating_add(1);
         spec.name = sub_name(&spec.name, number);
         spec.labels.clear();
-        // That time is the project's: what is added comes from now on.
+        // That start is the project's: what is added comes from now on.
+        spec.start_position.clear();
         if let Some(incremental) = spec.incremental.as_mut() {
             incremental.start_at = 0;
         }

@@ -247,6 +247,7 @@ impl ProjectApi {
             start,
             lower_case,
             follows_ddl: false,
+            outlasts_errors: false,
             present_tables: None,
         };
         match reverse_record(forward, kinds, wanted) {

@@ -1,10 +1,20 @@
-//! Returns the change that the destination rejected and that stopped a project.
+//! Returns changes that the destination rejected: the one that stopped a project, and those that were skipped.
 
-use oms_core::{ChangeKind, ComponentId, ComponentKind, Failure, codes};
-use oms_proto::v1::{FailedChange, ObjectName, ProjectState, RowChange};
+use std::sync::Arc;
+
+use oms_actors::SkippedChange;
+use oms_core::{ChangeKind, ComponentId, ComponentKind, Failure, RecordReader, TableName, codes};
+use oms_meta::MetaState;
+use oms_proto::{
+    meta::ProjectRecord,
+    v1::{FailedChange, ListSkippedChangesResponse, ObjectName, ProjectState, RowChange},
+};
 use oms_types::ProjectId;
 
 use super::{ProjectApi, find, public};
+
+/// Skipped changes in a response.
+const LISTED: u16 = 1_000;
 
 impl ProjectApi {
     pub(super) async fn failed_change(&self, name: &str) -> Result<FailedChange, Failure> {
@@ -19,12 +29,7 @@ impl ProjectApi {
             );
             return Err(Failure::new(codes::api::WRONG_STATE, words));
         };
-        let id: ProjectId = project
-            .id
-            .parse()
-            .map_err(|e| Failure::new(codes::api::INTERNAL, format!("{}: {e}", project.id)))?;
-        let sink = self.0.data_source(&state, &record.destination_id)?.sink()?;
-        let kept = match sink.records(&ComponentId::new(id, ComponentKind::IncrSync)) {
+        let kept = match self.sync_records(&state, record)? {
             Some(records) => oms_actors::FailedChange::read(&*records).await?,
             None => None,
         };
@@ -42,12 +47,61 @@ impl ProjectApi {
                 database: t.database,
                 table: t.table,
             }),
-            change: match kept.change {
-                ChangeKind::Insert => RowChange::Insert,
-                ChangeKind::Update => RowChange::Update,
-                ChangeKind::Delete => RowChange::Delete,
-            } as i32,
+            change: row_change(kept.change) as i32,
             condition: kept.condition,
         })
+    }
+
+    pub(super) async fn skipped_changes(&self, name: &str) -> Result<ListSkippedChangesResponse, Failure> {
+        let state = self.0.visible().await?;
+        let record = find(&state, name)?;
+        let mut response = ListSkippedChangesResponse::default();
+        let Some(records) = self.sync_records(&state, record)? else {
+            return Ok(response);
+        };
+        for table in public(record)?
+            .table_states
+            .into_iter()
+            .filter_map(|status| status.table)
+        {
+            let name = TableName::new(&table.database, &table.table);
+            let skipped = SkippedChange::read(&*records, &name, u32::from(LISTED) + 1).await?;
+            response
+                .changes
+                .extend(skipped.into_iter().map(|skipped| FailedChange {
+                    transaction: 0,
+                    description: skipped.cause,
+                    table: Some(table.clone()),
+                    change: row_change(skipped.change.change) as i32,
+                    condition: skipped.change.condition,
+                }));
+            if response.changes.len() > LISTED.into() {
+                response.changes.truncate(LISTED.into());
+                response.truncated = true;
+                break;
+            }
+        }
+        Ok(response)
+    }
+
+    fn sync_records(
+        &self,
+        state: &MetaState,
+        record: &ProjectRecord,
+    ) -> Result<Option<Arc<dyn RecordReader>>, Failure> {
+        let id = public(record)?.id;
+        let id: ProjectId = id
+            .parse()
+            .map_err(|e| Failure::new(codes::api::INTERNAL, format!("{id}: {e}")))?;
+        let sink = self.0.data_source(state, &record.destination_id)?.sink()?;
+        Ok(sink.records(&ComponentId::new(id, ComponentKind::IncrSync)))
+    }
+}
+
+fn row_change(kind: ChangeKind) -> RowChange {
+    match kind {
+        ChangeKind::Insert => RowChange::Insert,
+        ChangeKind::Update => RowChange::Update,
+        ChangeKind::Delete => RowChange::Delete,
     }
 }

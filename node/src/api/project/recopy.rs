@@ -30,8 +30,12 @@ impl ProjectApi {
             resend,
             ..Default::default()
         };
-        if let Some(obstacle) = state.recopy_obstacle(record, &kind) {
-            return Err(Failure::new(codes::api::WRONG_STATE, obstacle));
+        let refusal = |obstacle: String| Failure::new(codes::api::WRONG_STATE, obstacle);
+        let by_steps = state.recopy_obstacle(record, &kind);
+        if let Some(obstacle) = by_steps.clone()
+            && (kind.all || state.table_copy_obstacle(record).is_some())
+        {
+            return Err(refusal(obstacle));
         }
         let invalid = |words: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
         let named: Tables = request
@@ -47,6 +51,9 @@ impl ProjectApi {
             && let Some(wanted) = Box::pin(self.plan_online(&state, record, &named, mode)).await?
         {
             return self.request_copy(record, wanted, request.dry_run).await;
+        }
+        if let Some(obstacle) = by_steps {
+            return Err(refusal(obstacle));
         }
         let wanted = match (mode, named.is_empty()) {
             (RecopyMode::Unspecified, _) => {
@@ -169,15 +176,16 @@ impl ProjectApi {
             tied.retain(|table| listed.contains(table) || named.contains(table));
         }
         let recorded = |tables: &Tables| tables.iter().map(qualified_name).collect();
+        let acts = |t: &TableSchema| t.cascades.iter().any(|key| tied.contains(&key.parent));
+        let has_ties = schemas.iter().any(acts) && !source.logs_cascades().await?;
         let mut request = TableRequest::default();
         match mode {
             RecopyMode::Rebuild => request.rebuilt = recorded(&tied),
-            RecopyMode::Repair => {
-                let acts = |t: &TableSchema| t.cascades.iter().any(|key| tied.contains(&key.parent));
-                // Only the steps can repair one end of a cascade and leave the other alone.
-                if schemas.iter().any(acts) && !source.logs_cascades().await? {
-                    return Ok(None);
-                }
+            // Only the steps can repair one end of a cascade and leave the other alone.
+            RecopyMode::Repair if has_ties && steps_include(record, StepKind::FullTransfer) => {
+                return Ok(None);
+            }
+            RecopyMode::Repair if !has_ties => {
                 let keyed = schemas
                     .iter()
                     .filter(|t| named.contains(&t.name) && t.row_key_columns().is_some());
@@ -291,6 +299,7 @@ fn refuse_partial_copy(record: &ProjectRecord, source: &Capabilities) -> Result<
         codes::src::LOG_PURGED,
         codes::src::SERVER_CHANGED,
         codes::src::LOG_DIVERGED,
+        codes::src::REDEFINED,
         codes::apply::POSITION_BEHIND_STORE,
         codes::hbase::PEER_LOST,
         codes::hbase::BULK_LOAD,
@@ -310,7 +319,7 @@ fn refuse_partial_copy(record: &ProjectRecord, source: &Capabilities) -> Result<
     Ok(())
 }
 
-/// The table of the failed change, the parked ones, and those in which the last verification found rows that differ.
+/// The table of the failed change, the parked and incomplete ones, and those in which the last verification found rows that differ.
 fn differing(record: &ProjectRecord) -> Result<Tables, Failure> {
     let differs = record
         .verified_tables

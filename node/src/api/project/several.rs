@@ -261,6 +261,7 @@ impl ProjectApi {
                 merge_tables: false,
                 share_log: false,
                 reverse_of: String::new(),
+                start_position: String::new(),
                 incremental: spec.incremental.map(|i| IncrementalOptions { start_at: 0, ..i }),
                 ..spec
             }),

@@ -196,15 +196,21 @@ impl ProjectApi {
     }
 }
 
-/// Whether no table is being copied again. A parked one never catches up.
+/// Whether no table is being copied again. A parked or incomplete one never catches up.
 fn all_tables_stream(project: &Project) -> Result<bool, Failure> {
     let mut tables = project.table_states.iter();
-    let Some((name, error)) = tables.find_map(|status| status.table.as_ref().zip(status.error.as_ref()))
+    let Some((name, error, state)) =
+        tables.find_map(|s| Some((s.table.as_ref()?, s.error.as_ref()?, s.state())))
     else {
         return Ok(project.table_states.is_empty());
     };
     let name = oms_core::TableName::new(&name.database, &name.table);
-    let words = format!("{name} is parked: {} {}", error.code, error.message);
+    let words = format!(
+        "{name} is {}: {} {}",
+        state.name().to_lowercase(),
+        error.code,
+        error.message
+    );
     Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, words))
 }
 

@@ -41,6 +41,7 @@ impl MysqlConnector {
             capabilities: Capabilities {
                 product,
                 seek_by_time: true,
+                seek_by_position: true,
                 shared_log: true,
                 ddl_replication: true,
                 loop_prevention: LoopPrevention::LogMarker,

@@ -614,6 +614,26 @@ impl Applier for MysqlApplier {
         Ok(())
     }
 
+    async fn try_write(
+        &mut self,
+        ops: &[RowOp],
+        is_refusal: fn(oms_core::ErrorCode) -> bool,
+    ) -> Result<Option<Failure>, Failure> {
+        self.leave(Stage::Open)?;
+        let begins = !std::mem::replace(&mut self.has_written, true);
+        self.index_for(ops, begins).await?;
+        self.session.run(b"SAVEPOINT omsnode_try").await?;
+        let refusal = match self.write_within(ops).await {
+            Err(failure) if is_refusal(failure.code()) => {
+                self.session.run(b"ROLLBACK TO SAVEPOINT omsnode_try").await?;
+                Some(failure)
+            }
+            written => written.map(|()| None)?,
+        };
+        self.stage = Stage::Open;
+        Ok(refusal)
+    }
+
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
         self.leave(Stage::Open)?;
         self.fence.commit(&mut self.session, Some(state), None).await?;

@@ -180,6 +180,36 @@ impl Source for OceanBaseSource {
         }))
     }
 
+    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
+        let now = scn::of(&self.current_position().await?)?.clone();
+        let Some(scn) = text.trim().parse().ok().filter(|scn| *scn <= now.scn) else {
+            let words = format!("{text:?} is no SCN of the past; the present one is {}", now.scn);
+            return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+        };
+        // The position gets the present checksum of the tables, so that must be the one of then.
+        let (mut conn, _) = self.open().await?;
+        let mut layouts = Vec::new();
+        for at in [scn, now.scn] {
+            let storage = shape::storage(&mut conn, &self.tables, Some(at)).await?;
+            let mut columns = shape::DictionaryColumns::new();
+            if self.tables.has_ddl() {
+                columns = shape::columns(&mut conn, &self.tables, at).await?;
+                columns
+                    .values_mut()
+                    .for_each(|list| list.sort_by(|a, b| a.name.cmp(&b.name)));
+            }
+            layouts.push((storage, columns));
+        }
+        close(conn).await;
+        if layouts.first() != layouts.last() {
+            let words = format!("a table was created, truncated or redefined after SCN {scn}");
+            return Err(Failure::new(codes::src::REDEFINED, words));
+        }
+        let named = ScnPosition { scn, ..now };
+        self.can_go_on(&named).await?;
+        Ok(named.into())
+    }
+
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
         self.can_go_on(scn::of(position)?).await
     }

@@ -70,6 +70,27 @@ impl Applier for PostgresApplier {
         Ok(())
     }
 
+    async fn try_write(
+        &mut self,
+        ops: &[RowOp],
+        is_refusal: fn(oms_core::ErrorCode) -> bool,
+    ) -> Result<Option<Failure>, Failure> {
+        self.leave(Stage::Open)?;
+        self.session.execute("SAVEPOINT omsnode_try").await?;
+        self.stage = Stage::Open;
+        let refusal = match self.write(ops).await {
+            Err(failure) if is_refusal(failure.code()) => {
+                self.session.execute("ROLLBACK TO omsnode_try").await?;
+                Some(failure)
+            }
+            written => written.map(|()| None)?,
+        };
+        self.stage = Stage::Void;
+        self.session.execute("RELEASE omsnode_try").await?;
+        self.stage = Stage::Open;
+        Ok(refusal)
+    }
+
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
         self.leave(Stage::Open)?;
         let holder = &self.claimed.holder;

@@ -7,7 +7,7 @@ import { Status } from "../../ui/Status";
 import { Table } from "../../ui/Table";
 import { Recopy } from "./Recopy";
 
-/** The tables that are parked or being copied again, with the ways back for parked ones. */
+/** The tables that are parked, incomplete or being copied again, with the ways back. */
 export function TableStates({ project }: { project: Project }): ReactNode {
   if (project.tableStates.length === 0) return null;
   return (
@@ -24,9 +24,9 @@ export function TableStates({ project }: { project: Project }): ReactNode {
           [t("Reason"), ({ error, reason }) => (error ? `${error.code} ${error.message}` : reason), "wide"],
           [
             "",
-            ({ table, state }) =>
+            ({ table, error }) =>
               table &&
-              state === TableState.PARKED && (
+              error && (
                 <>
                   <Recopy project={project} mode={RecopyMode.TABLES} tables={[table]} />
                   <Recopy project={project} mode={RecopyMode.REBUILD} tables={[table]} />

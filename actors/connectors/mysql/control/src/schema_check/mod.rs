@@ -84,7 +84,7 @@ impl ProjectSchemaCheck {
                 let name = TableName::new(&database, &table.table);
                 let Some(to) = selection
                     .destination(&name)
-                    .filter(|_| !is_of_a_tool(table, &tables))
+                    .filter(|_| !OnlineTable::is_among(table, &tables))
                 else {
                     continue;
                 };
@@ -203,12 +203,6 @@ impl ProjectSchemaCheck {
         }
         Ok(())
     }
-}
-
-/// Whether gh-ost or pt-online-schema-change made the table for another one.
-fn is_of_a_tool(table: &TableName, all: &BTreeSet<TableName>) -> bool {
-    let exists = |base: &String| all.contains(&TableName::new(&table.database, base));
-    OnlineTable::of(&table.table).is_some_and(|tool| tool.bases().iter().any(exists))
 }
 
 #[async_trait]

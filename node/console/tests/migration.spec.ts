@@ -33,6 +33,9 @@ test("the first user is made, and the first view is small", async ({ page }) => 
   await page.goto("/");
   await expect(main(page)).toContainText("No projects yet");
   const total = (await Promise.all(sizes)).reduce((sum, size) => sum + size);
+  // Asking for the size of a later request would fail when the page closes.
+  await page.removeAllListeners("requestfinished", { behavior: "wait" });
+  await Promise.all(sizes);
   console.log(`first view: ${total} bytes`);
   expect(total).toBeGreaterThan(50_000);
   expect(total).toBeLessThan(400_000);

@@ -121,6 +121,8 @@ incremental:
   # max_rebuild_mib: 10240
   # After an error of one table, `stop` the project or `park` that table and go on with the others.
   # on_table_error: park
+  # `skip` and record a change with a value that the destination cannot hold, instead of failing its table.
+  # on_bad_value: skip
   # Which kinds of changes are applied; without this all are. Not together with verification.
   # dml: { insert: true, update: true, delete: false }
   # The step is MONITORING (caught up) when the destination is less than this behind.
@@ -148,6 +150,9 @@ verify:
 # The way back of another project, between MySQL and MariaDB: its source, destination and tables, turned round. Then only name,
 # labels, precheck and incremental are named beside it.
 # reverse_of: shop
+
+# Without the step `full`: the position of the backup that the destination was loaded from.
+# start_position: "binlog.000042:1337"
 
 # Only between MySQL and MariaDB, where applications write at both ends: which change of a row stays when both have changed it
 # (`source`, `destination`, `newest` by a column, or `stop`). `omsnode project conflicts NAME` lists what was given up.

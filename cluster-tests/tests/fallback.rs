@@ -113,8 +113,7 @@ async fn the_fallback_lives_on() {
     sql(&s.source, &tables).await;
     launch(&s, "databases: [load]");
     for command in [
-        "switchover start p --watch --yes",
-        "switchover confirm p writes-stopped",
+        "switchover start p --set-read-only --watch --yes",
         "watch p --until finished --timeout 2m",
     ] {
         ends(0, &s, &format!("project {command}"));

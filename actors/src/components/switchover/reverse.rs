@@ -7,7 +7,7 @@ use oms_core::{ClaimToken, Failure, ObjectType, PrecheckSide, codes};
 use oms_meta::{MetaCommand, MetaState, switched_over};
 use oms_plan::{
     NewTables, ReverseProjectRequest, ReverseStart, TableOperation, check_ends, check_spec, reverse_record,
-    server_id, spec_of, table_obstacle,
+    server_id, spec_of, steps_include, table_obstacle, transforms,
 };
 use oms_proto::{
     Feature,
@@ -44,8 +44,6 @@ pub async fn missing(state: &MetaState, ends: &SwitchoverDatabases, now_us: i64)
         Err(failure) => return vec![format!("the destination's log cannot be read: {failure}")],
     };
     match Box::pin(made(state, ends, (0, from), now_us)).await {
-        // That has passed the precheck.
-        Ok(record) if spec_of(&record).replicates_ddl() => Vec::new(),
         Ok(record) => failed_checks(state, ends, &record, now_us).await,
         Err(failure) => vec![failure.text()],
     }
@@ -147,6 +145,13 @@ async fn made(
         && spec
             .incremental
             .is_none_or(|i| i.ddl() != DdlSynchronization::Stop);
+    // Otherwise a repair would delete rows that never left the old database.
+    let has_all_rows = transforms(&spec, &ends.scope.record.selection)
+        .values()
+        .all(|choice| choice.changes.is_all())
+        && (steps_include(&ends.scope.record, StepKind::FullTransfer)
+            || !spec.start_position.is_empty()
+            || spec.skips_bad_values());
     let mut wanted = ReverseProjectRequest {
         name: free_name(&spec.name, |name| state.project(name).is_some()),
         labels: spec.labels,
@@ -161,6 +166,7 @@ async fn made(
     };
     let plain = spec_of(&checked_record(ends, wanted.clone())?);
     wanted.outlasts_errors = state.supports(Feature::TableStates)
+        && has_all_rows
         && table_obstacle(TableOperation::Copy, &plain, ends.destination.capabilities()).is_none();
     let following = ReverseProjectRequest {
         follows_ddl: true,
@@ -173,11 +179,13 @@ async fn made(
             (ends.destination.capabilities(), ends.source.capabilities()),
         )
         .is_ok()
-        && Box::pin(failed_checks(state, ends, &record, now_us))
-            .await
-            .is_empty()
     {
-        return Ok(record);
+        // What fails without DDL, too, is no reason against it: the switchover may have set the source read-only.
+        let failed = Box::pin(failed_checks(state, ends, &record, now_us)).await;
+        let without = checked_record(ends, wanted.clone())?;
+        if failed.is_empty() || failed == Box::pin(failed_checks(state, ends, &without, now_us)).await {
+            return Ok(record);
+        }
     }
     checked_record(ends, wanted)
 }

@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 fn load_options() -> LoadOptions {
     LoadOptions {
-        rate: 100,
+        rate: 40,
         ..LoadOptions::default()
     }
 }

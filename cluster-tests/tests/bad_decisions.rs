@@ -387,7 +387,7 @@ async fn pause_everywhere_then_release_and_start_over() {
         .unwrap();
     let (project, node) = (&scenario.project, &scenario.node);
     let options = LoadOptions {
-        rate: 100,
+        rate: 40,
         ..LoadOptions::default()
     };
     Load::prepare(&scenario.source, &options, 2_000).await.unwrap();

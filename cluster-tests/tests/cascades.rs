@@ -98,7 +98,7 @@ async fn write(mut client: Client, seed: u64, stop: watch::Receiver<bool>, writt
         if attempt(&mut client, &statement(&mut random)).await {
             written.fetch_add(1, Ordering::Relaxed);
         }
-        tokio::time::sleep(Duration::from_millis(8)).await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 

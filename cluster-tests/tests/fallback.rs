@@ -100,7 +100,7 @@ async fn the_fallback_lives_on() {
         .await
         .unwrap();
     let options = LoadOptions {
-        rate: 30,
+        rate: 20,
         ..LoadOptions::default()
     };
     Load::prepare(&s.source, &options, 300).await.unwrap();

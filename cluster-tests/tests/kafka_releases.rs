@@ -234,7 +234,7 @@ async fn fails_over(release: KafkaRelease) {
             if is_last {
                 return counted;
             }
-            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
     });
     d.project.wait_caught_up(d.cluster.node(1)).await.unwrap();

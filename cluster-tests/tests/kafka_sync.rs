@@ -437,6 +437,7 @@ async fn another_node_goes_on() {
             let sql = format!("UPDATE shop.counters SET n = n + 1 WHERE id IN ({a}, {b})");
             client.query_drop(&sql).await.unwrap();
             counted += 2;
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
         counted
     });

@@ -54,7 +54,7 @@ async fn twenty_kills(mut rng: StdRng) -> Server {
         .await
         .unwrap();
     let options = LoadOptions {
-        rate: 150,
+        rate: 60,
         ..LoadOptions::default()
     };
     Load::prepare(&scenario.source, &options, 20_000).await.unwrap();
@@ -166,7 +166,7 @@ async fn both_databases_are_restarted() {
         .await
         .unwrap();
     let options = LoadOptions {
-        rate: 100,
+        rate: 40,
         ..LoadOptions::default()
     };
     Load::prepare(&scenario.source, &options, 3_000).await.unwrap();

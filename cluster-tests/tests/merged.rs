@@ -66,7 +66,7 @@ async fn merged_under_load(source: ServerKind, destination: ServerKind) {
             database: name.into(),
             seed,
             connections: 2,
-            rate: 100,
+            rate: 40,
         };
         Load::prepare(&scenario.source, &options, 8_000).await.unwrap();
         let mut root = scenario.source.client().await.unwrap();

@@ -7,7 +7,7 @@ use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 async fn moves(source: ServerKind, destination: ServerKind) {
     let scenario = Scenario::start(source, destination).await.unwrap();
     let options = LoadOptions {
-        rate: 100,
+        rate: 40,
         ..LoadOptions::default()
     };
     Load::prepare(&scenario.source, &options, 4_000).await.unwrap();

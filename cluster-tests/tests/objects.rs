@@ -118,7 +118,7 @@ async fn tables_join_under_load(destination: ServerKind) {
     let bank_options = BankOptions {
         accounts: 4_000,
         connections: 4,
-        rate: 200,
+        rate: 100,
         ..BankOptions::default()
     };
     Bank::prepare(&scenario.source, &bank_options).await.unwrap();

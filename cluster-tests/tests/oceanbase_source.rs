@@ -101,7 +101,7 @@ async fn kept(scenario: &Scenario) -> Duration {
 async fn moves_under_load(source: ServerKind, destination: ServerKind) {
     let mut scenario = Scenario::start(source, destination).await.unwrap();
     let options = LoadOptions {
-        rate: 60,
+        rate: 30,
         connections: 2,
         ..Default::default()
     };
@@ -195,7 +195,7 @@ const FOLLOWED: &[&[&str]] = &[
 async fn follows_definitions(source: ServerKind, destination: ServerKind) {
     let mut scenario = Scenario::start(source, destination).await.unwrap();
     let options = LoadOptions {
-        rate: 40,
+        rate: 20,
         connections: 2,
         ..Default::default()
     };

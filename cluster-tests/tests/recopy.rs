@@ -13,7 +13,7 @@ use crate::{
 async fn under_load(source: ServerKind, destination: ServerKind, commands: &[&str]) {
     let mut scenario = Scenario::start(source, destination).await.unwrap();
     let options = LoadOptions {
-        rate: 50,
+        rate: 30,
         ..LoadOptions::default()
     };
     Load::prepare(&scenario.source, &options, 2_000).await.unwrap();

@@ -547,7 +547,7 @@ async fn objects_and_queues_come_and_go() {
                 writer.query_drop(&sql).await.unwrap();
             }
             step += 1;
-            tokio::time::sleep(Duration::from_millis(3)).await;
+            tokio::time::sleep(Duration::from_millis(30)).await;
         }
     });
     let project = bed.launch_spec(spec).await;

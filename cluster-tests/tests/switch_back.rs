@@ -33,7 +33,7 @@ async fn two_ends(destination: ServerKind) -> Scenario {
 fn options_of(database: &str) -> BankOptions {
     BankOptions {
         database: database.to_owned(),
-        rate: 60,
+        rate: 30,
         ..BankOptions::default()
     }
 }

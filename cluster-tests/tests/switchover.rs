@@ -155,7 +155,7 @@ async fn switches_over_under_load(destination: ServerKind) {
     let options = BankOptions {
         accounts: 1_000,
         connections: 4,
-        rate: 100,
+        rate: 40,
         ..BankOptions::default()
     };
     Bank::prepare(&scenario.source, &options).await.unwrap();

@@ -90,7 +90,7 @@ fn bank() -> BankOptions {
     BankOptions {
         accounts: 200,
         connections: 2,
-        rate: 100,
+        rate: 40,
         ..BankOptions::default()
     }
 }

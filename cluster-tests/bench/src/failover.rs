@@ -21,7 +21,11 @@ pub async fn failover(
 ) -> anyhow::Result<Vec<BenchResult>> {
     let rounds = options.rounds;
     let mut deployment = Deployment::start(DeploymentOptions::default()).await?;
-    let bank = deployment.follow_bank(&BankOptions::default()).await?;
+    let options = BankOptions {
+        rate: 100,
+        ..BankOptions::default()
+    };
+    let bank = deployment.follow_bank(&options).await?;
     deployment.flows(&bank, Duration::from_secs(60)).await?;
     let (mut all, mut peak) = (Vec::new(), 0);
     for round in 1..=rounds {

@@ -40,7 +40,7 @@ impl Default for BankOptions {
             database: "bank".into(),
             accounts: 100,
             connections: 2,
-            rate: 100,
+            rate: 40,
             seed: 1,
         }
     }

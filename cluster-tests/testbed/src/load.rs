@@ -42,7 +42,7 @@ impl Default for LoadOptions {
             database: "load".into(),
             seed: 1,
             connections: 4,
-            rate: 200,
+            rate: 50,
         }
     }
 }

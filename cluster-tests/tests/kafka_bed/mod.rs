@@ -182,7 +182,7 @@ impl Bed {
                 }
                 step += 1;
                 // Leaves the processors to those that are tested.
-                tokio::time::sleep(Duration::from_millis(2)).await;
+                tokio::time::sleep(Duration::from_millis(20)).await;
             }
         });
         Counting { stop, work }

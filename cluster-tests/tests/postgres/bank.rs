@@ -58,7 +58,7 @@ impl Bank {
                     );
                     client.execute(&transfer).await.unwrap();
                     transfers += 1;
-                    tokio::time::sleep(Duration::from_millis(20)).await;
+                    tokio::time::sleep(Duration::from_millis(50)).await;
                 }
                 transfers
             });

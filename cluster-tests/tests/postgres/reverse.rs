@@ -90,7 +90,7 @@ async fn load_postgres(client: PostgresClient) -> u32 {
     let mut done = 0;
     while client.execute(&transfer("public", done).join(";")).await.is_ok() {
         done += 1;
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        tokio::time::sleep(std::time::Duration::from_millis(30)).await;
     }
     done
 }
@@ -208,7 +208,7 @@ async fn over_and_back(release: u32, destination: ServerKind) {
                     .run_all(&transfer("shop", n).each_ref().map(String::as_str))
                     .await
                     .unwrap();
-                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+                tokio::time::sleep(std::time::Duration::from_millis(30)).await;
             }
         }
     });

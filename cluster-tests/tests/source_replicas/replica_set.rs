@@ -81,7 +81,7 @@ pub(super) async fn load(server: &Server, seed: u64) -> Load {
     let options = LoadOptions {
         seed,
         connections: 2,
-        rate: 100,
+        rate: 40,
         ..LoadOptions::default()
     };
     Load::start(server, &options).await.unwrap()

@@ -72,7 +72,8 @@ impl ProjectClient {
         what: &str,
         wanted: impl Fn(&Project) -> bool,
     ) -> anyhow::Result<Project> {
-        let deadline = Instant::now() + PATIENCE;
+        let begun = Instant::now();
+        let deadline = begun + PATIENCE;
         let mut last;
         // One connection for all looks: each costs the node a handshake, which a bench would count as work.
         let mut client = None;
@@ -96,7 +97,8 @@ impl ProjectClient {
             if Instant::now() >= deadline {
                 bail!("{what} did not happen: {last}\n{}", recent(node));
             }
-            sleep(Duration::from_millis(50)).await;
+            // Each look costs the node milliseconds, so a long wait looks less often.
+            sleep((begun.elapsed() / 20).clamp(Duration::from_millis(50), Duration::from_millis(200))).await;
         }
     }
 

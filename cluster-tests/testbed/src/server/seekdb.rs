@@ -21,6 +21,12 @@ pub(crate) enum Start {
     Prepared,
 }
 
+/// Turns off diagnostics that no test reads and that cost processor time.
+pub(super) const WITHOUT_DIAGNOSTICS: [(&str, &str); 2] = [
+    ("enable_perf_event", "false"),
+    ("_enable_memleak_light_backtrace", "false"),
+];
+
 /// The start command. Parameters are stored by the server, so a restart needs only port and directory.
 pub(crate) fn command(launch: &Launch<'_>, start: Start) -> Command {
     let mut command = Command::new(launch.program);
@@ -41,6 +47,7 @@ pub(crate) fn command(launch: &Launch<'_>, start: Start) -> Command {
             // A template that is prepared at the hour of the daily major compaction would pass it on to every copy.
             ("major_freeze_duty_time", "disable"),
         ]);
+        parameters.extend(WITHOUT_DIAGNOSTICS);
         for (name, value) in &launch.options.variables {
             parameters.insert(name, value.as_deref().unwrap_or("true"));
         }

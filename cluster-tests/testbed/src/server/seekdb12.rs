@@ -32,7 +32,10 @@ pub(crate) fn parameters(launch: &super::ServerOptions) -> Vec<String> {
     let own = launch.variables.iter();
     let own = own.map(|(name, value)| (name.as_str(), value.as_deref().unwrap_or("true")));
     // It takes 1 GB unless told otherwise, too little for a source that is written to.
-    let all = std::iter::once(("memory_limit", "2G")).chain(own);
+    let all = std::iter::once(("memory_limit", "2G"))
+        .chain(seekdb::WITHOUT_DIAGNOSTICS)
+        .chain(["enable_sql_audit", "enable_record_trace_log", "_ob_ash_enable"].map(|name| (name, "false")))
+        .chain(own);
     all.map(|(name, value)| format!("ALTER SYSTEM SET {name} = '{value}'"))
         .collect()
 }

@@ -1,5 +1,7 @@
 //! A server connection that tells permanently refused statements from transient failures.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
 use mysql_async::{Conn, Error, Row, Value, prelude::Queryable as _};
 use oms_connector::LinkProbe;
@@ -46,6 +48,10 @@ impl ServerSession {
 
     pub(crate) fn catalog(&mut self) -> Catalog<'_> {
         Catalog::new(&mut self.conn, self.info.flavor, self.side)
+    }
+
+    pub(crate) async fn collations(&mut self) -> Result<BTreeSet<String>, Failure> {
+        ServerInfo::collations(&mut self.conn, self.side).await
     }
 
     pub(crate) fn is_mariadb(&self) -> bool {

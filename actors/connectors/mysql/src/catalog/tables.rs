@@ -41,6 +41,28 @@ struct Found {
     keys: HashMap<String, BTreeMap<String, FoundParts>>,
 }
 
+impl Found {
+    fn columns_of(&self, name: &TableName) -> impl Iterator<Item = &(Column, Option<String>)> {
+        self.columns.get(&name.table).into_iter().flatten()
+    }
+
+    fn unreadable_columns(&self, name: &TableName) -> Vec<String> {
+        self.columns_of(name)
+            .filter_map(|(c, bad)| bad.as_ref().map(|ty| format!("{name}.{} {ty}", quoted(&c.name))))
+            .collect()
+    }
+}
+
+fn all_readable(unreadable: &[String]) -> Result<(), Failure> {
+    if unreadable.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(
+        codes::src::TYPE_NOT_SUPPORTED,
+        unreadable.join(", "),
+    ))
+}
+
 impl Catalog<'_> {
     /// The definitions of the tables, in the order asked for. Views are not tables.
     ///
@@ -51,6 +73,32 @@ impl Catalog<'_> {
     /// `OMS-SRC-0011`/`OMS-DST-0009` names every table that does not exist; `OMS-SRC-0016` every
     /// column whose type cannot be read exactly.
     pub async fn load_tables(&mut self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
+        let (tables, unreadable) = self.read_tables(names).await?;
+        let missing = names.iter().zip(&tables).filter(|(_, table)| table.is_none());
+        let missing: Vec<String> = missing.map(|(name, _)| name.to_string()).collect();
+        if !missing.is_empty() {
+            let code = match self.side {
+                Side::Source => codes::src::TABLE_MISSING,
+                Side::Destination => codes::dst::TABLE_MISSING,
+            };
+            return Err(Failure::new(code, missing.join(", ")));
+        }
+        all_readable(&unreadable)?;
+        Ok(tables.into_iter().flatten().collect())
+    }
+
+    /// [`Catalog::load_tables`], with `None` for each table that does not exist.
+    pub async fn find_tables(&mut self, names: &[TableName]) -> Result<Vec<Option<TableSchema>>, Failure> {
+        let (tables, unreadable) = self.read_tables(names).await?;
+        all_readable(&unreadable)?;
+        Ok(tables)
+    }
+
+    /// The tables, and their unreadable columns. A table with such a column must not be used.
+    async fn read_tables(
+        &mut self,
+        names: &[TableName],
+    ) -> Result<(Vec<Option<TableSchema>>, Vec<String>), Failure> {
         let mut by_database: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for name in names {
             by_database.entry(&name.database).or_default().insert(&name.table);
@@ -61,9 +109,10 @@ impl Catalog<'_> {
             found.insert(database, self.find(database, tables).await?);
         }
         let mut loaded = Vec::with_capacity(names.len());
-        let (mut missing, mut unreadable) = (Vec::new(), Vec::new());
+        let mut unreadable = Vec::new();
         for name in names {
             let Some(all) = found.get(name.database.as_str()) else {
+                loaded.push(None);
                 continue;
             };
             let actual = if all.tables.contains_key(&name.table) {
@@ -76,7 +125,7 @@ impl Catalog<'_> {
                     .cloned()
             };
             let Some(actual) = actual else {
-                missing.push(name.to_string());
+                loaded.push(None);
                 continue;
             };
             // TiDB compares names without regard to case, and keeps them as they were written.
@@ -85,28 +134,16 @@ impl Catalog<'_> {
             } else {
                 name.database.clone()
             };
-            match self.assemble(TableName::new(database, actual), all).await? {
-                Ok(mut table) => {
+            let mut table = self.assemble(TableName::new(database, actual), all).await?;
+            match all.unreadable_columns(&table.name) {
+                columns if columns.is_empty() => {
                     unreadable.extend(Box::pin(self.restore_members(&mut table)).await?);
-                    loaded.push(table);
                 }
-                Err(columns) => unreadable.extend(columns),
+                columns => unreadable.extend(columns),
             }
+            loaded.push(Some(table));
         }
-        if !missing.is_empty() {
-            let code = match self.side {
-                Side::Source => codes::src::TABLE_MISSING,
-                Side::Destination => codes::dst::TABLE_MISSING,
-            };
-            return Err(Failure::new(code, missing.join(", ")));
-        }
-        if !unreadable.is_empty() {
-            return Err(Failure::new(
-                codes::src::TYPE_NOT_SUPPORTED,
-                unreadable.join(", "),
-            ));
-        }
-        Ok(loaded)
+        Ok((loaded, unreadable))
     }
 
     /// The columns of the tables whose type cannot be read exactly, as `` `db`.`t`.`c` type ``.
@@ -148,7 +185,11 @@ impl Catalog<'_> {
             Some(table) => (" AND table_name = ?", vec![database, table]),
             None => ("", vec![database]),
         };
-        for row in self.rows(&format!("{TABLES}{more}"), params.clone()).await? {
+        let tables = self.rows(&format!("{TABLES}{more}"), params.clone()).await?;
+        if tables.is_empty() {
+            return Ok(());
+        }
+        for row in tables {
             if text(&row, 4) == "VIEW" || text(&row, 4) == "SYSTEM VIEW" {
                 continue;
             }
@@ -220,25 +261,9 @@ impl Catalog<'_> {
         (column, unreadable)
     }
 
-    /// Puts a table together; inner error: its columns that cannot be read.
-    async fn assemble(
-        &mut self,
-        name: TableName,
-        all: &Found,
-    ) -> Result<Result<TableSchema, Vec<String>>, Failure> {
-        let columns = all
-            .columns
-            .get(&name.table)
-            .map(Vec::as_slice)
-            .unwrap_or_default();
-        let unreadable: Vec<String> = columns
-            .iter()
-            .filter_map(|(c, bad)| bad.as_ref().map(|ty| format!("{name}.{} {ty}", quoted(&c.name))))
-            .collect();
-        if !unreadable.is_empty() {
-            return Ok(Err(unreadable));
-        }
-        let columns: Vec<Column> = columns.iter().map(|(c, _)| c.clone()).collect();
+    /// Puts a table together.
+    async fn assemble(&mut self, name: TableName, all: &Found) -> Result<TableSchema, Failure> {
+        let columns: Vec<Column> = all.columns_of(&name).map(|(c, _)| c.clone()).collect();
         let mut keys = Vec::new();
         if let Some(found) = all.keys.get(&name.table) {
             for key in self.key_order(&name, found).await? {
@@ -262,7 +287,7 @@ impl Catalog<'_> {
         }
         let (engine, estimated_rows, estimated_bytes) =
             all.tables.get(&name.table).cloned().unwrap_or_default();
-        Ok(Ok(TableSchema {
+        Ok(TableSchema {
             name,
             engine,
             columns,
@@ -270,7 +295,7 @@ impl Catalog<'_> {
             estimated_rows,
             estimated_bytes,
             cascades: Vec::new(),
-        }))
+        })
     }
 
     /// Names of the unique keys: the primary one, then the others in the server's order.

@@ -63,8 +63,6 @@ pub struct ServerInfo {
     pub max_allowed_packet: u64,
     /// The character sets that columns may have, lower case.
     pub charsets: BTreeSet<String>,
-    /// The collations, lower case.
-    pub collations: BTreeSet<String>,
     /// The global SQL mode.
     pub sql_mode: String,
 }
@@ -75,6 +73,13 @@ impl ServerInfo {
         Self::ask(conn)
             .await
             .map_err(|e| failure(e, side).context("server properties"))
+    }
+
+    /// The server's collations, lower case. Not part of the probe, which most connections make: there are hundreds.
+    pub async fn collations(conn: &mut Conn, side: Side) -> Result<BTreeSet<String>, Failure> {
+        names(conn, "SELECT collation_name FROM information_schema.collations")
+            .await
+            .map_err(|e| failure(e, side).context("listing collations"))
     }
 
     async fn ask(conn: &mut Conn) -> Result<Self, Error> {
@@ -111,7 +116,6 @@ impl ServerInfo {
             "SELECT character_set_name FROM information_schema.character_sets",
         )
         .await?;
-        let collations = names(conn, "SELECT collation_name FROM information_schema.collations").await?;
         Ok(Self {
             flavor: Flavor::of(&version),
             version,
@@ -120,7 +124,6 @@ impl ServerInfo {
             lower_case_table_names: number("lower_case_table_names").try_into().unwrap_or(u8::MAX),
             max_allowed_packet: number("max_allowed_packet"),
             charsets,
-            collations,
             sql_mode: sql_mode.unwrap_or_default(),
         })
     }

@@ -360,7 +360,6 @@ mod tests {
             lower_case_table_names: 0,
             max_allowed_packet: 1,
             charsets: Default::default(),
-            collations: Default::default(),
             sql_mode: String::new(),
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_core::{
     ApplyCheckpoint, Claim, ClaimToken, ComponentId, Epoch, Failure, FenceEpochs, PressureGauge, ProjectId,
-    RecordReader, Sink, SinkOptions, SnapshotReader, TableName, TableSchema, codes,
+    RecordReader, Sink, SinkOptions, SnapshotReader, TableName, TableSchema,
 };
 
 use super::{
@@ -155,26 +155,6 @@ impl MysqlSink {
         }
         Ok(())
     }
-
-    async fn table_of(&self, name: &TableName) -> Result<Option<TableSchema>, Failure> {
-        match self.tables(std::slice::from_ref(name)).await {
-            Ok(mut found) => Ok(found.pop()),
-            Err(failure) if failure.code() == codes::dst::TABLE_MISSING => Ok(None),
-            Err(failure) => Err(failure),
-        }
-    }
-
-    async fn tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
-        let mut conn = connection::connect(&self.shared.endpoint, Side::Destination).await?;
-        let asked = async {
-            let server = ServerInfo::probe(&mut conn, Side::Destination).await?;
-            self.shared.dialect.accept(&server)?;
-            Catalog::new(&mut conn, server.flavor, Side::Destination)
-                .load_tables(names)
-                .await
-        };
-        connection::unless_lost(&self.shared.endpoint, Side::Destination, asked).await
-    }
 }
 
 #[async_trait]
@@ -183,17 +163,15 @@ impl Sink for MysqlSink {
         if names.is_empty() {
             return Ok(Vec::new());
         }
-        match self.tables(names).await {
-            Ok(found) => Ok(found.into_iter().map(Some).collect()),
-            Err(failure) if failure.code() == codes::dst::TABLE_MISSING => {
-                let mut all = Vec::with_capacity(names.len());
-                for name in names {
-                    all.push(self.table_of(name).await?);
-                }
-                Ok(all)
-            }
-            Err(failure) => Err(failure),
-        }
+        let mut conn = connection::connect(&self.shared.endpoint, Side::Destination).await?;
+        let asked = async {
+            let server = ServerInfo::probe(&mut conn, Side::Destination).await?;
+            self.shared.dialect.accept(&server)?;
+            Catalog::new(&mut conn, server.flavor, Side::Destination)
+                .find_tables(names)
+                .await
+        };
+        connection::unless_lost(&self.shared.endpoint, Side::Destination, asked).await
     }
 
     async fn has_rows(&self, name: &TableName) -> Result<bool, Failure> {

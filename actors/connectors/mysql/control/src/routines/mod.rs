@@ -39,18 +39,36 @@ pub(crate) struct RoutineTarget {
 }
 
 impl RoutineTarget {
-    pub(crate) fn new(renames: &NameMapping, source: &ServerInfo, destination: &ServerInfo) -> Self {
+    pub(crate) fn new(
+        renames: &NameMapping,
+        source: &ServerInfo,
+        destination: &ServerInfo,
+        collations: BTreeSet<String>,
+    ) -> Self {
         Self {
             renames: renames.clone(),
             source_folds: source.lower_case_table_names != 0,
             destination_folds: destination.lower_case_table_names != 0,
             charsets: destination.charsets.clone(),
-            collations: destination.collations.clone(),
+            collations,
             lacks_auto_create_user: destination.flavor == Flavor::Mysql
                 && !destination.version.starts_with("5."),
             changed_columns: Vec::new(),
             absent: Vec::new(),
         }
+    }
+
+    /// For routines that stay on this server.
+    pub(crate) async fn unchanged(
+        server: &mut crate::server::ServerSession,
+    ) -> Result<Self, oms_core::Failure> {
+        let collations = server.collations().await?;
+        Ok(Self::new(
+            &NameMapping::default(),
+            &server.info,
+            &server.info,
+            collations,
+        ))
     }
 
     /// Whether two names of databases or tables are the same at the source.

@@ -88,11 +88,12 @@ impl SchemaPlanning {
         .await?;
         if functions::are_called(&plan) {
             let grants = Grants::of(&mut destination).await;
+            let collations = ServerInfo::collations(&mut destination, Side::Destination).await?;
             let routines = FunctionPlanner {
                 grants: grants.map_err(|e| failure(e, Side::Destination))?,
                 source: &mut Catalog::new(&mut source, info.flavor, Side::Source),
                 destination: &mut Catalog::new(&mut destination, to_info.flavor, Side::Destination),
-                target: RoutineTarget::new(&options.renames, &info, &to_info),
+                target: RoutineTarget::new(&options.renames, &info, &to_info, collations),
                 databases,
                 restore: to.settings().map(str::to_owned).into(),
             };

@@ -76,7 +76,8 @@ async fn target(
     source: &mut ServerSession,
     destination: &mut ServerSession,
 ) -> Result<RoutineTarget, Failure> {
-    let mut target = RoutineTarget::new(renames, &source.info, &destination.info);
+    let collations = destination.collations().await?;
+    let mut target = RoutineTarget::new(renames, &source.info, &destination.info, collations);
     let spec = ends.record.public.as_ref().and_then(|p| p.spec.as_ref());
     for (table, shape) in spec
         .map(|s| transforms(s, &ends.record.selection))
@@ -134,11 +135,7 @@ pub(super) async fn programs(
             }
         }
     }
-    restore(
-        ends,
-        &RoutineTarget::new(&NameMapping::default(), &destination.info, &destination.info),
-        &mut all,
-    );
+    restore(ends, &RoutineTarget::unchanged(destination).await?, &mut all);
     // Routines before what calls them, and triggers in the order in which they fire.
     let rank = |kind: &str| {
         ["function", "procedure", "trigger"]

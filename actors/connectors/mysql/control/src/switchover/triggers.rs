@@ -6,7 +6,6 @@ use oms_core::{Failure, TableName};
 use oms_mysql::connection::{Flavor, Side};
 use oms_plan::items;
 use oms_proto::v1::{SavedProgram, SwitchoverItem};
-use oms_schema::NameMapping;
 
 use super::{SwitchoverServers, activation::saved, saved::definition};
 use crate::{
@@ -142,7 +141,7 @@ pub(super) async fn guard(
     left: &mut Vec<SwitchoverItem>,
 ) -> Result<usize, Failure> {
     let mut source = ServerSession::open(&ends.source, Side::Source).await?;
-    let unchanged = RoutineTarget::new(&NameMapping::default(), &source.info, &source.info);
+    let unchanged = RoutineTarget::unchanged(&mut source).await?;
     let mut triggers = saved(ends, "trigger");
     triggers.retain(|(_, p)| !p.database.is_empty());
     triggers.sort_by_key(|(_, p)| p.order);

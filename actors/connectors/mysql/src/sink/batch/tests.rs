@@ -58,7 +58,6 @@ fn plans_with(unique: bool, own: bool) -> TablePlans {
         lower_case_table_names: 0,
         max_allowed_packet: 1 << 20,
         charsets: Default::default(),
-        collations: Default::default(),
         sql_mode: String::new(),
     };
     TablePlans::new(&Arc::new(vec![pair]), &server, &MysqlDialect).unwrap()

@@ -29,9 +29,9 @@ pub use components::{
     AsOfSourceFactory, DdlDecision, DdlEntry, DdlPosition, DdlReplicationSettings, EntryState, EntryStep,
     FailedChange, FollowedSelection, FullImport, FullImportSettings, FullVerification,
     FullVerificationSettings, IncrSync, IncrSyncSettings, LogConsumer, LogReaders, LogRegistration,
-    LogRegistry, LogStart, LogStream, LoopCount, NewTables, NoOtherNodes, OpenLog, OtherNodes,
-    ReconcileSettings, SchemaHistoryReader, SettleTarget, SharedStore, SkippedChange, Store, StoreSettings,
-    StoreSite, UserInterventions, load_pairs_each, log_consumer,
+    LogRegistry, LogStart, LogStream, LoopCount, NewDatabases, NewTables, NoOtherNodes, OpenLog, OtherNodes,
+    ReconcileSettings, SafeModeTables, SchemaHistoryReader, SettleTarget, SharedStore, SkippedChange, Store,
+    StoreSettings, StoreSite, UserInterventions, load_pairs_each, log_consumer,
 };
 pub use components::{
     PrimaryWatch, SwitchoverDatabases, precheck_items, refuse_cycles, reverse_missing, shared_topics,

@@ -1,5 +1,8 @@
 //! The reference pages are made from the source. `UPDATE_REFERENCE=1` writes them anew.
 
+#[cfg(feature = "daemon")]
+mod routes;
+
 use std::{fmt::Write as _, path::Path};
 
 use prost_reflect::{DescriptorPool, FieldDescriptor, FileDescriptor, Kind};

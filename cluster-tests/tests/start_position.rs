@@ -3,9 +3,9 @@
 use oms_testbed::{Scenario, ServerKind};
 
 use crate::{
-    stop_advice::{ends, sql},
+    stop_advice::{ends, launch, sql},
     stops::create,
-    table_states::value,
+    table_states::{until, value},
 };
 
 const TABLES: [&str; 3] = [
@@ -19,7 +19,7 @@ fn spec(position: &str) -> String {
     format!("databases: [d]\nsteps: {{incremental: true, verification: true}}\nstart_position: {position:?}")
 }
 
-fn remove(s: &Scenario) {
+pub(crate) fn remove(s: &Scenario) {
     drop(s.node.client(&["project", "pause", "p"]));
     ends(0, s, "project release p --yes --watch");
     ends(0, s, "project delete p --yes");
@@ -60,7 +60,7 @@ const AFTER_BACKUP: [&str; 3] = [
     "INSERT INTO d.t VALUES (4)",
 ];
 
-async fn from_a_binary_log(source: ServerKind, gtids: &str) {
+async fn from_a_binary_log(source: ServerKind, gtids: &str) -> Scenario {
     let s = Scenario::start(source, ServerKind::MariaDb).await.unwrap();
     sql(&s.source, &["FLUSH BINARY LOGS"]).await;
     before_backup(&s).await;
@@ -90,11 +90,70 @@ async fn from_a_binary_log(source: ServerKind, gtids: &str) {
     is_refused(&s, &format!("{file}:{}", offset + 60), "OMS-API-0001");
     is_refused(&s, &format!("{set}000"), "OMS-API-0001");
     is_refused(&s, "gone.000001:4", "OMS-SRC-0008");
+    s
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn from_mariadb() {
-    from_a_binary_log(ServerKind::MariaDb, "SELECT @@gtid_binlog_pos").await;
+    let s = from_a_binary_log(ServerKind::MariaDb, "SELECT @@gtid_binlog_pos").await;
+    from_a_time_before_the_backup(&s).await;
+}
+
+/// Changes that the backup holds come again. A table without a key and tables that cascade are copied instead.
+async fn from_a_time_before_the_backup(s: &Scenario) {
+    let tables = [
+        "USE d",
+        "CREATE TABLE keyed (id INT PRIMARY KEY, u INT UNIQUE)",
+        "CREATE TABLE parent (id INT PRIMARY KEY)",
+        "CREATE TABLE child (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES parent (id) ON DELETE CASCADE)",
+        "INSERT INTO keyed VALUES (1, 1), (2, 2)",
+        "INSERT INTO parent VALUES (1)",
+        "INSERT INTO child VALUES (1, 1)",
+    ];
+    let in_backup = [
+        "USE d",
+        "INSERT INTO t VALUES (5)",
+        "DELETE FROM keyed WHERE id = 1",
+        "INSERT INTO keyed VALUES (3, 1)",
+        "UPDATE keyed SET u = 7 WHERE id = 2",
+        "DELETE FROM parent",
+        "INSERT INTO parent VALUES (1)",
+        "INSERT INTO child VALUES (2, 1)",
+    ];
+    for server in [&s.source, &s.destination] {
+        sql(server, &[&TABLES[..], &tables].concat()).await;
+    }
+    let clock = async || value(&s.source, "SELECT UNIX_TIMESTAMP()").await;
+    let created = clock().await;
+    until("the next second", async || clock().await != created).await;
+    let time = clock().await;
+    sql(&s.source, &in_backup).await;
+    sql(&s.destination, &in_backup).await;
+    sql(
+        &s.source,
+        &["INSERT INTO d.keyed VALUES (4, 2)", "INSERT INTO d.t VALUES (6)"],
+    )
+    .await;
+
+    launch(
+        s,
+        &format!(
+            "databases: [d]\nsteps: {{incremental: true, verification: true}}\nincremental: {{start_at: {time}}}"
+        ),
+    );
+    ends(0, s, "project wait p --timeout 2m");
+    assert_eq!(
+        s.assert_equal("d", &["t", "keyed", "parent", "child"])
+            .await
+            .unwrap(),
+        7
+    );
+
+    // Later changes are applied strictly again.
+    for server in [&s.destination, &s.source] {
+        sql(server, &["INSERT INTO d.keyed VALUES (9, 9)"]).await;
+    }
+    ends(1, s, "project wait p --timeout 2m");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,4 +172,6 @@ async fn from_oceanbase() {
     sql(&s.source, &AFTER_BACKUP).await;
     catches_up(&s, &scn).await;
     is_refused(&s, &before_the_table, "OMS-SRC-0019");
+    // The same servers will do.
+    crate::database_patterns::new_databases_join(&s).await;
 }

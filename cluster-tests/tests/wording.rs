@@ -139,6 +139,9 @@ phrases! {
     "actors/plan/src/reverse/mod.rs" {
         BIDIRECTIONAL_REFUSED = "both directions run at once only if",
     }
+    "actors/plan/src/support.rs" {
+        CAPTURED_TABLES_FIXED = "are captured is fixed",
+    }
     "actors/plan/src/selection/resolve.rs" {
         EXCLUDED_BY_RULE = "excluded by the rule",
         NO_RULE_MATCHES = "no rule matches",
@@ -309,7 +312,6 @@ phrases! {
     }
     "node/src/api/project/changes.rs" {
         NOTHING_TO_ADD = "nothing is to be added",
-        CAPTURED_TABLES_FIXED = "are captured is fixed",
     }
     "node/src/api/project/preview.rs" {
         ROUTINES_LEFT_OUT = "stored routines and events do not move",

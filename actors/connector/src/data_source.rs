@@ -37,6 +37,14 @@ impl DataSource {
         (&*self.database as &dyn Any).downcast_ref()
     }
 
+    /// The names of a source's databases, without the server's own.
+    pub async fn user_databases(&self) -> Result<Vec<String>, Failure> {
+        let mut names = self.as_source()?.catalog().databases().await?;
+        names.retain(|name| !(self.capabilities().is_system_database)(name));
+        names.sort();
+        Ok(names)
+    }
+
     /// Connects, and says what is there.
     pub async fn probe(&self) -> Result<ServerFacts, Failure> {
         self.database.probe().await

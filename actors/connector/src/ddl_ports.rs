@@ -131,6 +131,9 @@ pub trait SchemaReader: Send + Sync {
 /// The queries that DDL replication sends to the source and the destination.
 #[async_trait]
 pub trait DdlPorts: SchemaReader {
+    /// The names of the source's present databases.
+    async fn databases(&self) -> Result<Vec<String>, Failure>;
+
     /// Whether the table currently exists at the source.
     async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure>;
 

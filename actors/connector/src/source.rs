@@ -24,6 +24,8 @@ pub struct SourceOptions {
     pub tables: CapturedTables,
     /// Row images that lack columns are delivered instead of refused.
     pub partial_rows: bool,
+    /// Decoded DDL is converted for the destination, so it must be in MySQL's SQL.
+    pub replicates_ddl: bool,
     /// Where capture began: a source with `as_of_reads` gives its rows as they were there.
     pub as_of: Option<Position>,
     /// Leaves out what the opposite direction wrote. Only for a source with loop prevention.
@@ -48,6 +50,7 @@ impl Default for SourceOptions {
             project: None,
             tables: CapturedTables::these([]),
             partial_rows: false,
+            replicates_ddl: false,
             as_of: None,
             loop_filter: None,
             lock_tables: false,

@@ -29,6 +29,8 @@ pub struct Capabilities {
     pub as_of_reads: bool,
     /// Its DDL can be replicated (`incremental.ddl: follow`).
     pub ddl_replication: bool,
+    /// As a destination it executes replicated DDL.
+    pub executes_ddl: bool,
     /// Its log has no DDL, and schema changes are found by comparing its catalog (`incremental.ddl: columns` or `follow`).
     pub column_changes: bool,
     /// TRUNCATE is the only statement in its log, and is applied like a change of rows.
@@ -58,6 +60,7 @@ impl Capabilities {
         shared_log: false,
         as_of_reads: false,
         ddl_replication: false,
+        executes_ddl: false,
         column_changes: false,
         logs_truncate: false,
         needs_slot: false,

@@ -18,6 +18,8 @@ pub enum CapturedTables {
         databases: Arc<[String]>,
         /// Which of their tables.
         selects: TablePredicate,
+        /// Tables of other databases may be selected, too: a rule has a pattern for the database.
+        has_other_databases: bool,
     },
 }
 
@@ -38,7 +40,31 @@ impl CapturedTables {
         Self::Selected {
             databases: databases.into(),
             selects,
+            has_other_databases: false,
         }
+    }
+
+    /// The same, whose predicate also decides about the tables of all other user databases, if so wanted.
+    #[must_use]
+    pub fn with_other_databases(mut self, wanted: bool) -> Self {
+        if let Self::Selected {
+            has_other_databases, ..
+        } = &mut self
+        {
+            *has_other_databases = wanted;
+        }
+        self
+    }
+
+    /// Whether tables outside of [`Self::databases`] may be followed.
+    pub fn has_other_databases(&self) -> bool {
+        matches!(
+            self,
+            Self::Selected {
+                has_other_databases: true,
+                ..
+            }
+        )
     }
 
     /// Whether DDL is replicated.

@@ -82,6 +82,20 @@ pub struct DdlContext {
     pub unrelated: bool,
 }
 
+impl DdlContext {
+    /// The time zone of a session whose settings are not logged. Values that depend on it cannot be converted.
+    pub const UNKNOWN_ZONE: &str = "unknown";
+
+    /// For a log without session settings: they are taken for the usual ones, except for the time zone.
+    pub fn of_unknown_session() -> Self {
+        Self {
+            time_zone: Some(Self::UNKNOWN_ZONE.to_owned()),
+            exact: true,
+            ..Self::default()
+        }
+    }
+}
+
 /// A change of one row. Rows hold all columns of the source table in its order; columns that a
 /// partial image does not carry are [`crate::Value::Absent`].
 #[derive(Clone, Debug)]

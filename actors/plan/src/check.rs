@@ -153,8 +153,16 @@ fn check_rules(rules: &MatchRules, source: &Capabilities, problems: &mut Vec<Str
         for (i, text) in texts.iter().enumerate() {
             let problem = match MatchRule::parse(text) {
                 Err(error) => error.to_string(),
-                Ok(rule) if (source.is_system_database)(&rule.database) => {
-                    format!("{:?} belongs to the server", rule.database)
+                Ok(rule)
+                    if rule
+                        .database
+                        .name()
+                        .is_some_and(|name| (source.is_system_database)(&name)) =>
+                {
+                    format!(
+                        "{:?} belongs to the server",
+                        rule.database.name().unwrap_or_default()
+                    )
                 }
                 Ok(rule) if excludes && rule.target.is_some() => {
                     "what is excluded has no name at the destination: remove `=` and what follows".to_owned()
@@ -250,7 +258,6 @@ mod tests {
         for part in [
             "incremental.start_at: has no effect without",
             "incremental.start_at: not with the step `full`",
-            "incremental.start_at: only for projects to Kafka and RocketMQ",
             "share_log: only for projects to Kafka and RocketMQ",
             "share_log: has no effect without",
         ] {
@@ -300,14 +307,14 @@ mod tests {
             source: "a".into(),
             destination: "b".into(),
             rules: Some(MatchRules {
-                include: texts(&["shop.*", "sh*p.a", "mysql.*", "shop.*", "a.b.c"]),
+                include: texts(&["shop.*", "a.b=c*.d", "mysql.*", "shop.*", "a.b.c"]),
                 exclude: texts(&["shop.x=y.z", "shop.[a"]),
             }),
             ..Default::default()
         })
         .unwrap_err();
         for part in [
-            "rules.include[1] \"sh*p.a\": character 3",
+            "rules.include[1] \"a.b=c*.d\": character 6",
             "rules.include[2] \"mysql.*\": \"mysql\" belongs",
             "rules.include[3] \"shop.*\": the rule is there twice",
             "rules.include[4] \"a.b.c\": character 4",

@@ -3,7 +3,11 @@
 use oms_core::{Capabilities, Failure, LoopPrevention, MessageSection, codes};
 use oms_proto::v1::{LostChanges, ProjectSpec};
 
-use crate::{TableOperation, options::hbase, table_obstacle};
+use crate::{
+    TableOperation,
+    options::{hbase, incremental::replays_onto_backup},
+    table_obstacle,
+};
 
 /// Gives the spec of a project to a queue its section about messages, so that the spec alone tells that it publishes.
 pub fn add_message_section(spec: &mut ProjectSpec, destination: &Capabilities) {
@@ -30,6 +34,7 @@ pub fn check_ends(
         replica_lag(spec, destination),
         capture(spec, source),
         parking(spec, source),
+        replay(spec, source),
         hbase::against_ends(spec, source, destination),
     ];
     match problems.into_iter().flatten().next() {
@@ -71,8 +76,12 @@ fn capture(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
         ))
     } else if spec.replicates_ddl() && source.column_changes {
         let obstacle = table_obstacle(TableOperation::Rebuild, spec, source)?;
+        let advice = match spec.publishes() {
+            true => "leave it out: messages have a table's added and dropped columns without it",
+            false => "set `stop`, or `columns` to follow added and dropped columns",
+        };
         Some(format!(
-            "incremental.ddl: `follow` rebuilds changed tables of {product}, but {obstacle}; set `stop`, or `columns` to follow added and dropped columns"
+            "incremental.ddl: `follow` rebuilds changed tables of {product}, but {obstacle}; {advice}"
         ))
     } else if spec.replicates_ddl() && !source.ddl_replication {
         Some(format!(
@@ -101,6 +110,15 @@ fn parking(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
     let (key, _) = keys.into_iter().find(|(_, is_set)| *is_set)?;
     let obstacle = table_obstacle(TableOperation::Copy, spec, source)?;
     Some(format!("incremental.{key}: {obstacle}; set `stop`"))
+}
+
+/// Tables on which a change cannot be applied twice are copied instead.
+fn replay(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
+    let obstacle =
+        table_obstacle(TableOperation::Copy, spec, source).filter(|_| replays_onto_backup(spec))?;
+    Some(format!(
+        "incremental.start_at: {obstacle}; name the position of the backup as `start_position`"
+    ))
 }
 
 fn lost_changes(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {

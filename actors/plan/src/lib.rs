@@ -34,7 +34,8 @@ pub use objects::{can_be_prepared, deferred, label, losses, summary};
 pub use record::{facts, position, spec_of, steps_include};
 pub use reverse::{ReverseProjectRequest, ReverseStart, named_besides, reverse_record};
 pub use selection::{
-    NewTables, ResolvedObjects, check_against, check_expression_level, databases, resolve, transforms,
+    NewTables, ResolvedObjects, check_against, check_expression_level, databases, resolve, table_transforms,
+    transforms,
 };
 pub use support::{TableOperation, table_obstacle};
 pub use switchover::{SwitchoverScope, items};

@@ -4,9 +4,13 @@ use oms_core::Capabilities;
 use oms_meta::has_step;
 use oms_proto::v1::{OnExistingRows, ProjectSpec, RebuildPolicy, StepKind};
 
+use crate::options::incremental::start_at_us;
+
 /// Something that incremental synchronization does to one table while the others flow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TableOperation {
+    /// Add it to the project.
+    Add,
     /// Recopy or repair it. Parking needs this, too: it is the way back.
     Copy,
     /// Replace it at the destination, on request.
@@ -21,10 +25,27 @@ pub fn table_obstacle(
     spec: &ProjectSpec,
     source: &Capabilities,
 ) -> Option<String> {
-    copy_obstacle(spec, source).or_else(|| match operation {
-        TableOperation::Copy => None,
-        TableOperation::Rebuild => rebuild_obstacle(spec, source),
-        TableOperation::AutomaticRebuild => automatic_obstacle(spec).map(str::to_owned),
+    let of_copy = || copy_obstacle(spec, source);
+    match operation {
+        TableOperation::Add => add_obstacle(spec, source),
+        TableOperation::Copy => of_copy(),
+        TableOperation::Rebuild => of_copy().or_else(|| rebuild_obstacle(spec, source)),
+        TableOperation::AutomaticRebuild => of_copy().or_else(|| automatic_obstacle(spec).map(str::to_owned)),
+    }
+}
+
+fn add_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
+    if spec.rules.is_some() {
+        return Some(
+            "the project selects by rules; objects can be added only to projects that select by name"
+                .to_owned(),
+        );
+    }
+    (!source.shared_log).then(|| {
+        format!(
+            "which tables of {} are captured is fixed when the project is created; make another project for the new ones",
+            source.product
+        )
     })
 }
 
@@ -37,11 +58,12 @@ fn copy_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
     }
     let has_all_rows = has_step(spec, StepKind::FullTransfer)
         || !spec.reverse_of.is_empty()
-        || !spec.start_position.is_empty();
+        || !spec.start_position.is_empty()
+        || start_at_us(spec).is_some();
     let obstacle = if spec.publishes() {
         "single tables cannot be sent to a queue again"
     } else if !has_all_rows || !has_step(spec, StepKind::IncrTransfer) {
-        "single tables are copied only in a project with the step `incremental`, and with the step `full`, `start_position` or `reverse_of`"
+        "single tables are copied only in a project with the step `incremental`, and with the step `full`, `start_position`, `incremental.start_at` or `reverse_of`"
     } else if spec.merge_tables {
         "merged tables cannot be copied while changes are applied"
     } else if spec.is_bidirectional() || spec.conflicts.is_some() {
@@ -76,6 +98,8 @@ fn automatic_obstacle(spec: &ProjectSpec) -> Option<&'static str> {
         .is_some_and(|full| full.on_existing_rows() == OnExistingRows::Ignore)
     {
         Some("the destination has rows of its own")
+    } else if spec.incremental.is_some_and(|i| i.dml.is_some()) {
+        Some("a DML filter keeps the destination's rows different from the source's")
     } else {
         None
     }

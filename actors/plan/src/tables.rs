@@ -10,7 +10,7 @@ use oms_proto::{
 };
 use oms_transform::{FilterCounters, MergedSource, MergedTables, TransformedSource};
 
-use crate::{NewTables, transforms};
+use crate::{NewTables, table_transforms};
 
 /// Decodes text for row filters and verification, as the sinks do.
 pub fn server_charsets() -> Arc<dyn Charsets> {
@@ -25,12 +25,12 @@ pub fn transformed(
 ) -> (Arc<dyn Source>, Option<Arc<FilterCounters>>) {
     let spec = project.public.as_ref().and_then(|p| p.spec.as_ref());
     let choice = spec
-        .map(|spec| transforms(spec, &project.selection))
+        .map(|spec| table_transforms(spec, &project.selection))
         .unwrap_or_default();
     let (source, left_out): (Arc<dyn Source>, _) = if choice.is_empty() {
         (source, None)
     } else {
-        let source = TransformedSource::new(source, choice, server_charsets());
+        let source = TransformedSource::new(source, choice);
         let left_out = source.left_out();
         (Arc::new(source), Some(left_out))
     };
@@ -82,10 +82,11 @@ pub fn captured_tables(project: &ProjectRecord) -> CapturedTables {
     let Some(new) = follows.and_then(|spec| NewTables::of(spec).ok()) else {
         return CapturedTables::these(named);
     };
-    let mut databases: BTreeSet<String> = new.databases().into_keys().collect();
+    let mut databases: BTreeSet<String> = new.databases(&[]).into_keys().collect();
+    let has_patterns = new.has_database_patterns();
     databases.extend(named.iter().map(|table| table.database.clone()));
     let selects = move |table: &TableName| named.contains(table) || new.destination(table).is_some();
-    CapturedTables::selected(databases, Arc::new(selects))
+    CapturedTables::selected(databases, Arc::new(selects)).with_other_databases(has_patterns)
 }
 
 /// The tables whose rows move, as [`transformed`] shows them: of tables that become one the first, which stands for all.

@@ -9,6 +9,7 @@ pub(crate) const WITH_LOG: Capabilities = Capabilities {
     seek_by_position: true,
     shared_log: true,
     ddl_replication: true,
+    executes_ddl: true,
     loop_prevention: LoopPrevention::LogMarker,
     replica_lag: true,
     write_freeze: true,
@@ -22,6 +23,7 @@ pub(crate) const WITHOUT_LOG: Capabilities = Capabilities {
     net_changes: true,
     as_of_reads: true,
     ddl_replication: true,
+    executes_ddl: true,
     loop_prevention: LoopPrevention::Journal,
     ..Capabilities::NONE
 };

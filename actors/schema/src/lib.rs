@@ -35,7 +35,7 @@ pub use convert::{
 };
 pub use convert_ddl::{
     ConvertedDdl, DdlOutcome, DdlPart, DdlPostcondition, DdlRequest, DdlSelection, DdlSession, DdlStep,
-    convert_ddl,
+    OTHER_FILL_TIME, convert_ddl,
 };
 pub use definition::{
     CheckDefinition, ColumnDefinition, DataType, DatabaseDefinition, DefaultValue, ForeignKeyDefinition,

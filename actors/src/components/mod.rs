@@ -34,13 +34,15 @@ mod truncation;
 
 pub(crate) use definitions::{BaselineReader, HistorySettings, HistorySource};
 pub use definitions::{
-    DdlDecision, DdlEntry, EntryState, EntryStep, FollowedSelection, NewTables, SchemaHistoryReader,
+    DdlDecision, DdlEntry, EntryState, EntryStep, FollowedSelection, NewDatabases, NewTables,
+    SchemaHistoryReader,
 };
 pub use failed_change::FailedChange;
 pub use full_import::{FullImport, FullImportSettings};
 pub use full_verification::{FullVerification, FullVerificationSettings};
 pub use incr_sync::{
-    DdlReplicationSettings, IncrSync, IncrSyncSettings, LoopCount, SettleTarget, UserInterventions,
+    DdlReplicationSettings, IncrSync, IncrSyncSettings, LoopCount, SafeModeTables, SettleTarget,
+    UserInterventions,
 };
 pub use log_registry::{LogRegistration, LogRegistry, OpenLog};
 pub use manual_ddl::DdlPosition;

@@ -42,7 +42,11 @@ impl NewTableWatch {
     }
 
     async fn report(&self, context: &Context) -> Result<(), Failure> {
-        let databases = Vec::from_iter(self.selection.databases().into_keys());
+        let listed = match self.selection.has_database_patterns() {
+            true => self.source.user_databases().await?,
+            false => Vec::new(),
+        };
+        let databases = Vec::from_iter(self.selection.databases(&listed).into_keys());
         let mut present = BTreeSet::new();
         if !databases.is_empty() {
             let objects = self.source.as_source()?.catalog().objects(&databases).await?;

@@ -7,14 +7,13 @@ use std::{
 
 use oms_connector::DataSource;
 use oms_core::{Failure, Source, TableName, codes};
-use oms_plan::{NewTables, options::schema::convert_options, server_charsets, table_name, transforms};
+use oms_plan::{NewTables, options::schema::convert_options, table_name, table_transforms};
 use oms_proto::{
     meta::{ProjectRecord, QualifiedName},
     v1::{ObjectKind, ObjectState, ProjectSpec},
 };
-use oms_transform::TableTransforms;
 
-use crate::{DdlDecision, DdlReplicationSettings, FollowedSelection};
+use crate::{DdlDecision, DdlReplicationSettings, FollowedSelection, components::NewDatabases};
 
 /// How the DDL of a project is replicated.
 pub(super) fn follow_settings(
@@ -49,7 +48,9 @@ pub(super) fn follow_settings(
         .collect();
     let joined = super::history::joined_tables(project)?;
     let new = NewTables::of(spec)?;
-    let mut databases: BTreeMap<String, String> = new.databases();
+    let mut databases: BTreeMap<String, String> = new.databases(&[]);
+    let (new, is_system) = (Arc::new(new), source.capabilities().is_system_database);
+    let patterns = new.clone();
     // What is created later is for the project that the objects are added to.
     let is_sub_project = project.public.as_ref().is_some_and(|p| !p.parent.is_empty());
     for (from, to) in &named {
@@ -84,9 +85,15 @@ pub(super) fn follow_settings(
             named,
             removed,
             joined,
-            new_tables: Arc::new(move |table| new.destination(table).filter(|_| !is_sub_project)),
+            new_databases: new.has_database_patterns().then(|| -> NewDatabases {
+                Arc::new(move |name| patterns.database(name).filter(|_| !is_system(name)))
+            }),
+            new_tables: Arc::new(move |table| {
+                new.destination(table)
+                    .filter(|_| !is_sub_project && !is_system(&table.database))
+            }),
             databases,
-            choices: TableTransforms::new(transforms(spec, &project.selection), server_charsets()),
+            choices: table_transforms(spec, &project.selection),
         },
         decisions: decisions.collect(),
     })

@@ -16,7 +16,7 @@ use oms_proto::{
 
 use super::{Assignment, ddl, reconciling, shared_log};
 use crate::{
-    Behavior, DdlPosition, IncrSync, IncrSyncSettings, SettleTarget, UserInterventions,
+    Behavior, DdlPosition, IncrSync, IncrSyncSettings, SafeModeTables, SettleTarget, UserInterventions,
     components::{NewTableWatch, cascade_scope},
     destination::DestinationGuard,
 };
@@ -112,6 +112,7 @@ impl Assignment<'_> {
         let accepted = project.destination.as_ref().is_some_and(|d| d.accepted);
         let noted = facts(project, ComponentKind::IncrSync).filter(|_| forgets || accepted);
         let start = position(noted.as_ref().map(|f| f.applied.as_str()))?.unwrap_or(start);
+        let filters_new_tables = spec.replicates_ddl() && spec.incremental.is_some_and(|i| i.dml.is_some());
         Ok(IncrSyncSettings {
             tables: mappings(project),
             start,
@@ -131,12 +132,12 @@ impl Assignment<'_> {
                 }),
                 false => None,
             },
-            always_safe: if source.cells || source.upserts {
-                mappings(project).into_iter().map(|m| m.source).collect()
+            always_safe: if source.cells || source.upserts || filters_new_tables {
+                SafeModeTables::All
             } else {
                 let filtered = transforms(spec, &project.selection).into_iter();
                 let filtered = filtered.filter(|(_, choice)| !choice.changes.is_all());
-                filtered.map(|(name, _)| name).collect()
+                SafeModeTables::Listed(filtered.map(|(name, _)| name).collect())
             },
         })
     }

@@ -116,6 +116,7 @@ impl Assignment<'_> {
             reader_id: server_id(reader),
             project: Some(self.id.project().clone()),
             partial_rows: applies_partial_rows(&self.spec),
+            replicates_ddl: self.spec.replicates_ddl(),
             spill_dir: Some(self.factory.logs_dir.clone()),
             hbase: self.spec.hbase.clone().unwrap_or_default(),
             ..SourceOptions::default()

@@ -49,6 +49,7 @@ impl Assignment<'_> {
             apply: sync.config.clone(),
             cascades: cascade_scope(spec, &project.selection),
             always_safe: sync.always_safe.clone(),
+            replays_onto_backup: incremental::replays_onto_backup(spec),
             // A sub-project takes no requests, so its tables could not come back.
             parks: spec.parks_tables() && !is_sub_project,
             skips_bad_values: (spec.skips_bad_values() && !is_sub_project).then(|| destination.dialect()),

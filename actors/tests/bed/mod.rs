@@ -371,7 +371,7 @@ impl Node {
                 .collect(),
             start: self.meta.start_position().unwrap(),
             safe_until: None,
-            always_safe: Vec::new(),
+            always_safe: oms_actors::SafeModeTables::Listed(Vec::new()),
             snapshots: Vec::new(),
             config: SyncConfig {
                 lanes: 3,

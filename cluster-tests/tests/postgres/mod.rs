@@ -3,6 +3,7 @@
 pub(crate) mod bank;
 mod changes;
 mod corpus;
+mod existing_slot;
 mod follow;
 mod messages;
 mod prechecks;

@@ -5,6 +5,7 @@ pub(crate) mod changefeed;
 pub(crate) mod cluster;
 pub(crate) mod encoder;
 mod failover;
+mod follow;
 mod migration;
 mod stand_in;
 mod stops;

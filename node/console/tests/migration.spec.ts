@@ -136,7 +136,9 @@ test("a project is made, and is verified", async ({ page }) => {
   await act(item("customers"), "Rename or filter", { "Name at the destination": "no", "Row filter": "id <= 10" });
   await inspect(page, "new-objects");
   await page.getByRole("link", { name: "Continue" }).click();
-  await fill(page, { "DDL of the source": "Replicate", "Throttle in rows/s": "500", "Alert level": "High" });
+  await expect(page.getByLabel("DDL of the source").locator("option:checked")).toHaveText("Replicate");
+  await expect(page.getByLabel("After an error of one table").locator("option:checked")).toHaveText(/^Park/);
+  await fill(page, { "After an error of one table": "Stop", "Throttle in rows/s": "500", "Alert level": "High" });
   await inspect(page, "new-options");
   await page.getByRole("link", { name: "Continue" }).click();
   await page.reload();

@@ -113,10 +113,9 @@ impl MetaState {
     /// The same for a copy that incremental synchronization does, which needs no step `full`.
     pub fn table_copy_obstacle(&self, record: &ProjectRecord) -> Option<String> {
         let project = record.public.as_ref()?;
-        let was_loaded = project
-            .spec
-            .as_ref()
-            .is_some_and(|spec| !spec.start_position.is_empty());
+        let was_loaded = project.spec.as_ref().is_some_and(|spec| {
+            !spec.start_position.is_empty() || spec.incremental.is_some_and(|i| i.start_at != 0)
+        });
         self.copy_obstacle(
             record,
             &Recopy::default(),

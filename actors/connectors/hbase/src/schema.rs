@@ -78,6 +78,11 @@ impl ForeignSource for HbaseSchemaSource {
         Ok(objects)
     }
 
+    async fn databases(&self) -> Result<Vec<String>, Failure> {
+        let all = self.0.all_families().await?.into_keys().map(|name| name.database);
+        Ok(Vec::from_iter(all.collect::<BTreeSet<_>>()))
+    }
+
     async fn tables(&self, database: &str) -> Result<BTreeSet<TableName>, Failure> {
         let all = self.0.all_families().await?.into_keys();
         Ok(all.filter(|name| name.database == database).collect())

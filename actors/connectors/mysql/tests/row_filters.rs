@@ -7,7 +7,7 @@ use oms_charset::{Charsets, Decoder};
 use oms_core::{ChunkRange, KeyOrder, Source, TableMap, TableName};
 use oms_mysql::{MysqlSource, binlog::CaptureOptions, snapshot::sql_condition};
 use oms_testbed::{ServerKind, ServerOptions};
-use oms_transform::{Condition, TableTransform, TransformedSource};
+use oms_transform::{Condition, TableTransform, TableTransforms, TransformedSource};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::binlog_bed::{Bed, Content, apply};
@@ -225,7 +225,7 @@ async fn snapshot_log_and_server_agree(kind: ServerKind, seed: u64, conditions: 
             ..TableTransform::default()
         };
         let choice = BTreeMap::from([(name.clone(), shape)]);
-        let seen = TransformedSource::new(source.clone(), choice, texts.clone());
+        let seen = TransformedSource::new(source.clone(), TableTransforms::new(choice, texts.clone()));
         let tables = seen.load_tables(std::slice::from_ref(&name)).await.unwrap();
         let tables = Arc::new(TableMap::new(tables.into_iter().map(Arc::new).collect()));
         let table = tables.get(0).unwrap().clone();

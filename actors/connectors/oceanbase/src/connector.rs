@@ -31,6 +31,7 @@ const POLLED: ConnectorDescriptor = ConnectorDescriptor {
         seek_by_position: true,
         as_of_reads: true,
         ddl_replication: true,
+        executes_ddl: true,
         loop_prevention: LoopPrevention::Journal,
         is_system_database,
         ..Capabilities::NONE
@@ -44,6 +45,7 @@ const LOGGED: ConnectorDescriptor = ConnectorDescriptor {
         product: "OceanBase",
         shared_log: true,
         ddl_replication: true,
+        executes_ddl: true,
         loop_prevention: LoopPrevention::LogMarker,
         is_system_database,
         ..Capabilities::NONE

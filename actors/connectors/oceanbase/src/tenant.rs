@@ -1,11 +1,8 @@
 //! Opens and closes sessions at a source tenant.
 
 use mysql_async::Conn;
-use oms_core::{DdlContext, Failure, codes};
+use oms_core::{Failure, codes};
 use oms_mysql::connection::{Endpoint, Flavor, ServerInfo, Side, connect};
-
-/// What is told as the time zone of a statement.
-const UNKNOWN_ZONE: &str = "unknown";
 
 /// Connects, and refuses another kind of server.
 pub(crate) async fn open(endpoint: &Endpoint) -> Result<(Conn, ServerInfo), Failure> {
@@ -22,15 +19,5 @@ pub(crate) async fn open(endpoint: &Endpoint) -> Result<(Conn, ServerInfo), Fail
 pub(crate) async fn close(conn: Conn) {
     if let Err(e) = conn.disconnect().await {
         tracing::debug!(error = %e, "closing a connection");
-    }
-}
-
-/// The server does not note under which settings a statement was run: they are taken for the usual ones. Values that depend on the
-/// session's time zone cannot be told.
-pub(crate) fn unknown_session() -> DdlContext {
-    DdlContext {
-        time_zone: Some(UNKNOWN_ZONE.to_owned()),
-        exact: true,
-        ..DdlContext::default()
     }
 }

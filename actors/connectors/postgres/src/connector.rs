@@ -23,6 +23,7 @@ const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
         column_changes: true,
         logs_truncate: true,
         needs_slot: true,
+        seek_by_position: true,
         write_freeze: true,
         loop_prevention: LoopPrevention::LogMarker,
         is_system_database: is_system_schema,
@@ -30,7 +31,7 @@ const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     },
 };
 
-fn is_system_schema(name: &str) -> bool {
+pub(crate) fn is_system_schema(name: &str) -> bool {
     name.starts_with("pg_") || ["information_schema", "gp_toolkit", META_DATABASE].contains(&name)
 }
 

@@ -12,8 +12,8 @@ use std::{
 use async_trait::async_trait;
 use oms_connector::SourceOptions;
 use oms_core::{
-    Capture, Failure, LogDecoder, LogRetention, Position, SnapshotReader, Source, TableMap, TableName,
-    TableSchema, codes,
+    Capture, Failure, LogDecoder, LogRetention, LsnPosition, Position, SnapshotReader, Source, TableMap,
+    TableName, TableSchema, codes,
 };
 use parking_lot::Mutex;
 
@@ -23,7 +23,7 @@ use crate::{
     connection::{Endpoint, Session, Side},
     decoder::{DecodedTable, PgoutputDecoder},
     sink::publish_marker,
-    slot::Slot,
+    slot::{ExistingSlot, Slot},
     snapshot::PostgresSnapshotReader,
     wal,
 };
@@ -127,6 +127,17 @@ impl Source for PostgresSource {
         let start = wal::reachable_end(&session).await?.position;
         wal::wait_for_open_transactions(&session).await?;
         Ok(start.into())
+    }
+
+    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
+        let (existing, session) = (ExistingSlot::parse(text)?, self.session().await?);
+        let tables = &self.options.tables;
+        let lsn = match self.is_prepared.load(Ordering::Relaxed) {
+            true => Box::pin(self.slot()?.adopt(&session, &existing, tables)).await?,
+            false => Box::pin(existing.check(&session, tables)).await?.0,
+        };
+        let end = wal::inserted(&session).await?.position;
+        Ok(LsnPosition { lsn, ..end }.into())
     }
 
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {

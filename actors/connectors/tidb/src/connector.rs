@@ -29,6 +29,8 @@ const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
         product: "TiDB",
         as_of_reads: true,
         upserts: true,
+        seek_by_position: true,
+        ddl_replication: true,
         is_system_database: |name| is_system_database(name) || name.eq_ignore_ascii_case("inspection_schema"),
         ..Capabilities::NONE
     },
@@ -109,6 +111,10 @@ impl MysqlFamilyMember for SqlLayer {
             MysqlSink::with_dialect(endpoint, Arc::new(TidbDialect), MetaTables::default())
                 .with_collator(settings.collator),
         )
+    }
+
+    fn ddl_translator(&self) -> fn(String) -> String {
+        |shown| crate::schema::translate(&shown, "table").text
     }
 
     fn message_origin(&self, _: &Endpoint) -> MessageOrigin {

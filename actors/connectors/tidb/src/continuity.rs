@@ -26,7 +26,7 @@ pub(crate) fn proof_of(message: TopicMessage<'_>) -> MessageProof {
 pub(crate) async fn newest_message(changefeed: &Changefeed) -> Result<Option<MessageProof>, Failure> {
     let mut watermarks = changefeed.watermarks().await?.into_iter().enumerate();
     match watermarks.find(|(_, (low, high))| low < high) {
-        Some((partition, (_, high))) => read(changefeed, partition, high - 1).await.map(Some),
+        Some((partition, (_, high))) => read(changefeed, partition, high - 1, proof_of).await.map(Some),
         None => Ok(None),
     }
 }
@@ -41,7 +41,7 @@ pub(crate) async fn check(changefeed: &Changefeed, at: &TsoPosition) -> Result<(
     } = proof;
     let holds = match changefeed.watermarks().await?.get(partition) {
         Some((low, _)) if offset < *low => true,
-        Some((_, high)) if offset < *high => read(changefeed, partition, offset).await? == proof,
+        Some((_, high)) if offset < *high => read(changefeed, partition, offset, proof_of).await? == proof,
         _ => false,
     };
     holds.then_some(()).ok_or_else(|| {
@@ -53,14 +53,20 @@ pub(crate) async fn check(changefeed: &Changefeed, at: &TsoPosition) -> Result<(
     })
 }
 
-async fn read(changefeed: &Changefeed, partition: usize, offset: i64) -> Result<MessageProof, Failure> {
+/// Reads one message.
+pub(crate) async fn read<T: Send + 'static>(
+    changefeed: &Changefeed,
+    partition: usize,
+    offset: i64,
+    see: fn(TopicMessage<'_>) -> T,
+) -> Result<T, Failure> {
     let topic = changefeed.topic.clone();
     blocking(move || {
         let (reader, begun) = (topic.reader()?, Instant::now());
         reader.start_one(partition, offset)?;
         while begun.elapsed() < TIMEOUT {
-            if let Some(proof) = reader.poll(POLL, proof_of)? {
-                return Ok(proof);
+            if let Some(seen) = reader.poll(POLL, see)? {
+                return Ok(seen);
             }
         }
         let words = format!(

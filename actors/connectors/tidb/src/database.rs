@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use oms_connector::{
-    Catalog, DataSource, Database, DestinationDatabase, LinkProbe, PreparedTransactions, Route, Routine,
-    SchemaReader, SourceDatabase, SourceOptions,
+    Catalog, DataSource, Database, DdlPorts, DestinationDatabase, LinkProbe, PreparedTransactions, Route,
+    Routine, SchemaReader, SourceDatabase, SourceOptions,
 };
 use oms_core::{
     CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
@@ -15,6 +15,7 @@ use oms_mysql::{MysqlSql, connection::Endpoint, precheck::run_source};
 use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::MessageOrigin;
 use oms_proto::v1::ServerFacts;
+use oms_schema::ConvertOptions;
 
 use crate::{changefeed::Changefeed, precheck, route::TidbRoute, source::TidbSource};
 
@@ -95,12 +96,16 @@ impl SourceDatabase for TidbDatabase {
     }
 
     fn schema_reader(&self, log: Arc<dyn Source>) -> Option<Arc<dyn SchemaReader>> {
-        let translate = |shown: String| crate::schema::translate(&shown, "table").text;
-        Some(oms_mysql_control::schema_reader(
-            self.endpoint.clone(),
-            log,
-            translate,
-        ))
+        self.sql.as_source()?.schema_reader(log)
+    }
+
+    fn ddl_ports(
+        &self,
+        destination: &DataSource,
+        log: Arc<dyn Source>,
+        options: ConvertOptions,
+    ) -> Option<Arc<dyn DdlPorts>> {
+        self.sql.as_source()?.ddl_ports(destination, log, options)
     }
 
     fn catalog(&self) -> &dyn Catalog {

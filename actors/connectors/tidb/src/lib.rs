@@ -10,6 +10,7 @@ mod decoder;
 mod dialect;
 mod entry;
 mod message;
+mod named_position;
 mod precheck;
 mod reader;
 mod route;

@@ -21,6 +21,7 @@ use crate::{
     changefeed::{self, Changefeed},
     continuity,
     decoder::EntryDecoder,
+    named_position,
     reader::{PinnedReads, TidbReader},
     tso,
 };
@@ -31,6 +32,7 @@ pub(crate) struct TidbSource {
     endpoint: Endpoint,
     changefeed: Option<Changefeed>,
     tables: CapturedTables,
+    replicates_ddl: bool,
     spill_dir: PathBuf,
     pinned: PinnedReads,
     /// The TSO that all its readers share: the one asked for, or that of the first reader.
@@ -59,6 +61,7 @@ impl TidbSource {
             },
             snapshot: OnceCell::new_with(as_of.map(|at| at.tso)),
             tables: options.tables,
+            replicates_ddl: options.replicates_ddl,
         })
     }
 
@@ -112,6 +115,12 @@ impl Source for TidbSource {
         Ok(TsoPosition { proof, ..now }.into())
     }
 
+    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
+        Ok(named_position::find(self.changefeed()?, text, self.now().await?)
+            .await?
+            .into())
+    }
+
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
         self.changefeed()?
             .offsets_behind(tso::of(position)?)
@@ -145,7 +154,9 @@ impl Source for TidbSource {
     }
 
     fn decoder(&self, tables: Arc<TableMap>, _: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
-        Ok(Box::new(EntryDecoder::new(&tables)))
+        let mut decoder = EntryDecoder::new(&tables);
+        decoder.replicates_ddl = self.replicates_ddl;
+        Ok(Box::new(decoder))
     }
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {

@@ -237,7 +237,7 @@ pub fn published(
     for (source, published) in tables {
         let found = rules
             .iter()
-            .find(|(r, _)| r.database == source.database && r.pattern.matches(&source.table))
+            .find(|(r, _)| r.matches(&source.database, &source.table))
             .map(|(_, rule)| *rule);
         let pattern = found.map(|r| r.topic.as_str()).filter(|t| !t.is_empty());
         let topic = topic_name(pattern.unwrap_or(&options.topic), &published);

@@ -92,6 +92,17 @@ pub fn start_at_us(spec: &ProjectSpec) -> Option<i64> {
     (ms != 0).then(|| ms.saturating_mul(1_000))
 }
 
+/// Whether `incremental.start_at` replays changes onto tables that may hold some of them already.
+pub fn replays_onto_backup(spec: &ProjectSpec) -> bool {
+    start_at_us(spec).is_some() && !spec.publishes()
+}
+
+/// Whether the project or one of its tables has a DML filter.
+pub fn has_dml_filter(spec: &ProjectSpec) -> bool {
+    let mut tables = spec.databases.iter().flat_map(|d| &d.tables);
+    spec.incremental.is_some_and(|i| i.dml.is_some()) || tables.any(|t| t.dml.is_some())
+}
+
 pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {
     problems.extend(
         spec.incremental
@@ -108,14 +119,7 @@ pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {
     if (follows || spec.follows_columns()) && !has_step(spec, StepKind::IncrTransfer) {
         problems.push("incremental.ddl: has no effect without the step `incremental`".to_owned());
     }
-    let tables = || spec.databases.iter().flat_map(|d| &d.tables);
-    if follows && (spec.incremental.is_some_and(|i| i.dml.is_some()) || tables().any(|t| t.dml.is_some())) {
-        problems.push(
-            "incremental.ddl: `follow` and a DML filter (`dml`) do not go together: statements like TRUNCATE change \
-             rows, too"
-                .to_owned(),
-        );
-    } else if follows && spec.kafka.is_some() && oms_meta::chooses_rows_or_columns(spec) {
+    if follows && spec.kafka.is_some() && oms_meta::chooses_rows_or_columns(spec) {
         problems.push(
             "incremental.ddl: to Kafka `follow` and row or column filters do not go together: statements are sent as \
              the source has them"
@@ -163,13 +167,6 @@ fn check_start(spec: &ProjectSpec, problems: &mut Vec<String>) {
                 .to_owned(),
         );
     }
-    if !spec.publishes() {
-        problems.push(
-            "incremental.start_at: only for projects to Kafka and RocketMQ: which of the changes since then a database's tables hold already \
-             is not known; name the position of the backup as `start_position`"
-                .to_owned(),
-        );
-    }
 }
 
 /// Checks whether rows could be compared where changes are lost: those of the destination must be the source's, and no others.
@@ -187,8 +184,7 @@ fn check_lost_changes(spec: &ProjectSpec, problems: &mut Vec<String>) {
             "not with `full.on_existing_rows: ignore`: rows that were there before could not be told from deleted ones",
         );
     }
-    let tables = spec.databases.iter().flat_map(|d| &d.tables);
-    if incremental.dml.is_some() || tables.into_iter().any(|t| t.dml.is_some()) {
+    if has_dml_filter(spec) {
         problem("not with a DML filter (`dml`): all differences would be taken back");
     }
 }

@@ -249,7 +249,7 @@ fn check_reversible(
         if matches!(wanted.start, ReverseStart::Now) {
             let words = "DDL is replicated in one direction only; `stop` in the reverse one until the project has switched over";
             problems.push(format!("incremental.ddl: {words}"));
-        } else if !(source.ddl_replication && destination.ddl_replication) {
+        } else if !(destination.ddl_replication && source.executes_ddl) {
             let (from, to) = (destination.product, source.product);
             problems.push(format!(
                 "incremental.ddl: DDL cannot be replicated from {from} to {to}; set `stop`"

@@ -44,35 +44,38 @@ impl NewTables {
         if let Some((to, exclude)) = self.whole.get(&table.database) {
             return (!exclude.contains(&table.table)).then(|| TableName::new(to, &table.table));
         }
-        let matches =
-            |rule: &&MatchRule| rule.database == table.database && rule.pattern.matches(&table.table);
+        let matches = |rule: &&MatchRule| rule.matches(&table.database, &table.table);
         let matching: Vec<&MatchRule> = self.include.iter().filter(matches).collect();
         if matching.is_empty() || self.exclude.iter().any(|rule| matches(&rule)) {
             return None;
         }
-        let (database, name) = destination(&matching, &table.table).ok()?;
+        let (database, name) = destination(&matching, &table.database, &table.table).ok()?;
         Some(TableName::new(&database, &name))
     }
 
-    /// Databases whose new tables may be selected, and their names at the destination.
-    pub fn databases(&self) -> BTreeMap<String, String> {
-        let mut all: BTreeMap<String, String> = self
-            .include
-            .iter()
-            .map(|rule| {
-                let to = rule
-                    .target
-                    .as_ref()
-                    .map_or(&rule.database, |(database, _)| database);
-                (rule.database.clone(), to.clone())
-            })
-            .collect();
-        all.extend(
-            self.whole
-                .iter()
-                .map(|(from, (to, _))| (from.clone(), to.clone())),
-        );
-        all
+    /// Whether a rule has a pattern for the database.
+    pub fn has_database_patterns(&self) -> bool {
+        let mut rules = self.include.iter().chain(&self.exclude);
+        rules.any(|rule| rule.database.name().is_none())
+    }
+
+    /// The name at the destination of a database whose new tables may be selected. The caller leaves out the server's own.
+    pub fn database(&self, name: &str) -> Option<String> {
+        if let Some((to, _)) = self.whole.get(name) {
+            return Some(to.clone());
+        }
+        let excludes_all = |rule: &MatchRule| rule.matches_database(name) && rule.pattern.matches_all();
+        let rule = self.include.iter().rfind(|rule| rule.matches_database(name))?;
+        let is_excluded = rule.database.name().is_none() && self.exclude.iter().any(excludes_all);
+        (!is_excluded).then(|| rule.destination(name, "").0)
+    }
+
+    /// Databases whose new tables may be selected, and their names at the destination. Patterns are matched against `present`.
+    pub fn databases(&self, present: &[String]) -> BTreeMap<String, String> {
+        let named = self.include.iter().filter_map(|rule| rule.database.name());
+        let all = named.chain(self.whole.keys().chain(present).cloned());
+        all.filter_map(|name| self.database(&name).map(|to| (name, to)))
+            .collect()
     }
 }
 
@@ -123,5 +126,27 @@ mod tests {
         let mut whole = names(&["a"]);
         whole.databases[0].all_tables = true;
         assert_eq!(to(whole, "d", "new"), Some("`f`.`new`".into()));
+    }
+
+    #[test]
+    fn a_pattern_selects_databases_that_come_later() {
+        let spec = ProjectSpec {
+            rules: Some(MatchRules {
+                include: vec!["tenant_*.*".into()],
+                exclude: vec!["*_test.*".into(), "*.cache".into()],
+            }),
+            ..Default::default()
+        };
+        let present = ["tenant_1", "tenant_test", "other"].map(String::from);
+        let databases = NewTables::of(&spec).unwrap().databases(&present);
+        assert_eq!(Vec::from_iter(databases.into_keys()), ["tenant_1"]);
+        assert!(to(spec.clone(), "tenant_9", "orders").is_some());
+        for (database, table) in [
+            ("tenant_9", "cache"),
+            ("tenant_test", "orders"),
+            ("other", "orders"),
+        ] {
+            assert_eq!(to(spec.clone(), database, table), None);
+        }
     }
 }

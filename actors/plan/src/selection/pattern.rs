@@ -93,6 +93,11 @@ impl Pattern {
             .collect()
     }
 
+    /// Whether it is `*`.
+    pub(crate) fn matches_all(&self) -> bool {
+        self.0 == [Part::Run]
+    }
+
     /// Whether the pattern stands for this name. Takes at most the product of both lengths in steps.
     pub(crate) fn matches(&self, name: &str) -> bool {
         let name: Vec<char> = name.chars().collect();

@@ -58,19 +58,31 @@ impl ResolvedObjects {
     }
 }
 
-/// The databases of the source whose objects [`resolve`] needs, in the order in which it takes them.
-pub fn databases(spec: &ProjectSpec) -> Vec<String> {
-    let mut names: Vec<String> = spec.databases.iter().map(|d| d.name.clone()).collect();
-    for rule in spec
-        .rules
-        .iter()
-        .flat_map(|r| &r.include)
-        .filter_map(|text| MatchRule::parse(text).ok())
-    {
-        if !names.contains(&rule.database) {
-            names.push(rule.database);
+/// The databases of the source whose objects [`resolve`] needs, in the order in which it takes them. Patterns are matched
+/// against `present`.
+pub fn databases(spec: &ProjectSpec, present: &[String]) -> Vec<String> {
+    let texts = spec.rules.iter().flat_map(|r| &r.include);
+    let rules: Vec<MatchRule> = texts.filter_map(|text| MatchRule::parse(text).ok()).collect();
+    let named = spec.databases.iter().map(|d| d.name.clone());
+    named.chain(databases_of(&rules, present.iter())).collect()
+}
+
+/// The databases that rules name or match, each once.
+fn databases_of<'p>(rules: &[MatchRule], present: impl Iterator<Item = &'p String> + Clone) -> Vec<String> {
+    let mut names = Vec::new();
+    for rule in rules {
+        match rule.database.name() {
+            Some(name) => names.push(name),
+            None => names.extend(
+                present
+                    .clone()
+                    .filter(|name| rule.matches_database(name))
+                    .cloned(),
+            ),
         }
     }
+    let mut seen = BTreeSet::new();
+    names.retain(|name| seen.insert(name.clone()));
     names
 }
 
@@ -226,11 +238,7 @@ fn by_rules(
     // How many objects a rule matches, and how many of them are excluded.
     let mut counts = vec![(0_usize, 0_usize); include.len()];
     let (including, excluding) = (Index::of(&include), Index::of(&exclude));
-    let mut done = BTreeSet::new();
-    for database in include.iter().map(|rule| &rule.database) {
-        if !done.insert(database) {
-            continue;
-        }
+    for database in &databases_of(&include, existing.keys()) {
         let Some(objects) = existing.get(database) else {
             missing.push(format!("database `{database}`"));
             continue;
@@ -251,7 +259,7 @@ fn by_rules(
                 (false, Some((_, rule))) => {
                     resolved.leave(database, object, format!("excluded by the rule {:?}", rule.text));
                 }
-                (false, None) => match destination(&matching, name) {
+                (false, None) => match destination(&matching, database, name) {
                     Ok(to) => resolved.select(database, object, to),
                     Err((one, other)) => problems.push(format!(
                         "`{database}`.`{name}`: the rules {:?} and {:?} name different destinations",
@@ -262,7 +270,11 @@ fn by_rules(
         }
     }
     for (rule, (all, gone)) in include.iter().zip(counts) {
-        if !existing.contains_key(&rule.database) {
+        if rule
+            .database
+            .name()
+            .is_some_and(|name| !existing.contains_key(&name))
+        {
             continue;
         }
         if all == 0 {
@@ -281,32 +293,36 @@ fn by_rules(
 #[derive(Default)]
 struct Index<'r> {
     /// Rules for one object, by its database and name, each with its place.
-    exact: BTreeMap<(&'r str, String), Vec<(usize, &'r MatchRule)>>,
-    /// Rules with wildcards, by their database.
-    wild: BTreeMap<&'r str, Vec<(usize, &'r MatchRule)>>,
+    exact: BTreeMap<(String, String), Vec<(usize, &'r MatchRule)>>,
+    /// Rules with wildcards, by their database; `None`: that is a pattern.
+    wild: BTreeMap<Option<String>, Vec<(usize, &'r MatchRule)>>,
 }
 
 impl<'r> Index<'r> {
     fn of(rules: &'r [MatchRule]) -> Self {
         let mut index = Self::default();
         for place in rules.iter().enumerate() {
-            let database = place.1.database.as_str();
             match place.1.exact() {
-                Some(name) => index.exact.entry((database, name)).or_default().push(place),
-                None => index.wild.entry(database).or_default().push(place),
+                Some(name) => index.exact.entry(name).or_default().push(place),
+                None => index.wild.entry(place.1.database.name()).or_default().push(place),
             }
         }
         index
     }
 
     /// The rules that match an object, with their places, in their order.
-    fn matching<'q>(&self, database: &'q str, name: &str) -> Vec<(usize, &'r MatchRule)>
-    where
-        'r: 'q,
-    {
-        let exact = self.exact.get(&(database, name.to_owned())).into_iter().flatten();
-        let wild = self.wild.get(database).into_iter().flatten();
-        let wild = wild.filter(|(_, rule)| rule.pattern.matches(name));
+    fn matching(&self, database: &str, name: &str) -> Vec<(usize, &'r MatchRule)> {
+        let exact = self
+            .exact
+            .get(&(database.to_owned(), name.to_owned()))
+            .into_iter()
+            .flatten();
+        let wild = [Some(database.to_owned()), None].map(|key| self.wild.get(&key));
+        let wild = wild
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter(|(_, rule)| rule.matches(database, name));
         let mut found: Vec<_> = exact.chain(wild).copied().collect();
         found.sort_by_key(|(place, _)| *place);
         found
@@ -317,6 +333,7 @@ impl<'r> Index<'r> {
 /// contradict each other, otherwise.
 pub(super) fn destination<'r>(
     matching: &[&'r MatchRule],
+    database: &str,
     name: &str,
 ) -> Result<(String, String), (&'r MatchRule, &'r MatchRule)> {
     let exact: Vec<&MatchRule> = matching
@@ -327,7 +344,7 @@ pub(super) fn destination<'r>(
     let deciding = if exact.is_empty() { matching } else { &exact };
     let mut decided: Option<(&MatchRule, (String, String))> = None;
     for rule in deciding {
-        let to = rule.destination(name);
+        let to = rule.destination(database, name);
         match &decided {
             Some((other, there)) if *there != to => return Err((other, rule)),
             _ => decided = Some((rule, to)),
@@ -482,7 +499,7 @@ mod tests {
     #[test]
     fn rules_select_what_they_match_and_leave_what_is_excluded() {
         let spec = rules(&["d.*", "e.on?y=x.y"], &["d.history_*", "d.*log", "d.not_there"]);
-        assert_eq!(databases(&spec), ["d", "e"]);
+        assert_eq!(databases(&spec, &[]), ["d", "e"]);
         let resolved = resolve(&spec, &shards()).unwrap();
         assert_eq!(
             names(&resolved.selected),

@@ -2,20 +2,22 @@
 
 use std::fmt;
 
+use oms_core::META_DATABASE;
+
 use super::pattern::Pattern;
 
 /// `database.pattern`, or `database.pattern=database.table` with the names at the destination.
 ///
-/// Only the table's part at the source may hold wildcards. A part in backquotes is a literal name (`` `` `` is one
+/// Only the names at the source may hold wildcards. A part in backquotes is a literal name (`` `` `` is one
 /// backquote in it); outside of backquotes a backslash takes the next character literally, which a name needs that
 /// holds a dot, `=`, a backquote, a backslash or a wildcard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MatchRule {
     /// As the user wrote it.
     pub(crate) text: String,
-    /// The database at the source.
-    pub(crate) database: String,
-    /// Which of its tables and views.
+    /// The databases at the source.
+    pub(crate) database: Pattern,
+    /// Which of their tables and views.
     pub(crate) pattern: Pattern,
     /// Database and table at the destination; none: the same names.
     pub(crate) target: Option<(String, String)>,
@@ -51,12 +53,12 @@ impl MatchRule {
                 what: "white space before or after the rule".to_owned(),
             });
         }
-        let database = reader.name("the database")?;
+        let database = reader.pattern("the database")?;
         reader.expect(
             '.',
             "a rule is database.pattern or database.pattern=database.table",
         )?;
-        let pattern = reader.pattern()?;
+        let pattern = reader.pattern("the table's pattern")?;
         let target = if reader.at < chars.len() {
             reader.expect(
                 '=',
@@ -80,16 +82,25 @@ impl MatchRule {
         })
     }
 
-    /// The name of the one object that the rule names, if it has no wildcard.
-    pub(crate) fn exact(&self) -> Option<String> {
-        self.pattern.name()
+    /// Database and name of the one object that the rule names, if it has no wildcard.
+    pub(crate) fn exact(&self) -> Option<(String, String)> {
+        self.database.name().zip(self.pattern.name())
+    }
+
+    /// No wildcard matches the database of the hidden tables.
+    pub(crate) fn matches_database(&self, name: &str) -> bool {
+        self.database.matches(name) && (name != META_DATABASE || self.database.name().is_some())
+    }
+
+    pub(crate) fn matches(&self, database: &str, name: &str) -> bool {
+        self.matches_database(database) && self.pattern.matches(name)
     }
 
     /// Database and table at the destination of an object that matches.
-    pub(crate) fn destination(&self, name: &str) -> (String, String) {
+    pub(crate) fn destination(&self, database: &str, name: &str) -> (String, String) {
         self.target
             .clone()
-            .unwrap_or_else(|| (self.database.clone(), name.to_owned()))
+            .unwrap_or_else(|| (database.to_owned(), name.to_owned()))
     }
 }
 
@@ -160,7 +171,7 @@ impl Reader<'_> {
                 '\n' | '\r' => return Err(self.error(ONE_LINE)),
                 '*' | '?' | '[' => {
                     return Err(self.error(format!(
-                        "{what} must be a literal name: only the table's part at the source may hold wildcards"
+                        "{what} must be a literal name: only the names at the source may hold wildcards"
                     )));
                 }
                 '`' => return Err(self.error("a backquote inside a name: quote the whole name")),
@@ -181,7 +192,7 @@ impl Reader<'_> {
         Ok(name)
     }
 
-    fn pattern(&mut self) -> Result<Pattern, RuleError> {
+    fn pattern(&mut self, what: &str) -> Result<Pattern, RuleError> {
         if let Some(name) = self.quoted()? {
             return Ok(Pattern::exact(&name));
         }
@@ -203,7 +214,7 @@ impl Reader<'_> {
         self.at = self.at.min(self.chars.len());
         let text = self.chars.get(begin..self.at).unwrap_or_default();
         if text.is_empty() {
-            return Err(self.error("the table's pattern is missing"));
+            return Err(self.error(format!("{what} is missing")));
         }
         Pattern::parse(text).map_err(|e| RuleError {
             column: begin + e.at + 1,
@@ -218,7 +229,7 @@ mod tests {
 
     fn parsed(text: &str) -> (String, Option<String>, Option<(String, String)>) {
         let rule = MatchRule::parse(text).unwrap();
-        (rule.database.clone(), rule.exact(), rule.target)
+        (rule.database.name().unwrap(), rule.pattern.name(), rule.target)
     }
 
     #[test]
@@ -259,7 +270,7 @@ mod tests {
             ("shop", 5),
             ("shop.", 6),
             (".a", 1),
-            ("sh*p.a", 3),
+            ("a.b=sh*p.a", 7),
             ("a.b=c", 6),
             ("a.b=c.*", 7),
             ("a.b.c", 4),
@@ -285,7 +296,7 @@ mod tests {
             let quoted = |name: &str| format!("`{}`", name.replace('`', "``"));
             let rule = MatchRule::parse(&format!("{}.{}={}.{}", quoted(&database), quoted(&table), quoted(&to), quoted(&table)));
             let rule = rule.unwrap();
-            proptest::prop_assert_eq!(&rule.database, &database);
+            proptest::prop_assert_eq!(rule.database.name(), Some(database));
             proptest::prop_assert!(rule.pattern.matches(&table));
             proptest::prop_assert_eq!(rule.target, Some((to, table)));
         }

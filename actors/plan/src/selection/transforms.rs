@@ -10,7 +10,8 @@ use oms_proto::{
     v1::{DatabaseSelection, DmlSelection, PartialRows, ProjectSpec, StepKind, TableSelection},
 };
 use oms_transform::{
-    AddedColumn, ChangeKinds, CompiledTransform, TableTransform, added_column_type, check_syntax, uses_like,
+    AddedColumn, ChangeKinds, CompiledTransform, TableTransform, TableTransforms, added_column_type,
+    check_syntax, uses_like,
 };
 
 use crate::server_charsets;
@@ -90,6 +91,27 @@ pub fn transforms(spec: &ProjectSpec, selection: &[SelectedObject]) -> BTreeMap<
         })
         .filter(|(_, shape)| !(shape.is_plain() && shape.changes.is_all()))
         .collect()
+}
+
+/// [`transforms`], with the project's DML filter for the tables that DDL replication adds later.
+pub fn table_transforms(spec: &ProjectSpec, selection: &[SelectedObject]) -> TableTransforms {
+    let (all, changes) = (
+        TableTransforms::new(transforms(spec, selection), server_charsets()),
+        project_kinds(spec),
+    );
+    if !spec.replicates_ddl() || changes.is_all() {
+        return all;
+    }
+    let known = selection
+        .iter()
+        .filter(|o| !o.view)
+        .filter_map(|o| o.source.as_ref())
+        .map(crate::table_name);
+    let transform = TableTransform {
+        changes,
+        ..TableTransform::default()
+    };
+    all.for_new_tables(transform, known.collect())
 }
 
 /// Checks what needs no database: syntax of conditions, types, what excludes each other.
@@ -301,7 +323,7 @@ mod tests {
             }),
             ..plain
         }));
-        assert!(told.contains("do not go together"), "{told}");
+        assert!(!told.contains("incremental.ddl"), "{told}");
     }
 
     #[test]

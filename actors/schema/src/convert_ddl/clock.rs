@@ -23,6 +23,9 @@ const LOCAL: &[&str] = &[
     "current_time",
 ];
 
+/// The note on an added column whose existing rows cannot get the source's time.
+pub const OTHER_FILL_TIME: &str = "rows that are there get the time at which the destination adds it";
+
 /// The same in other terms, which the session's time zone does not change.
 const ABSOLUTE: &[&str] = &["unix_timestamp", "utc_timestamp", "utc_date", "utc_time"];
 
@@ -72,7 +75,7 @@ pub(super) fn set<'a>(
         .filter(|(column, _)| !set.contains(&column.name))
         .map(|(column, text)| ConversionNote {
             object: format!("column {}", syntax::identifier(&column.name)),
-            what: "rows that are there get the time at which the destination adds it".to_owned(),
+            what: OTHER_FILL_TIME.to_owned(),
             from: text.clone(),
             to: text,
             lossy: true,

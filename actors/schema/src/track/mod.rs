@@ -175,6 +175,11 @@ impl SchemaTracker {
         })
     }
 
+    /// The names of all databases.
+    pub fn database_names(&self) -> impl Iterator<Item = &str> {
+        self.databases.keys().map(String::as_str)
+    }
+
     /// A database as it is now.
     pub fn database(&self, name: &str) -> Option<&DatabaseDefinition> {
         self.databases.get(name).map(|tracked| &tracked.definition)

@@ -16,7 +16,7 @@ use oms_core::{
     Claim, Failure, LoggedDdl, Position, RecordReader, Sink, TableName, TablePair, TableSchema, Watermark,
     codes,
 };
-use oms_schema::{DdlStatement, Flavor, StatementContext};
+use oms_schema::{DdlStatement, OTHER_FILL_TIME, StatementContext};
 use parking_lot::Mutex;
 
 use super::{
@@ -237,6 +237,18 @@ impl DdlReplicator {
         self.state.lock().tables(&self.parts.selection)
     }
 
+    /// The destination's databases in which a statement may be executed.
+    fn destinations(&self) -> BTreeSet<String> {
+        let (state, selection) = (self.state.lock(), &self.parts.selection);
+        let tracked = state
+            .tracker()
+            .database_names()
+            .filter_map(|name| selection.database(name));
+        tracked
+            .chain(selection.destinations().into_iter().map(str::to_owned))
+            .collect()
+    }
+
     fn shapes_now(&self) -> Result<Vec<Shape>, Failure> {
         let state = self.state.lock();
         let collation = |charset: &str| self.judge.facts.traits.default_collation(charset);
@@ -396,6 +408,15 @@ impl DdlReplicator {
                     return Box::pin(self.refuse(entry, &code, reason)).await;
                 }
                 DdlAction::Execute { steps, notes } => {
+                    if let Some(note) = notes.iter().find(|note| note.contains(OTHER_FILL_TIME))
+                        && let Some(states) = &self.parts.table_states
+                        && Box::pin(states.rebuild_obstacle(&verdict.concerned))
+                            .await?
+                            .is_none()
+                    {
+                        let code = codes::schema::CONSTRUCT_NOT_SUPPORTED.as_str();
+                        return Box::pin(self.refuse(entry, code, note.clone())).await;
+                    }
                     entry.steps = steps;
                     entry.notes = notes;
                     entry.outcome.clear();
@@ -467,9 +488,8 @@ impl DdlReplicator {
         ddl: &LoggedDdl,
         mut context: StatementContext,
     ) -> Result<StatementContext, Failure> {
-        // OceanBase does not log the zone.
         if let Some(zone) = context.time_zone.clone()
-            && context.flavor != Flavor::OceanBase
+            && zone != oms_core::DdlContext::UNKNOWN_ZONE
             && let Ok(statement) = DdlStatement::parse(without_phase(&ddl.statement), &context)
         {
             let facts = self

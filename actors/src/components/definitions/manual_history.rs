@@ -359,7 +359,7 @@ impl ManualHistory {
             return Ok(false);
         }
         state.snapshot.facts = Some(follow.ports.facts().await?);
-        let databases: Vec<String> = follow.selection.databases.keys().cloned().collect();
+        let databases = follow.selection.source_databases(&*follow.ports).await?;
         let read = follow.ports.read_source(&databases, None).await?;
         if let Some((name, reason)) = read.unreadable.iter().find(|(name, _)| tables.contains_key(name)) {
             return Err(Failure::new(

@@ -5,12 +5,16 @@ use std::{
     sync::Arc,
 };
 
-use oms_core::{Position, TableName, table_rules::folded};
+use oms_connector::DdlPorts;
+use oms_core::{Failure, Position, TableName, table_rules::folded};
 use oms_schema::DdlSelection;
 use oms_transform::TableTransforms;
 
 /// Maps a table created after the project to its name at the destination, if it is selected.
 pub type NewTables = Arc<dyn Fn(&TableName) -> Option<TableName> + Send + Sync>;
+
+/// Maps a database that matches a pattern of the selection to its name at the destination.
+pub type NewDatabases = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
 /// The tables covered by DDL replication, and their names at the destination.
 #[derive(Clone)]
@@ -26,11 +30,29 @@ pub struct FollowedSelection {
     pub new_tables: NewTables,
     /// Databases of which something is selected, and their names at the destination.
     pub databases: BTreeMap<String, String>,
+    /// `None` unless a rule has a pattern for the database.
+    pub new_databases: Option<NewDatabases>,
     /// Which rows and columns of them move.
     pub choices: TableTransforms,
 }
 
 impl FollowedSelection {
+    /// The destination's name of a database whose DDL is replicated.
+    pub(super) fn database(&self, name: &str) -> Option<String> {
+        let listed = self.databases.get(name).cloned();
+        listed.or_else(|| self.new_databases.as_ref()?(name))
+    }
+
+    /// The source's databases whose DDL is replicated now.
+    pub(super) async fn source_databases(&self, ports: &dyn DdlPorts) -> Result<Vec<String>, Failure> {
+        let mut all: BTreeSet<String> = self.databases.keys().cloned().collect();
+        if let Some(matches) = &self.new_databases {
+            let present = ports.databases().await?.into_iter();
+            all.extend(present.filter(|name| matches(name).is_some()));
+        }
+        Ok(Vec::from_iter(all))
+    }
+
     /// The databases of the destination in which something is defined.
     pub(super) fn destinations(&self) -> Vec<&str> {
         let of_tables = self.named.values().map(|name| &*name.database);
@@ -110,7 +132,7 @@ impl DdlSelection for CurrentSelection<'_> {
     }
 
     fn database(&self, name: &str) -> Option<String> {
-        self.selection.databases.get(name).cloned()
+        self.selection.database(name)
     }
 
     fn obstacle(&self, table: &TableName) -> Option<String> {

@@ -133,6 +133,7 @@ impl World {
                 named: BTreeMap::from(named),
                 removed: BTreeSet::new(),
                 joined: self.joined.lock().clone(),
+                new_databases: None,
                 new_tables: Arc::new(|t| (!t.table.starts_with("tmp")).then(|| t.clone())),
                 databases: BTreeMap::from([("d".to_owned(), "d".to_owned())]),
                 choices: TableTransforms::default(),
@@ -271,6 +272,10 @@ impl SchemaReader for FakePorts {
 
 #[async_trait]
 impl DdlPorts for FakePorts {
+    async fn databases(&self) -> Result<Vec<String>, Failure> {
+        Ok(vec!["d".to_owned()])
+    }
+
     async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure> {
         Ok(self.0.source.lock().table(table).is_some())
     }

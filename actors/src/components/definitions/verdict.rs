@@ -18,6 +18,7 @@ use oms_schema::{
 use super::{
     entry::{DdlEntry, EntryStep},
     followed::{HistoryState, only_announces, revived, without_phase},
+    kept_rows,
     selection::{FollowedSelection, TakenNames},
 };
 
@@ -70,7 +71,7 @@ impl DdlPlanner {
         let followed = |name: &str| {
             name.contains(char::REPLACEMENT_CHARACTER)
                 || tracker.follows_database(name)
-                || self.selection.databases.contains_key(name)
+                || self.selection.database(name).is_some()
         };
         match DdlStatement::parse(without_phase(&ddl.statement), &self.context(ddl)) {
             Ok(DdlStatement::Other(other)) => match &other.trigger {
@@ -92,6 +93,10 @@ impl DdlPlanner {
             Err(_) => {
                 let text = ddl.statement.to_lowercase();
                 followed(&ddl.database)
+                    || ddl
+                        .statement
+                        .split(|c: char| !c.is_alphanumeric() && c != '_')
+                        .any(|word| self.selection.new_databases.is_some() && tracker.follows_database(word))
                     || self
                         .selection
                         .databases
@@ -228,6 +233,7 @@ impl DdlPlanner {
                     .collect(),
             },
         };
+        let verdict = kept_rows::verdict(&statement, &self.selection.choices, &concerned).unwrap_or(verdict);
         let verdict = match (verdict, self.misfit(&after, &concerned)) {
             (refused @ DdlAction::Refuse { .. }, _) | (refused, None) => refused,
             (_, Some(reason)) => refuse(codes::filter::NOT_USABLE.as_str(), reason),
@@ -393,7 +399,7 @@ pub(super) fn is_about(statement: &DdlStatement, born: &BTreeSet<TableName>) -> 
     !objects.is_empty() && objects.iter().all(|name| born.contains(name))
 }
 
-fn refuse(code: &str, reason: String) -> DdlAction {
+pub(super) fn refuse(code: &str, reason: String) -> DdlAction {
     DdlAction::Refuse {
         code: code.to_owned(),
         reason,

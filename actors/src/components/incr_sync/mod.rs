@@ -6,7 +6,7 @@ mod rounds;
 mod tables;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -66,7 +66,7 @@ pub struct IncrSyncSettings {
     pub caught_up: Duration,
     /// Tables of which not all kinds of changes are applied: always in safe mode, because the rows that a change
     /// expects may not be there, and others may be.
-    pub always_safe: Vec<TableName>,
+    pub always_safe: SafeModeTables,
     /// Bring what has begun to an end, say where that is, and apply nothing more.
     pub settle: Option<SettleTarget>,
     /// The project whose change log is read instead of the own one.
@@ -78,6 +78,25 @@ pub struct IncrSyncSettings {
     /// The source sends no more until it hears that its changes are applied, and after the loss of a change log sends them again in
     /// other transactions. They may be applied twice.
     pub source_awaits_apply: bool,
+}
+
+/// The tables whose changes are always applied in safe mode.
+#[derive(Clone, Debug)]
+pub enum SafeModeTables {
+    /// Also those that join later.
+    All,
+    /// These.
+    Listed(Vec<TableName>),
+}
+
+impl SafeModeTables {
+    /// Their indexes in the map.
+    pub(crate) fn among(&self, tables: &TableMap) -> BTreeSet<u32> {
+        match self {
+            Self::All => (0..).zip(tables.iter()).map(|(index, _)| index).collect(),
+            Self::Listed(names) => names.iter().filter_map(|name| tables.find(name)).collect(),
+        }
+    }
 }
 
 /// Tells incremental synchronization to stop applying at an exact position: every change before it is at the
@@ -495,8 +514,14 @@ impl IncrSync {
     fn settled<'c>(&self, settle: &SettleTarget, checkpoint: &'c ApplyCheckpoint) -> Option<&'c Position> {
         let at = &checkpoint.watermark.position;
         let far_enough = settle.behind.as_ref().is_none_or(|behind| at >= behind);
-        let replays = self.settings.safe_until.as_ref().is_some_and(|end| at < end);
+        let replays = self.safe_until().is_some_and(|end| *at < end);
         (checkpoint.above.is_empty() && far_enough && !replays).then_some(at)
+    }
+
+    /// Changes up to here may be at the destination already.
+    fn safe_until(&self) -> Option<Position> {
+        let replayed = || self.table_states.as_ref()?.replay_end();
+        self.settings.safe_until.clone().or_else(replayed)
     }
 
     fn plan(&self, pairs: Arc<Vec<TablePair>>, stop_at: Option<Position>) -> SyncPlan {
@@ -511,13 +536,8 @@ impl IncrSync {
             tables: pairs,
             foreign_keys: Vec::new(),
             skip_until,
-            safe_until: self.settings.safe_until.clone(),
-            always_safe: self
-                .settings
-                .always_safe
-                .iter()
-                .filter_map(|name| tables.find(name))
-                .collect(),
+            safe_until: self.safe_until(),
+            always_safe: self.settings.always_safe.among(&tables),
             stop_at,
         }
     }

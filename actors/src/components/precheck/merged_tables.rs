@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oms_connector::Catalog;
 use oms_core::{PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, TableSchema, codes, listed};
-use oms_plan::{server_charsets, transforms};
+use oms_plan::{table_transforms, transforms};
 use oms_proto::{meta::SelectedObject, v1::ProjectSpec};
 use oms_transform::{MergedSource, MergedTables, TransformedSource};
 
@@ -31,7 +31,7 @@ pub(super) async fn items(
         action: action.to_owned(),
     };
     let looked = async {
-        let shaped = TransformedSource::new(source, transforms(spec, selection), server_charsets());
+        let shaped = TransformedSource::new(source, table_transforms(spec, selection));
         let names: Vec<TableName> = merged.iter().map(|(first, _)| first.clone()).collect();
         MergedSource::new(Arc::new(shaped), merged.clone())
             .load_tables(&names)

@@ -125,7 +125,7 @@ async fn made(
     let catalog = ends.destination.as_source()?.catalog();
     let lower_case = catalog.folds_names().await?;
     let inherits = state.supports(Feature::WholeDatabaseSelection);
-    let whole = NewTables::of(&spec)?.databases().into_values();
+    let whole = NewTables::of(&spec)?.databases(&[]).into_values();
     let whole: Vec<String> = whole
         .map(|name| if lower_case { name.to_lowercase() } else { name })
         .collect();
@@ -151,6 +151,7 @@ async fn made(
         .all(|choice| choice.changes.is_all())
         && (steps_include(&ends.scope.record, StepKind::FullTransfer)
             || !spec.start_position.is_empty()
+            || oms_plan::options::incremental::replays_onto_backup(&spec)
             || spec.skips_bad_values());
     let mut wanted = ReverseProjectRequest {
         name: free_name(&spec.name, |name| state.project(name).is_some()),

@@ -110,11 +110,7 @@ impl CatchUp {
                 .filter_map(|(name, at)| Some((tables.find(name)?, at.clone())))
                 .collect(),
             safe_until: Some(self.safe_until.clone()),
-            always_safe: settings
-                .always_safe
-                .iter()
-                .filter_map(|name| tables.find(name))
-                .collect(),
+            always_safe: settings.always_safe.among(&tables),
             stop_at: Some(target.clone()),
         };
         let log = LogEventSource {

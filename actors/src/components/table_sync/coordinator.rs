@@ -71,6 +71,9 @@ impl TableCoordinator {
         let streaming = StreamingTables::of(pairs, has_ties);
         let ties = streaming.ties.clone();
         *self.states.streaming.lock() = streaming;
+        if self.states.begin_replay(pairs, &ties).await? {
+            return Ok(true);
+        }
         Ok(!self.states.record().tables.is_empty() && self.states.detach_tied(&ties).await?)
     }
 

@@ -10,6 +10,7 @@ mod ddl;
 mod join;
 mod policy;
 mod record;
+mod replay;
 mod settings;
 mod states;
 mod worker;

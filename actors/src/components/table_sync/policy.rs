@@ -81,7 +81,7 @@ impl TableStates {
     }
 
     /// Why these tables are not rebuilt without asking.
-    pub(super) async fn rebuild_obstacle(
+    pub(crate) async fn rebuild_obstacle(
         &self,
         tables: &BTreeSet<TableName>,
     ) -> Result<Option<String>, Failure> {

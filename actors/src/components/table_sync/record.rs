@@ -134,6 +134,9 @@ pub(super) struct TableStateRecord {
     /// Tables of which changes were skipped, with the first cause and its time. They stay in the main stream.
     #[serde(default, with = "pairs")]
     pub(super) incomplete: BTreeMap<TableName, (ParkCause, i64)>,
+    /// Under `incremental.start_at`: the end of the source's log at the first run. The backup holds no later change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) replay_end: Option<Position>,
 }
 
 impl TableStateRecord {

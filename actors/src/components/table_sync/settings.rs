@@ -10,7 +10,7 @@ use oms_core::{
 use oms_plan::{NewTables, server_id, table_name};
 use oms_proto::{meta::ProjectRecord, v1::ObjectState};
 
-use crate::{Live, LogRegistry, Metadata};
+use crate::{Live, LogRegistry, Metadata, SafeModeTables};
 
 /// Opens the source with its present definitions and the project's filters. Each copy needs its own: a standby is only as
 /// recent as the primary was when the first reader was opened. A source that can shows its rows as of the position.
@@ -30,8 +30,9 @@ pub(crate) struct TableSyncSettings {
     pub(crate) tuning: Live<ImportTuning>,
     pub(crate) apply: SyncConfig,
     pub(crate) cascades: CascadeScope,
-    /// Tables with a DML filter.
-    pub(crate) always_safe: Vec<TableName>,
+    pub(crate) always_safe: SafeModeTables,
+    /// The first changes may be in the destination's tables already (`incremental.start_at`).
+    pub(crate) replays_onto_backup: bool,
     /// An error of one table parks it.
     pub(crate) parks: bool,
     /// A change with a value that the destination cannot hold is skipped, and its key is written in this SQL.

@@ -7,14 +7,14 @@ use std::{
 };
 
 use async_trait::async_trait;
-use oms_charset::Charsets;
 use oms_core::{
     Capture, Failure, Key, KeyPart, LogDecoder, Position, SnapshotReader, Source, TableMap, TableName,
     TableSchema, codes,
 };
 
 use super::{
-    CompiledTransform, FilterCounters, TableTransform, decoder::TransformedDecoder, reader::TransformedReader,
+    CompiledTransform, FilterCounters, TableTransforms, decoder::TransformedDecoder,
+    reader::TransformedReader,
 };
 
 /// Most definitions of one table that are remembered: as it is, and as statements of the log changed it.
@@ -32,8 +32,7 @@ pub struct TransformedSource {
 
 /// The configured transforms, and their compiled forms for each schema that the source has returned.
 pub(super) struct TransformRegistry {
-    choice: BTreeMap<TableName, TableTransform>,
-    texts: Arc<dyn Charsets>,
+    choice: TableTransforms,
     /// The latest last.
     known: Mutex<BTreeMap<TableName, Vec<Arc<CompiledTransform>>>>,
     pub(super) left_out: Arc<FilterCounters>,
@@ -50,16 +49,11 @@ impl fmt::Debug for TransformedSource {
 
 impl TransformedSource {
     /// Sees a source through what is chosen; tables that are not named are seen as they are.
-    pub fn new(
-        inner: Arc<dyn Source>,
-        choice: BTreeMap<TableName, TableTransform>,
-        texts: Arc<dyn Charsets>,
-    ) -> Self {
+    pub fn new(inner: Arc<dyn Source>, choice: TableTransforms) -> Self {
         Self {
             inner,
             seen: Arc::new(TransformRegistry {
                 choice,
-                texts,
                 known: Mutex::default(),
                 left_out: Arc::default(),
             }),
@@ -78,13 +72,14 @@ impl TransformRegistry {
     }
 
     fn make(&self, plain: TableSchema) -> Result<TableSchema, Failure> {
-        let Some(choice) = self.choice.get(&plain.name) else {
+        let Some(choice) = self.choice.of(&plain.name) else {
             return Ok(plain);
         };
         let name = plain.name.clone();
-        let shape = CompiledTransform::new(choice, Arc::new(plain), &self.texts).map_err(|problems| {
-            Failure::new(codes::filter::NOT_USABLE, problems.join("; ")).context(&name)
-        })?;
+        let shape =
+            CompiledTransform::new(choice, Arc::new(plain), &self.choice.texts).map_err(|problems| {
+                Failure::new(codes::filter::NOT_USABLE, problems.join("; ")).context(&name)
+            })?;
         let seen = TableSchema::clone(shape.seen());
         let mut known = self.known();
         let list = known.entry(name).or_default();
@@ -98,7 +93,7 @@ impl TransformRegistry {
 
     /// What is chosen of a table that was given out; `None`: all of it.
     pub(super) fn find(&self, table: &TableSchema) -> Result<Option<Arc<CompiledTransform>>, Failure> {
-        if !self.choice.contains_key(&table.name) {
+        if self.choice.of(&table.name).is_none() {
             return Ok(None);
         }
         let known = self.known();
@@ -124,7 +119,7 @@ impl TransformRegistry {
     /// Verification reads by views of what was given out: with one key only, whose values may come in another character
     /// set. The columns of the key move as they are, so the view is one of the table itself, too.
     pub(super) fn view(&self, table: &TableSchema) -> Result<Option<Viewed>, Failure> {
-        if !self.choice.contains_key(&table.name) {
+        if self.choice.of(&table.name).is_none() {
             return Ok(None);
         }
         let viewed = {

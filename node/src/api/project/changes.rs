@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use oms_core::{Failure, codes};
 use oms_meta::MetaCommand;
+use oms_plan::{TableOperation, table_obstacle};
 use oms_plan::{check_expression_level, check_spec};
 use oms_proto::{
     meta::{AddObjects, DecideObjectChange, ProjectRecord, QualifiedName, RemoveObjects},
@@ -29,11 +30,9 @@ impl ProjectApi {
         let record = find(&state, &request.project)?;
         let project = public(record)?;
         let mut spec = project.spec.clone().unwrap_or_default();
-        if spec.rules.is_some() {
-            return Err(Failure::new(
-                codes::api::WRONG_STATE,
-                "the project selects by rules; objects can be added only to projects that select by name",
-            ));
+        let source = capabilities(&state, &record.source_id);
+        if let Some(obstacle) = table_obstacle(TableOperation::Add, &spec, &source) {
+            return Err(Failure::new(codes::api::WRONG_STATE, obstacle));
         }
         let number = project.changes.last().map_or(0, |c| c.number).saturating_add(1);
         spec.name = sub_name(&spec.name, number);
@@ -51,15 +50,6 @@ impl ProjectApi {
         spec.source.clone_from(&ids.source_id);
         spec.destination.clone_from(&ids.destination_id);
         let (source, _) = self.ends(&state, &spec)?;
-        if !source.capabilities().shared_log {
-            let product = source.capabilities().product;
-            return Err(Failure::new(
-                codes::api::WRONG_STATE,
-                format!(
-                    "which tables of {product} are captured is fixed when the project is created; make another project for the new ones"
-                ),
-            ));
-        }
         let mut selection = ResolvedSelection::of(&spec, &source).await?.resolved.selected;
         // A database as a whole stands for what the project does not move yet.
         let whole: BTreeSet<&str> = spec

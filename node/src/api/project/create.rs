@@ -63,9 +63,14 @@ impl ProjectApi {
         let mut items = precheck_items(spec, &source, &destination, &selection, now_us).await?;
         let queue = &destination.record.id;
         items.extend(shared_topics(&state, spec, queue, &selection, ""));
+        let present: BTreeSet<String> = selection
+            .iter()
+            .filter_map(|o| Some(o.source.as_ref()?.database.clone()))
+            .collect();
+        let present = Vec::from_iter(present);
         Ok(ValidateProjectResponse {
             items,
-            databases: databases(spec).len() as u64,
+            databases: databases(spec, &present).len() as u64,
             tables: selection.len() as u64 - views,
             views,
             effective_spec: Some(effective_spec(spec, source.capabilities())),
@@ -155,7 +160,7 @@ impl ProjectApi {
             .map_err(|f| f.context("destination"))?;
         source.as_source()?;
         check_ends(spec, (source.capabilities(), destination.capabilities()))?;
-        check_follow_level(state, spec, source.capabilities())?;
+        check_combination_level(state, spec, source.capabilities())?;
         if !spec.publishes() {
             source.route_to(&destination)?;
         }
@@ -332,7 +337,15 @@ pub(super) struct ResolvedSelection {
 impl ResolvedSelection {
     /// Asks the source what there is and resolves the selection.
     pub(super) async fn of(spec: &ProjectSpec, source: &DataSource) -> Result<Self, Failure> {
-        let existing = source.as_source()?.catalog().objects(&databases(spec)).await?;
+        let present = match oms_plan::NewTables::of(spec)?.has_database_patterns() {
+            true => source.user_databases().await?,
+            false => Vec::new(),
+        };
+        let existing = source
+            .as_source()?
+            .catalog()
+            .objects(&databases(spec, &present))
+            .await?;
         let resolved = resolve(spec, &existing)?;
         Ok(Self { resolved, existing })
     }
@@ -361,19 +374,35 @@ impl ResolvedSelection {
     }
 }
 
-/// Refuses to follow a source's catalog while a node could not rebuild tables. The state machine does not know what a
-/// source is capable of.
-pub(super) fn check_follow_level(
+/// Refuses combinations of known keys that a node below level 8 would misread. The state machine neither parses rules nor knows
+/// what a source is capable of.
+pub(super) fn check_combination_level(
     state: &MetaState,
     spec: &ProjectSpec,
     source: &Capabilities,
 ) -> Result<(), Failure> {
-    if spec.replicates_ddl() && source.column_changes && !state.supports(Feature::TableStates) {
-        let words = format!(
-            "incremental.ddl: `follow` from {} needs feature level {}",
-            source.product,
-            Feature::TableStates.level()
-        );
+    let follows = spec.replicates_ddl();
+    let combinations = [
+        (
+            follows && (source.column_changes || source.upserts),
+            format!("incremental.ddl: `follow` from {}", source.product),
+        ),
+        (
+            follows && oms_plan::options::incremental::has_dml_filter(spec),
+            "incremental.ddl: `follow` with a DML filter".to_owned(),
+        ),
+        (
+            oms_plan::options::incremental::replays_onto_backup(spec),
+            "incremental.start_at: a database as destination".to_owned(),
+        ),
+        (
+            oms_plan::NewTables::of(spec)?.has_database_patterns(),
+            "rules: a pattern for the database".to_owned(),
+        ),
+    ];
+    let used = combinations.into_iter().find(|(is_used, _)| *is_used);
+    if let Some((_, what)) = used.filter(|_| !state.supports(Feature::TableStates)) {
+        let words = format!("{what} needs feature level {}", Feature::TableStates.level());
         return Err(Failure::new(codes::cluster::FEATURE_LEVEL, words));
     }
     Ok(())

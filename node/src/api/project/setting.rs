@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 
 use super::{
     ProjectApi,
-    create::{capabilities, check_follow_level},
+    create::{capabilities, check_combination_level},
     find, public,
 };
 
@@ -50,7 +50,7 @@ impl ProjectApi {
         }
         check_spec(&new, ends.0)?;
         check_ends(&new, ends)?;
-        check_follow_level(&state, &new, ends.0)?;
+        check_combination_level(&state, &new, ends.0)?;
         if request.dry_run || changes.is_empty() {
             let project = Some(project);
             return Ok(SetProjectResponse { project, changes });

@@ -129,6 +129,8 @@ pub struct TopicMessage<'m> {
     pub partition: usize,
     /// Its offset.
     pub offset: i64,
+    /// When it was written, in milliseconds since 1970, if it says so.
+    pub time_ms: Option<i64>,
     /// Its key; empty: none.
     pub key: &'m [u8],
     /// Its content; empty: none.
@@ -227,6 +229,7 @@ impl TopicReader {
             Some(Ok(message)) => Ok(Some(see(TopicMessage {
                 partition: usize::try_from(message.partition()).unwrap_or_default(),
                 offset: message.offset(),
+                time_ms: message.timestamp().to_millis(),
                 key: message.key().unwrap_or_default(),
                 value: message.payload().unwrap_or_default(),
             }))),

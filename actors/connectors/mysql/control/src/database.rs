@@ -222,11 +222,13 @@ impl SourceDatabase for MysqlFamilyDatabase {
     }
 
     fn schema_reader(&self, log: Arc<dyn Source>) -> Option<Arc<dyn SchemaReader>> {
-        Some(crate::schema_reader(
-            self.endpoint.clone(),
+        Some(Arc::new(DdlSchemaReader {
+            source: self.endpoint.clone(),
+            destination: None,
             log,
-            std::convert::identity,
-        ))
+            options: ConvertOptions::default(),
+            translate: self.member.ddl_translator(),
+        }))
     }
 
     fn ddl_ports(
@@ -244,7 +246,7 @@ impl SourceDatabase for MysqlFamilyDatabase {
             destination,
             log,
             options,
-            translate: std::convert::identity,
+            translate: self.member.ddl_translator(),
         }))
     }
 }

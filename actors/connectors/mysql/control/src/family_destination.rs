@@ -48,6 +48,9 @@ pub trait ForeignSource: Send + Sync {
         Vec::new()
     }
 
+    /// Returns the current databases, without the server's own.
+    async fn databases(&self) -> Result<Vec<String>, Failure>;
+
     /// Returns the current tables of a database.
     async fn tables(&self, database: &str) -> Result<BTreeSet<TableName>, Failure>;
 }

@@ -25,9 +25,8 @@ mod write_freeze;
 
 pub use column_changes::ColumnHistory;
 pub use database::open;
-pub use ddl::schema_reader;
 pub use family_destination::{ForeignSource, MysqlFamilyDestination};
 pub use grants::grants;
-pub use member::{MysqlFamilyMember, is_system_database};
+pub use member::{MysqlFamilyMember, is_system_database, user_databases};
 pub use mysql::{MARIADB, MYSQL, MysqlConnector};
 pub use schema::api_object;

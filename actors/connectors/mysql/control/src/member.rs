@@ -43,6 +43,11 @@ pub trait MysqlFamilyMember: Send + Sync {
     /// As [`oms_connector::DestinationDatabase::sink`].
     fn sink(&self, endpoint: Endpoint, settings: SinkSettings) -> Arc<dyn Sink>;
 
+    /// Returns the function that turns the output of `SHOW CREATE` into MySQL's SQL.
+    fn ddl_translator(&self) -> fn(String) -> String {
+        std::convert::identity
+    }
+
     /// Returns the origin by which messages identify this server.
     fn message_origin(&self, endpoint: &Endpoint) -> MessageOrigin;
 }
@@ -50,4 +55,14 @@ pub trait MysqlFamilyMember: Send + Sync {
 /// Whether a database of this name belongs to a server of the family.
 pub fn is_system_database(name: &str) -> bool {
     Database::is_system(name)
+}
+
+/// The names of a server's databases, without its own.
+pub async fn user_databases(catalog: &mut oms_mysql::catalog::Catalog<'_>) -> Result<Vec<String>, Failure> {
+    let names = catalog
+        .databases()
+        .await?
+        .into_iter()
+        .map(|database| database.name);
+    Ok(names.filter(|name| !is_system_database(name)).collect())
 }

@@ -44,6 +44,7 @@ impl MysqlConnector {
                 seek_by_position: true,
                 shared_log: true,
                 ddl_replication: true,
+                executes_ddl: true,
                 loop_prevention: LoopPrevention::LogMarker,
                 replica_lag: true,
                 write_freeze: true,

@@ -10,7 +10,7 @@ mod programs;
 mod tables;
 
 pub use definitions::ViewDefinition;
-pub use objects::{Database, ForeignKey, ForeignKeyRule, Partitioning, Trigger};
+pub use objects::{Database, ForeignKey, ForeignKeyRule, Partitioning, SYSTEM_DATABASES, Trigger};
 pub use oms_core::{CatalogObject, ObjectType};
 pub use outline::{OutlineIndex, TableOutline, outline};
 pub use programs::{ProgramDefinition, StoredProgram, TRIGGER_GUARD};

@@ -72,7 +72,7 @@ pub struct Partitioning {
 }
 
 /// Databases that belong to a server of the family.
-const SYSTEM_DATABASES: [&str; 8] = [
+pub const SYSTEM_DATABASES: [&str; 8] = [
     "mysql",
     "information_schema",
     "performance_schema",

@@ -3,8 +3,6 @@
 use oms_core::{CapturedRecord, DdlContext, Failure, LogDecoder, LogEvent};
 use oms_mysql::binlog::BinlogDecoder;
 
-use crate::tenant::unknown_session;
-
 /// MySQL's binlog decoder, except that it discards a DDL statement's session settings: the service writes the same
 /// placeholder settings for all statements.
 pub(super) struct ServiceDecoder(pub(super) BinlogDecoder);
@@ -18,7 +16,7 @@ impl LogDecoder for ServiceDecoder {
                 exact: ddl.context.exact,
                 in_transaction: ddl.context.in_transaction,
                 unrelated: ddl.context.unrelated,
-                ..unknown_session()
+                ..oms_core::DdlContext::of_unknown_session()
             };
         }
         Ok(())

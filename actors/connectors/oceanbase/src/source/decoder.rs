@@ -10,7 +10,6 @@ use super::{
     batch::{BatchDecodeError, BatchReader, DiffChange, columns_digest},
     definition::DdlPayload,
 };
-use crate::tenant::unknown_session;
 
 /// Decodes the records of polling cycles; each cycle is one transaction.
 #[derive(Debug)]
@@ -59,7 +58,7 @@ impl LogDecoder for PollingDecoder {
                 statement,
                 position: position()?,
                 source_time_us: record.source_time_us,
-                context: unknown_session(),
+                context: oms_core::DdlContext::of_unknown_session(),
             })));
             return Ok(());
         }

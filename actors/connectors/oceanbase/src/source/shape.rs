@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::{CapturedTables, Failure, ScnPosition, TableName, codes};
-use oms_mysql::connection::{Side, failure};
+use oms_mysql::{
+    catalog::SYSTEM_DATABASES,
+    connection::{Side, failure},
+};
 
 use super::scn;
 
@@ -13,9 +16,9 @@ use super::scn;
 const STORAGE: &str = "SELECT OWNER, OBJECT_NAME, IFNULL(SUBOBJECT_NAME, ''), OBJECT_TYPE, \
     CONCAT(OBJECT_ID, '/', IFNULL(DATA_OBJECT_ID, 0)) FROM oceanbase.DBA_OBJECTS";
 const STORAGE_OF: &str =
-    " WHERE OBJECT_TYPE IN ('TABLE', 'TABLE PARTITION', 'TABLE SUBPARTITION') AND OWNER IN ";
+    " WHERE OBJECT_TYPE IN ('TABLE', 'TABLE PARTITION', 'TABLE SUBPARTITION') AND OWNER ";
 const COLUMNS: &str = "SELECT table_schema, table_name, column_name, column_type, is_nullable, \
-    IFNULL(collation_name, ''), IFNULL(extra, '') FROM information_schema.columns WHERE table_schema IN ";
+    IFNULL(collation_name, ''), IFNULL(extra, '') FROM information_schema.columns WHERE table_schema ";
 const COLUMNS_IN_ORDER: &str = " ORDER BY table_schema, table_name, ordinal_position";
 
 /// The storage and columns of the captured tables at the time they were read.
@@ -127,7 +130,7 @@ pub(super) async fn columns(
          FROM oceanbase.__all_column AS OF SNAPSHOT {scn} c \
          JOIN oceanbase.__all_table AS OF SNAPSHOT {scn} t ON t.table_id = c.table_id \
          JOIN oceanbase.__all_database AS OF SNAPSHOT {scn} d ON d.database_id = t.database_id \
-         WHERE c.is_hidden = 0 AND d.database_name IN {list}"
+         WHERE c.is_hidden = 0 AND d.database_name {list}"
     );
     let all: Vec<(String, String, String, i64, String)> = conn
         .query(query)
@@ -150,10 +153,19 @@ fn at_source(e: mysql_async::Error) -> Failure {
     failure(e, Side::Source).context("what the tables are like")
 }
 
-/// The databases as a list of SQL; `None` if there is none.
+/// The predicate of SQL for the names of the databases; `None` if there is none.
 fn databases(tables: &CapturedTables) -> Option<String> {
+    if tables.has_other_databases() {
+        let own: Vec<String> = SYSTEM_DATABASES
+            .iter()
+            .copied()
+            .chain(["__recyclebin", "__public"])
+            .map(literal)
+            .collect();
+        return Some(format!("NOT IN ({})", own.join(", ")));
+    }
     let all: Vec<String> = tables.databases().into_iter().map(literal).collect();
-    (!all.is_empty()).then(|| format!("({})", all.join(", ")))
+    (!all.is_empty()).then(|| format!("IN ({})", all.join(", ")))
 }
 
 impl CapturedLayout {

@@ -1,6 +1,7 @@
 //! The task that reads the replication connection and answers the server.
 
 use std::{
+    collections::BTreeSet,
     convert::Infallible,
     sync::{
         Arc,
@@ -15,7 +16,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, timeout},
 };
 
-use super::{assembler::RecordAssembler, continuity::OverlapCheck};
+use super::{assembler::RecordAssembler, continuity::OverlapCheck, other_relations};
 use crate::{
     connection::{ReplicationConnection, Session, WalMessage},
     slot::SchemaWatcher,
@@ -52,6 +53,8 @@ pub(super) struct ReplicationWorker {
     complete_us: i64,
     /// The LSN of the last heartbeat, and when it was given.
     beaten: (u64, Instant),
+    /// Relations of the publication whose changes are left out.
+    pub(super) other_relations: BTreeSet<u32>,
 }
 
 impl ReplicationWorker {
@@ -77,6 +80,7 @@ impl ReplicationWorker {
             awaited: None,
             complete_us: 0,
             beaten: (from.lsn, Instant::now()),
+            other_relations: BTreeSet::new(),
         }
     }
 
@@ -116,7 +120,12 @@ impl ReplicationWorker {
         }
     }
 
-    async fn take(&mut self, message: WalMessage) -> Result<(), Failure> {
+    async fn take(&mut self, mut message: WalMessage) -> Result<(), Failure> {
+        if let WalMessage::Data(data) = &mut message
+            && !other_relations::remove(data, &self.other_relations)
+        {
+            return Ok(());
+        }
         if let Some(overlap) = &mut self.overlap {
             match &message {
                 WalMessage::Data(data) if !overlap.ends_with(data)? => {

@@ -4,6 +4,7 @@ mod assembler;
 mod continuity;
 mod follower;
 pub(crate) mod frame;
+mod other_relations;
 
 use std::sync::{
     Arc,
@@ -40,6 +41,10 @@ struct SlotCapture {
     acknowledged: u64,
     /// The LSN to which the slot may advance.
     confirmed: Arc<AtomicU64>,
+    /// While another publication is read: the LSN from which the project's own can be.
+    switches_at: Option<u64>,
+    /// The LSN of the last complete transaction or heartbeat that was given.
+    given: u64,
     _follower: AbortOnDropHandle<()>,
 }
 
@@ -48,13 +53,18 @@ pub(crate) async fn open(
     endpoint: &Endpoint,
     slot: Slot,
     slot_use: SlotUse,
-    from: LsnPosition,
+    mut from: LsnPosition,
     tables: &CapturedTables,
 ) -> Result<Box<dyn Capture>, Failure> {
     let session = Session::open(endpoint, Side::Source).await?;
     slot.check(&session, from).await?;
     let mut replication = ReplicationConnection::open(endpoint, session.version).await?;
     let timeline = continuity::timeline(&mut replication, from).await?;
+    let mut adoption = slot.adoption(&session).await?;
+    if let Some(passed) = adoption.take_if(|adoption| from.lsn >= adoption.until) {
+        // The project's publication cannot read an earlier transaction again.
+        from.proof.0.take_if(|proof| proof.since < passed.until);
+    }
     let (since, committed_us) = from
         .proof
         .0
@@ -88,7 +98,12 @@ pub(crate) async fn open(
     let command = format!(
         "START_REPLICATION SLOT {name} LOGICAL {} (proto_version '1', publication_names '{}')",
         sql::lsn_text(since),
-        slot.name()
+        sql::identifier(
+            adoption
+                .as_ref()
+                .map_or(slot.name(), |adoption| &adoption.publication)
+        )
+        .replace('\'', "''")
     );
     replication.start(&command).await?;
     // The former holder may have advanced it since the first check.
@@ -105,12 +120,18 @@ pub(crate) async fn open(
     let confirmed = Arc::new(AtomicU64::new(0));
     let followed = (slot_use == SlotUse::Own && tables.has_ddl()).then(|| tables.clone());
     let watch = SchemaWatcher::new(slot, followed);
-    let follower = ReplicationWorker::new(session, replication, watch, from, overlap, confirmed.clone());
+    let mut follower = ReplicationWorker::new(session, replication, watch, from, overlap, confirmed.clone());
+    let switches_at = adoption.as_ref().map(|adoption| adoption.until);
+    follower.other_relations = adoption
+        .map(|adoption| adoption.other_relations)
+        .unwrap_or_default();
     Ok(Box::new(SlotCapture {
         batches,
         batch: Vec::new().into_iter(),
         acknowledged: from.lsn,
         confirmed,
+        switches_at: switches_at.filter(|_| slot_use == SlotUse::Own),
+        given: from.lsn,
         _follower: AbortOnDropHandle::new(tokio::spawn(Box::pin(follower.run(sender)))),
     }))
 }
@@ -118,8 +139,22 @@ pub(crate) async fn open(
 #[async_trait]
 impl Capture for SlotCapture {
     async fn next(&mut self) -> Result<CapturedRecord, Failure> {
+        if self.switches_at.is_some_and(|lsn| self.given >= lsn) {
+            // The caller drops this call to acknowledge. Only then does it open the next capture at this position.
+            if self.acknowledged < self.given {
+                return std::future::pending().await;
+            }
+            let words =
+                "the WAL from before the project is read; capture goes on with the project's own publication";
+            return Err(Failure::new(codes::src::TRANSIENT, words));
+        }
         loop {
             if let Some(record) = self.batch.next() {
+                if let Some(Position::Lsn(at)) = &record.position
+                    && at.part == 0
+                {
+                    self.given = at.lsn;
+                }
                 return Ok(record);
             }
             let ended = || Failure::new(codes::src::UNREACHABLE, "the replication has ended");

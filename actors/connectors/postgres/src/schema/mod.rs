@@ -131,6 +131,10 @@ impl ForeignSource for PostgresDatabase {
         Ok(objects)
     }
 
+    async fn databases(&self) -> Result<Vec<String>, Failure> {
+        crate::slot::user_schemas(&self.session().await?).await
+    }
+
     async fn tables(&self, database: &str) -> Result<BTreeSet<TableName>, Failure> {
         let objects = catalog::objects(&self.session().await?, &[database.to_owned()]).await?;
         Ok(objects

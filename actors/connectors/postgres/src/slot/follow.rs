@@ -18,13 +18,33 @@ use crate::{
     sql, wal,
 };
 
+/// The names of all schemas but the server's own.
+pub(crate) async fn user_schemas(session: &Session) -> Result<Vec<String>, Failure> {
+    let rows = session
+        .rows("SELECT nspname FROM pg_namespace ORDER BY 1", &[])
+        .await?;
+    let mut names: Vec<String> = rows
+        .iter()
+        .map(|row| session.get(row, 0))
+        .collect::<Result<_, _>>()?;
+    names.retain(|name| !crate::connector::is_system_schema(name));
+    Ok(names)
+}
+
+/// The schemas that may have selected tables.
+pub(super) async fn schemas(session: &Session, tables: &CapturedTables) -> Result<Vec<String>, Failure> {
+    if tables.has_other_databases() {
+        return user_schemas(session).await;
+    }
+    Ok(tables.databases().into_iter().map(str::to_owned).collect())
+}
+
 /// The selected tables that exist now.
 pub(crate) async fn selected_tables(
     session: &Session,
     tables: &CapturedTables,
 ) -> Result<Vec<Relation>, Failure> {
-    let schemas: Vec<String> = tables.databases().into_iter().map(str::to_owned).collect();
-    let mut relations = catalog::relations_in(session, &schemas).await?;
+    let mut relations = catalog::relations_in(session, &schemas(session, tables).await?).await?;
     relations.retain(|r| r.is_table() && !r.is_partition && !r.of_extension && tables.has(&r.name));
     Ok(relations)
 }

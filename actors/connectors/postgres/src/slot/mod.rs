@@ -1,5 +1,6 @@
 //! The replication slot and the publication of a project, which have one name.
 
+mod adoption;
 mod columns;
 mod follow;
 mod published;
@@ -13,6 +14,8 @@ use oms_core::{CapturedTables, Failure, LsnPosition, ProjectId, codes};
 
 use self::published::PublicationRecord;
 pub(crate) use self::{
+    adoption::{Adoption, ExistingSlot},
+    follow::user_schemas,
     requirements::{identity_statement, server_problem, unidentified, unpublishable},
     watch::{Redefinition, RedefinitionKind, SchemaWatcher},
 };

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use oms_core::{Failure, TableName, codes, listed};
 use serde::{Deserialize, Serialize};
 
-use super::{Slot, identity_statement, signature::DefinitionSignature, unpublishable};
+use super::{Adoption, Slot, identity_statement, signature::DefinitionSignature, unpublishable};
 use crate::{
     catalog::{Attribute, Relation, RelationKind, Table},
     connection::Session,
@@ -21,6 +21,9 @@ pub(super) struct PublicationRecord {
     /// Set under `incremental.ddl: follow`. Only the Store writes the record then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) compared: Option<Comparison>,
+    /// Set if the slot began as a copy of another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) adoption: Option<Adoption>,
 }
 
 /// The last comparison of the record with the catalogue.

@@ -207,7 +207,7 @@ impl SchemaWatcher {
         fingerprint: &str,
     ) -> Result<PublicationRecord, Failure> {
         record.compared = Some(Comparison {
-            schemas: tables.databases().into_iter().map(str::to_owned).collect(),
+            schemas: follow::schemas(session, tables).await?,
             fingerprint: fingerprint.to_owned(),
             lsn: wal::inserted(session).await?.position.lsn,
         });

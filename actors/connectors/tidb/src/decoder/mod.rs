@@ -2,6 +2,7 @@
 
 mod any_message;
 mod ddl;
+mod mysql_ddl;
 #[cfg(test)]
 mod tests;
 
@@ -38,6 +39,8 @@ pub(crate) struct EntryDecoder {
     builder: RowBuilder,
     /// DDL of other tables is given, too.
     all_ddl: bool,
+    /// Statements are given in MySQL's SQL, to be converted for the destination.
+    pub(crate) replicates_ddl: bool,
 }
 
 impl EntryDecoder {
@@ -56,6 +59,7 @@ impl EntryDecoder {
             tables: (0..).zip(tables.iter()).map(table).collect(),
             builder: RowBuilder::new(),
             all_ddl: tables.follows_definitions(),
+            replicates_ddl: false,
         }
     }
 
@@ -92,10 +96,32 @@ impl EntryDecoder {
             unrelated &= !concerns;
             if concerns || self.all_ddl {
                 database = of;
-                statements.push(statement);
+                let statement = match self.replicates_ddl {
+                    true => {
+                        let known = self.tables.values().map(|table| &table.schema.name);
+                        mysql_ddl::translate(
+                            statement,
+                            std::iter::once(&TableName::new(of, table)).chain(known),
+                        )
+                    }
+                    false => statement.to_owned(),
+                };
+                if !statements.contains(&statement) {
+                    statements.push(statement);
+                }
             }
         }
-        statements.dedup();
+        let context = match self.replicates_ddl {
+            true => DdlContext::of_unknown_session(),
+            false => DdlContext {
+                exact: true,
+                ..DdlContext::default()
+            },
+        };
+        let renames = self
+            .replicates_ddl
+            .then(|| mysql_ddl::one_rename(&statements))
+            .flatten();
         let (position, source_time_us) = (position(record)?, record.source_time_us);
         Ok(match statements.is_empty() {
             true => LogEvent::Heartbeat {
@@ -104,14 +130,10 @@ impl EntryDecoder {
             },
             false => LogEvent::Ddl(Box::new(LoggedDdl {
                 database: database.to_owned(),
-                statement: statements.join("; "),
+                statement: renames.unwrap_or_else(|| statements.join("; ")),
                 position,
                 source_time_us,
-                context: DdlContext {
-                    exact: true,
-                    unrelated,
-                    ..DdlContext::default()
-                },
+                context: DdlContext { unrelated, ..context },
             })),
         })
     }

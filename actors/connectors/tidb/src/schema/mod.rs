@@ -64,6 +64,11 @@ impl ForeignSource for TidbSchemaSource {
         Ok(objects)
     }
 
+    async fn databases(&self) -> Result<Vec<String>, Failure> {
+        let mut conn = open(&self.0).await?;
+        oms_mysql_control::user_databases(&mut Catalog::new(&mut conn, Flavor::TiDb, Side::Source)).await
+    }
+
     async fn tables(&self, database: &str) -> Result<BTreeSet<TableName>, Failure> {
         let mut conn = open(&self.0).await?;
         let mut catalog = Catalog::new(&mut conn, Flavor::TiDb, Side::Source);

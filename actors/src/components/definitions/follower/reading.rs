@@ -103,7 +103,7 @@ pub(super) async fn first(
     log: &dyn EventSource,
     from: &Position,
 ) -> Result<SchemaSnapshot, Failure> {
-    let databases: Vec<String> = parts.selection.databases.keys().cloned().collect();
+    let databases = parts.selection.source_databases(&*parts.ports).await?;
     let mut read = parts.ports.read_source(&databases, None).await?;
     let (mut born, mut early) = (BTreeSet::new(), EarlyDdl::default());
     for_each_ddl(log, (from, &read.read_at), |ddl| {

@@ -81,7 +81,9 @@ impl DdlReplicator {
         // Under the component's lock from here on: whether a step ran is asked when no former owner's can run any more.
         let mut definer = claim.definer(&settings).await?;
         if entry.begun
-            && let Err(failure) = definer.settle(&self.parts.selection.destinations()).await
+            && let Err(failure) = definer
+                .settle(&Vec::from_iter(self.destinations().iter().map(String::as_str)))
+                .await
         {
             return self.refused(entry, definer, "an interrupted step", failure).await;
         }

@@ -1,5 +1,11 @@
 /** The spec that is being written. It survives a reload of the tab. */
-import { ProjectSpecSchema, type ProjectSpec } from "@api/spec_pb";
+import {
+  DdlSynchronization,
+  IncrementalOptionsSchema,
+  ProjectSpecSchema,
+  TableErrorPolicy,
+  type ProjectSpec,
+} from "@api/spec_pb";
 import { clone, create, fromJsonString, toJsonString } from "@bufbuild/protobuf";
 import { useState } from "react";
 
@@ -11,11 +17,24 @@ export interface Draft {
   edit: (change: (spec: ProjectSpec) => void) => void;
 }
 
+/** Whether the project creates and fills the destination's tables, so that it can follow DDL and copy a table again. */
+const ownsTables = ({ steps, kafka, rocketmq, hbase }: ProjectSpec): boolean =>
+  Boolean(steps?.schema && steps.full && steps.incremental && !kafka && !rocketmq && !hbase);
+
+/** Preselects `follow` and `park` where they apply, and the defaults of a spec elsewhere. */
+function recommend(spec: ProjectSpec): ProjectSpec {
+  const options = (spec.incremental ??= create(IncrementalOptionsSchema));
+  options.ddl = ownsTables(spec) ? DdlSynchronization.FOLLOW : DdlSynchronization.UNSPECIFIED;
+  options.onTableError = ownsTables(spec) ? TableErrorPolicy.PARK : TableErrorPolicy.UNSPECIFIED;
+  return spec;
+}
+
 function load(): ProjectSpec {
   try {
     return fromJsonString(ProjectSpecSchema, sessionStorage.getItem(KEY) ?? "");
   } catch {
-    return create(ProjectSpecSchema, { steps: { schema: true, full: true, incremental: true, verification: true } });
+    const steps = { schema: true, full: true, incremental: true, verification: true };
+    return recommend(create(ProjectSpecSchema, { steps }));
   }
 }
 
@@ -24,6 +43,7 @@ export function useDraft(): Draft {
   const edit = (change: (spec: ProjectSpec) => void): void => {
     const next = clone(ProjectSpecSchema, spec);
     change(next);
+    if (ownsTables(next) !== ownsTables(spec)) recommend(next);
     sessionStorage.setItem(KEY, toJsonString(ProjectSpecSchema, next));
     setSpec(next);
   };

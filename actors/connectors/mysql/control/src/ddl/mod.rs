@@ -34,21 +34,6 @@ pub(crate) struct DdlSchemaReader {
     pub(crate) translate: fn(String) -> String,
 }
 
-/// Reads a server's definitions for the schema history. `translate` turns the output of `SHOW CREATE` into MySQL's SQL.
-pub fn schema_reader(
-    source: Endpoint,
-    log: Arc<dyn Source>,
-    translate: fn(String) -> String,
-) -> Arc<dyn SchemaReader> {
-    Arc::new(DdlSchemaReader {
-        source,
-        destination: None,
-        log,
-        options: ConvertOptions::default(),
-        translate,
-    })
-}
-
 /// A version as versioned comments say it: 5.6.51 is 50651, 10.11.6 is 101106.
 fn comment_version(text: &str) -> u32 {
     let mut parts = text
@@ -186,6 +171,11 @@ impl SchemaReader for DdlSchemaReader {
 
 #[async_trait]
 impl DdlPorts for DdlSchemaReader {
+    async fn databases(&self) -> Result<Vec<String>, Failure> {
+        let (mut conn, info) = self.at_source().await?;
+        crate::user_databases(&mut Catalog::new(&mut conn, info.flavor, Side::Source)).await
+    }
+
     async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure> {
         let (mut conn, info) = self.at_source().await?;
         let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);

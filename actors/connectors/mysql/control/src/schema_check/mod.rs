@@ -78,7 +78,11 @@ impl ProjectSchemaCheck {
             .map(|m| destination.folded(&m.destination))
             .collect();
         let mut there: BTreeMap<String, BTreeSet<TableName>> = BTreeMap::new();
-        for database in selection.databases().into_keys() {
+        let present = match selection.has_database_patterns() {
+            true => source.databases().await?,
+            false => Vec::new(),
+        };
+        for database in selection.databases(&present).into_keys() {
             let tables = source.tables(&database).await?;
             for table in tables.iter().filter(|t| !listed.contains(&source.folded(t))) {
                 let name = TableName::new(&database, &table.table);

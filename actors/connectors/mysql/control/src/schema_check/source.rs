@@ -40,6 +40,13 @@ impl OpenSource<'_> {
         }
     }
 
+    pub(super) async fn databases(&mut self) -> Result<Vec<String>, Failure> {
+        match self {
+            Self::Family(server) => crate::user_databases(&mut server.catalog()).await,
+            Self::Foreign(source) => source.databases().await,
+        }
+    }
+
     pub(super) async fn tables(&mut self, database: &str) -> Result<BTreeSet<TableName>, Failure> {
         match self {
             Self::Family(server) => tables_of(server, database).await,

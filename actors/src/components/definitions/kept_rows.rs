@@ -1,0 +1,50 @@
+//! Keeps DDL from deleting the rows of a table whose DML filter leaves out deletes.
+
+use std::collections::BTreeSet;
+
+use oms_core::{TableName, codes};
+use oms_schema::{AlterClause, DdlStatement};
+use oms_transform::TableTransforms;
+
+use super::verdict::{DdlAction, refuse};
+
+/// What becomes of a statement that removes rows of such a table; `None` for any other. One that only removes rows is left out like
+/// a delete. One that does more needs the user's decision.
+pub(super) fn verdict(
+    statement: &DdlStatement,
+    choices: &TableTransforms,
+    concerned: &BTreeSet<TableName>,
+) -> Option<DdlAction> {
+    let keeps_rows = |name: &&TableName| choices.of(name).is_some_and(|choice| !choice.changes.delete);
+    let table = concerned.iter().find(keeps_rows)?;
+    let purges = |clause: &AlterClause| {
+        matches!(
+            clause,
+            AlterClause::TruncatePartitions(_) | AlterClause::DropPartitions { .. }
+        )
+    };
+    let moves_rows = |clause: &AlterClause| {
+        matches!(
+            clause,
+            AlterClause::ExchangePartition { .. } | AlterClause::ConvertPartitionToTable { .. }
+        )
+    };
+    let only_removes_rows = match statement {
+        DdlStatement::TruncateTable { .. } => true,
+        DdlStatement::AlterTable(alter) if alter.clauses.iter().any(|c| purges(c) || moves_rows(c)) => {
+            alter.clauses.iter().all(purges)
+        }
+        DdlStatement::DropTable { .. } => false,
+        DdlStatement::CreateTable(create) if create.or_replace => false,
+        DdlStatement::CreateTableLike(create) if create.or_replace => false,
+        _ => return None,
+    };
+    let reason = format!("it removes rows of {table}, whose DML filter leaves out deletes");
+    Some(match only_removes_rows {
+        true => DdlAction::Pass(reason),
+        false => refuse(
+            codes::filter::NOT_USABLE.as_str(),
+            format!("{reason}; skip the statement to keep them"),
+        ),
+    })
+}

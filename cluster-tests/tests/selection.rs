@@ -212,7 +212,8 @@ async fn a_selection_that_cannot_be_is_refused() {
         ),
         (vec!["d.*=e.x", "d.?=e.y"], vec![], RULES_DISAGREE),
         (vec!["nowhere.*"], vec![], "database `nowhere`"),
-        (vec!["d*.a"], vec![], "character 2"),
+        (vec!["d.a=e*.a"], vec![], "character 6"),
+        (vec!["nowhere_*.*"], vec![], RULE_MATCHES_NOTHING),
         (
             vec![],
             vec!["d.a"],

@@ -9,13 +9,18 @@ use oms_core::{
     codes,
 };
 
-use super::{incr_sync::IncrSyncSettings, manual_ddl::ManualDdl};
+use super::{
+    incr_sync::{IncrSyncSettings, SafeModeTables},
+    manual_ddl::ManualDdl,
+};
 
 /// Empties the destination's tables under the fence, or publishes the statement. Both are safe to repeat, because
 /// nothing after the statement is applied until the checkpoint has passed it.
 pub(super) struct Truncation {
     /// Tables whose destination may hold other rows than theirs.
     shared: Vec<TableName>,
+    /// The project's DML filter also holds for tables that join later, which `shared` lacks.
+    are_all_shared: bool,
     snapshots: Vec<(TableName, Position)>,
     publishes: bool,
 }
@@ -33,6 +38,7 @@ impl Truncation {
     pub(super) fn new(shared: Vec<TableName>, settings: &IncrSyncSettings) -> Self {
         Self {
             shared,
+            are_all_shared: matches!(settings.always_safe, SafeModeTables::All),
             snapshots: settings.snapshots.clone(),
             publishes: settings.publishes,
         }
@@ -82,7 +88,7 @@ impl DdlHandler for ClaimedTruncation {
             .iter()
             .filter(|table| !rules.is_in_snapshot(table, &ddl.position));
         let (truncated, shared): (Vec<&TableName>, Vec<&TableName>) =
-            due.partition(|table| !rules.shared.contains(table));
+            due.partition(|table| !rules.are_all_shared && !rules.shared.contains(table));
         if let Some(table) = shared.first().filter(|_| manual.concerns(ddl)) {
             let why = format!(
                 "the destination of {table} may hold other rows, as it is merged or has a `dml` filter or a conflict rule"

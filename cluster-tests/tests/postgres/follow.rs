@@ -102,3 +102,17 @@ async fn routine_ddl_needs_no_rebuild() {
         bed.assert_same("*", table).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn truncate_does_not_empty_a_new_table_of_an_archive() {
+    let bed = Bed::usual("CREATE TABLE first (id int PRIMARY KEY)").await;
+    let keys = "steps: {schema: true, full: true, incremental: true}, incremental: {ddl: follow, dml: {insert: true, update: true}}";
+    bed.node.launch(super::spec(keys)).await.unwrap();
+    omsnode(&bed.node, 0, "project watch test --until monitoring --timeout 2m");
+    bed.run("CREATE TABLE late (id int PRIMARY KEY); INSERT INTO late VALUES (1)")
+        .await;
+    bed.caught_up().await;
+    bed.run("TRUNCATE late").await;
+    bed.assert_stops("OMS-APPLY-0003", &["late"]).await;
+    assert_eq!(bed.at_destination("SELECT id FROM shop.late").await, [["1"]]);
+}

@@ -26,12 +26,12 @@ mod components;
 pub use behavior::{Behavior, RunCompletion};
 pub use clock::{Clock, SystemClock};
 pub use components::{
-    AsOfSourceFactory, DdlDecision, DdlEntry, DdlPosition, DdlReplicationSettings, EntryState, EntryStep,
-    FailedChange, FollowedSelection, FullImport, FullImportSettings, FullVerification,
-    FullVerificationSettings, IncrSync, IncrSyncSettings, LogConsumer, LogReaders, LogRegistration,
-    LogRegistry, LogStart, LogStream, LoopCount, NewDatabases, NewTables, NoOtherNodes, OpenLog, OtherNodes,
-    ReconcileSettings, SafeModeTables, SchemaHistoryReader, SettleTarget, SharedStore, SkippedChange, Store,
-    StoreSettings, StoreSite, UserInterventions, load_pairs_each, log_consumer,
+    DdlDecision, DdlEntry, DdlPosition, DdlReplicationSettings, EntryState, EntryStep, FailedChange,
+    FollowedSelection, FullImport, FullImportSettings, FullVerification, FullVerificationSettings, IncrSync,
+    IncrSyncSettings, LogConsumer, LogReaders, LogRegistration, LogRegistry, LogStart, LogStream, LoopCount,
+    NewDatabases, NewTables, NoOtherNodes, OpenLog, OtherNodes, SafeModeTables, SchemaHistoryReader,
+    SettleTarget, SharedStore, SkippedChange, Store, StoreSettings, StoreSite, UserInterventions,
+    load_pairs_each, log_consumer,
 };
 pub use components::{
     PrimaryWatch, SwitchoverDatabases, precheck_items, refuse_cycles, reverse_missing, shared_topics,

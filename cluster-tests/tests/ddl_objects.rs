@@ -315,6 +315,26 @@ async fn a_project_with_a_filter_follows_new_tables() {
     assert_eq!(scenario.assert_equal("whole", &["fresh"]).await.unwrap(), 2);
     let mut to = scenario.destination.client().await.unwrap();
     assert_eq!(to.query_strings("SELECT id FROM d.o").await.unwrap(), [["2"]]);
+
+    // The history takes in a database that it did not know.
+    let other = [
+        "CREATE DATABASE other",
+        "CREATE TABLE other.t (id INT PRIMARY KEY)",
+        "INSERT INTO other.t VALUES (1)",
+    ];
+    run(&mut from, &other).await;
+    crate::objects::add_table(&scenario.project, &scenario.node, "other", "t").await;
+    caught_up(&scenario).await;
+    run(
+        &mut from,
+        &[
+            "ALTER TABLE other.t ADD n INT",
+            "INSERT INTO other.t VALUES (2, 2)",
+        ],
+    )
+    .await;
+    caught_up(&scenario).await;
+    assert_eq!(scenario.assert_equal("other", &["t"]).await.unwrap(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

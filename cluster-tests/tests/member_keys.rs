@@ -1,4 +1,4 @@
-//! ENUM and SET columns in keys, which seekdb cannot look up by their labels.
+//! Key columns that their printed values do not find: ENUM and SET at seekdb, FLOAT and DOUBLE anywhere.
 
 use oms_proto::v1::{FullOptions, StepKind, StepState};
 use oms_testbed::{Scenario, ServerKind};
@@ -25,6 +25,12 @@ async fn rows_are_found_at_oceanbase() {
         ];
         from.run_all(&statements).await.unwrap();
     }
+    let floats = [
+        "CREATE TABLE by_float (f FLOAT, d DOUBLE, v INT, PRIMARY KEY (f, d))",
+        "INSERT INTO by_float VALUES (1.1, 0.1, 1), (1.1, 1e-30, 2), (0.1, -0e0, 3), (-0e0, 1.1, 4), (1e-30, 0.1, 5), \
+         (1, 0.1, 6), (1, 0.2, 7), (-1.1, 1e300, 8)",
+    ];
+    from.run_all(&floats).await.unwrap();
     let mut spec = scenario.spec(&["d"]);
     spec.full = Some(FullOptions {
         chunk_rows: 1,
@@ -47,16 +53,28 @@ async fn rows_are_found_at_oceanbase() {
         project.wait_caught_up(node).await.unwrap();
         scenario.assert_equal("d", &names).await.unwrap();
     }
+    for change in [
+        "UPDATE by_float SET v = v + 10",
+        "UPDATE by_float SET f = f + 2.2, d = d / 3 WHERE v % 2 = 1",
+        "DELETE FROM by_float WHERE v IN (12, 13, 14)",
+    ] {
+        from.query_drop(change).await.unwrap();
+        project.wait_caught_up(node).await.unwrap();
+        scenario.assert_equal("d", &["by_float"]).await.unwrap();
+    }
     assert!(project.verify(node).await.unwrap().consistent);
 
     let mut to = scenario.destination.client().await.unwrap();
-    to.query_drop("UPDATE d.by_enum SET v = 9 WHERE v = 3")
-        .await
-        .unwrap();
+    let damage = [
+        "UPDATE d.by_enum SET v = 9 WHERE v = 3",
+        "UPDATE d.by_float SET v = 9 WHERE v = 11",
+    ];
+    to.run_all(&damage).await.unwrap();
     let result = project.verify(node).await.unwrap();
-    assert_eq!((result.mismatched, result.failed_tables), (1, 0), "{result:?}");
+    assert_eq!((result.mismatched, result.failed_tables), (2, 0), "{result:?}");
     for difference in project.differences(node, true).await.unwrap() {
         to.query_drop(&difference.correction).await.unwrap();
     }
     scenario.assert_equal("d", &names).await.unwrap();
+    assert_eq!(scenario.assert_equal("d", &["by_float"]).await.unwrap(), 5);
 }

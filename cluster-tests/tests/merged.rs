@@ -7,7 +7,11 @@ use oms_proto::v1::{
 };
 use oms_testbed::{Load, LoadOptions, Scenario, ServerKind};
 
-use crate::wording::{AT_LEAST, COLUMN_DIFFERS, KEYS_COLLIDE, MERGED_COLUMN_MISSING};
+use crate::{
+    stop_advice::{ends, sql},
+    table_states::{until, value},
+    wording::{AT_LEAST, COLUMN_DIFFERS, KEYS_COLLIDE, MERGED_COLUMN_MISSING, WAITS_FOR_COPY},
+};
 
 fn table(name: &str, to: &str, filter: &str) -> TableSelection {
     TableSelection {
@@ -264,4 +268,63 @@ async fn shapes_and_keys_that_do_not_fit_are_told() {
         .unwrap();
     stopped("OMS-APPLY-0002").await;
     assert_eq!(there.query_strings(all).await.unwrap(), wanted);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shards_take_added_columns_at_once_and_other_changes_when_all_have_them() {
+    let s = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
+        .await
+        .unwrap();
+    let run = async |statements: &str| sql(&s.source, &statements.split("; ").collect::<Vec<_>>()).await;
+    run(
+        "CREATE DATABASE d; CREATE TABLE d.s1 (id INT PRIMARY KEY, v INT); CREATE TABLE d.s2 LIKE d.s1; \
+         INSERT INTO d.s1 VALUES (1, 1); INSERT INTO d.s2 VALUES (2, 2)",
+    )
+    .await;
+    let spec = "{name: p, source: src, destination: dst, merge_tables: true, rules: {include: ['d.s*=d.whole']}, incremental: {ddl: follow}}";
+    s.node.launch(yaml_serde::from_str(spec).unwrap()).await.unwrap();
+    ends(0, &s, "project watch p --until verified --timeout 2m");
+    let rows = async |columns: &str| {
+        ends(0, &s, "project wait p");
+        value(
+            &s.destination,
+            &format!("SELECT GROUP_CONCAT(CONCAT_WS(':', {columns}) ORDER BY id) FROM d.whole"),
+        )
+        .await
+    };
+
+    run(
+        "ALTER TABLE d.s2 ADD n INT NOT NULL DEFAULT 7 AFTER id; INSERT INTO d.s2 VALUES (3, 8, 3); \
+         INSERT INTO d.s1 VALUES (4, 4); UPDATE d.s1 SET v = 0 WHERE id = 1",
+    )
+    .await;
+    assert_eq!(rows("id, n, v").await, "1:7:0,2:7:2,3:8:3,4:7:4");
+    run("ALTER TABLE d.s1 ADD n INT NOT NULL DEFAULT 7 AFTER id; CREATE INDEX v ON d.s1 (v); CREATE INDEX v ON d.s2 (v); \
+         CREATE TABLE d.s0 LIKE d.s1; INSERT INTO d.s0 VALUES (5, 5, 5); UPDATE d.s1 SET n = 9").await;
+    assert_eq!(rows("id, n, v").await, "1:9:0,2:7:2,3:8:3,4:9:4,5:5:5");
+    let indexes =
+        "SELECT COUNT(*) FROM information_schema.statistics WHERE table_name = 'whole' AND index_name = 'v'";
+    assert_eq!(value(&s.destination, indexes).await, "1");
+    assert!(!s.node.log().contains(WAITS_FOR_COPY));
+
+    run("ALTER TABLE d.s1 DROP n; INSERT INTO d.s1 VALUES (6, 6)").await;
+    until("parked shards", async || {
+        ends(0, &s, "project show p").contains("Parked")
+    })
+    .await;
+    run("ALTER TABLE d.s2 DROP n; DROP TABLE d.s0").await;
+    until("rebuilt shards", async || {
+        !ends(0, &s, "project show p").contains("Parked")
+    })
+    .await;
+    run("INSERT INTO d.s2 VALUES (7, 7)").await;
+    assert_eq!(rows("id, v").await, "1:0,2:2,3:3,4:4,6:6,7:7");
+
+    sql(&s.destination, &["DELETE FROM d.whole WHERE id < 3"]).await;
+    ends(
+        0,
+        &s,
+        "project repair p --table d.s2 --until verified --yes --timeout 2m",
+    );
+    assert_eq!(rows("id").await, "1,2,3,4,6,7");
 }

@@ -63,6 +63,13 @@ fn last(project: &Project) -> ObjectChangeState {
     project.changes.last().map(|c| c.state()).unwrap_or_default()
 }
 
+pub(crate) async fn add_table(project: &ProjectClient, node: &OmsNode, database: &str, table: &str) {
+    add(node, &project.name, vec![tables(database, &[table])])
+        .await
+        .unwrap();
+    wait_change(project, node, ObjectChangeState::Succeeded).await;
+}
+
 async fn wait_change(project: &ProjectClient, node: &OmsNode, state: ObjectChangeState) -> Project {
     let waited = project.wait(node, state.name(), |p| last(p) == state).await;
     match waited {

@@ -4,12 +4,12 @@
 use std::time::{Duration, Instant};
 
 use oms_proto::v1::{
-    AddObjectsRequest, CreateProjectRequest, DatabaseSelection, DdlSynchronization, ListComponentsRequest,
-    Project, ProjectSpec, ProjectState, SetProjectRequest, Setting, StepKind, StepState, TableSelection,
+    CreateProjectRequest, DatabaseSelection, DdlSynchronization, FullOptions, ListComponentsRequest, Project,
+    ProjectSpec, ProjectState, SetProjectRequest, Setting, StepKind, StepState, TableSelection,
 };
 use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 
-use crate::wording::{CANNOT_MERGE, CAPTURED_TABLES_FIXED};
+use crate::{stop_advice::ends, wording::CANNOT_MERGE};
 
 const OTHERS: [&str; 7] = [
     "swaps", "parted", "large", "loose", "noted", "parents", "children",
@@ -341,8 +341,36 @@ async fn nothing_is_skipped_that_the_source_has_forgotten() {
     scenario.launch(spec).await.unwrap();
     let project = scenario.project.clone();
     project.wait_caught_up(&scenario.node).await.unwrap();
+    // Another project is still importing then.
+    let slow = [
+        "CREATE DATABASE slow",
+        "CREATE TABLE slow.t (id INT PRIMARY KEY, n INT)",
+        "INSERT INTO slow.t WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 500) SELECT n, 0 FROM s",
+    ];
+    client.run_all(&slow).await.unwrap();
+    let mut spec = scenario.spec(&["slow"]);
+    spec.name = "slow".into();
+    spec.incremental
+        .get_or_insert_default()
+        .set_lost_changes(oms_proto::v1::LostChanges::Reconcile);
+    spec.full = Some(FullOptions {
+        max_rows_per_second: 50,
+        chunk_rows: 50,
+        ..Default::default()
+    });
+    scenario.node.launch(spec).await.unwrap();
+    let copied = async || {
+        crate::table_states::value(&scenario.destination, "SELECT COUNT(*) FROM slow.t").await != "0"
+    };
+    let importing = oms_testbed::ProjectClient { name: "slow".into() };
+    importing
+        .wait_step(&scenario.node, StepKind::FullTransfer, &[StepState::Running])
+        .await
+        .unwrap();
+    crate::table_states::until("a chunk", copied).await;
 
     scenario.node.kill().unwrap();
+    client.query_drop("UPDATE slow.t SET n = 1").await.unwrap();
     let then = client.query_count("SELECT current_scn()").await.unwrap();
     let past = format!("SELECT COUNT(*) FROM load.swaps AS OF SNAPSHOT {then} n");
     change(&scenario).await;
@@ -372,11 +400,12 @@ async fn nothing_is_skipped_that_the_source_has_forgotten() {
     client.run_all(&later).await.unwrap();
     project.wait_caught_up(&scenario.node).await.unwrap();
     scenario.assert_equal("load", &OTHERS).await.unwrap();
+    ends(0, &scenario, "project watch slow --until verified --timeout 3m");
+    assert_eq!(scenario.assert_equal("slow", &["t"]).await.unwrap(), 500);
 }
 
-/// Tables can be neither merged nor added.
 #[tokio::test(flavor = "multi_thread")]
-async fn refuses_what_rounds_cannot_do() {
+async fn tables_are_added_and_removed_but_not_merged() {
     let scenario = Scenario::start(ServerKind::SeekDb, ServerKind::MariaDb)
         .await
         .unwrap();
@@ -386,6 +415,7 @@ async fn refuses_what_rounds_cannot_do() {
         "CREATE TABLE shop.one (id INT PRIMARY KEY)",
         "CREATE TABLE shop.two (id INT PRIMARY KEY)",
         "INSERT INTO shop.one VALUES (1)",
+        "INSERT INTO shop.two VALUES (1)",
     ];
     root.run_all(&statements).await.unwrap();
     let only = |table: &str| DatabaseSelection {
@@ -415,18 +445,23 @@ async fn refuses_what_rounds_cannot_do() {
     scenario.launch(spec).await.unwrap();
     let project = &scenario.project;
     project.wait_caught_up(&scenario.node).await.unwrap();
-    let request = AddObjectsRequest {
-        project: project.name.clone(),
-        databases: vec![only("two")],
-    };
-    let refused = client.add_objects(request).await.unwrap_err();
-    assert!(
-        refused
-            .message()
-            .contains(&format!("OceanBase {CAPTURED_TABLES_FIXED}")),
-        "{}",
-        refused.message()
+    let name = &project.name;
+    crate::objects::add_table(project, &scenario.node, "shop", "two").await;
+    root.query_drop("INSERT INTO shop.two VALUES (2)").await.unwrap();
+    project.wait_caught_up(&scenario.node).await.unwrap();
+    assert_eq!(scenario.assert_equal("shop", &["one", "two"]).await.unwrap(), 3);
+
+    root.query_drop("DROP TABLE shop.one").await.unwrap();
+    project.wait_failed(&scenario.node).await.unwrap();
+    ends(
+        0,
+        &scenario,
+        &format!("project objects remove {name} --table shop.one --yes"),
     );
+    project.resume(&scenario.node).await.unwrap().unwrap();
+    root.query_drop("INSERT INTO shop.two VALUES (3)").await.unwrap();
+    project.wait_caught_up(&scenario.node).await.unwrap();
+    assert_eq!(scenario.assert_equal("shop", &["two"]).await.unwrap(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -140,7 +140,7 @@ phrases! {
         BIDIRECTIONAL_REFUSED = "both directions run at once only if",
     }
     "actors/plan/src/support.rs" {
-        CAPTURED_TABLES_FIXED = "are captured is fixed",
+        NO_SWITCHOVER = "have no switchover",
     }
     "actors/plan/src/selection/resolve.rs" {
         EXCLUDED_BY_RULE = "excluded by the rule",
@@ -196,6 +196,9 @@ phrases! {
     }
     "actors/src/components/table_sync/policy.rs" {
         OWN_COLUMNS = "columns that only the destination has",
+    }
+    "actors/src/components/table_sync/states.rs" {
+        WAITS_FOR_COPY = "waits to be copied",
     }
     "actors/src/supervision/supervisor.rs" {
         ENDED_AS_FENCED = "ended as fenced",
@@ -322,7 +325,6 @@ phrases! {
         VIEW_NOT_SENT = "a view has no rows of its own",
     }
     "node/src/api/project/switchover.rs" {
-        NO_SWITCHOVER = "have no switchover",
         FOR_REVERSE = "for reverse replication",
     }
     "node/src/guard.rs" {

@@ -112,6 +112,8 @@ pub enum Feature {
     TableStates,
     /// `project verify` adds the verification step to a project that lacks it.
     LateVerification,
+    /// DDL replication of merged tables.
+    DdlWithMergedTables,
 }
 
 impl Feature {
@@ -164,6 +166,7 @@ impl Feature {
             | Self::LateFullImport
             | Self::TableStates
             | Self::LateVerification
+            | Self::DdlWithMergedTables
             | Self::CopiedGeneratedColumns
             | Self::CycleCheck => 8,
         }

@@ -1,5 +1,7 @@
 //! Detects schema changes of a source that logs no DDL.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
 use oms_core::{Failure, Position, TableName, TableNameMapping};
 
@@ -13,12 +15,19 @@ pub trait ColumnChanges: Send + Sync {
     /// `OMS-DST-0010` for an added column that only the user can add.
     async fn plan(&self, tables: &[TableNameMapping]) -> Result<ColumnPlan, Failure>;
 
-    /// Under `incremental.ddl: follow`, returns the selected tables with their last schema changes. Every change that was
+    /// Under `incremental.ddl: follow`, returns the selected tables and views with their last schema changes. Every change that was
     /// committed before the call is included. A name may appear as dropped, and after that as a new table.
     ///
     /// # Errors
     /// A transient one if the Store has not seen the present catalog for some time.
     async fn captured_tables(&self) -> Result<Vec<CapturedTable>, Failure>;
+
+    /// Captures these tables by their present definitions from now on, whatever has changed. They must be rebuilt from a later
+    /// position. Under `incremental.ddl: follow` the Store does that by itself. Idempotent.
+    async fn accept(&self, tables: &BTreeSet<TableName>) -> Result<(), Failure>;
+
+    /// Whether the Store has taken these tables into its capture.
+    async fn captures(&self, tables: &[TableName]) -> Result<bool, Failure>;
 
     /// Returns the first of these tables that was altered other than by adding or dropping columns, with a phrase that
     /// follows its name in a message. The log reveals the same change later, so this serves only to explain a schema
@@ -26,19 +35,23 @@ pub trait ColumnChanges: Send + Sync {
     async fn redefined(&self, tables: &[TableName]) -> Result<Option<(TableName, String)>, Failure>;
 }
 
-/// A table whose definition the Store watches. Each position is after the change that it stands for.
+/// A table or view whose definition the Store watches. Each position is after the change that it stands for.
 #[derive(Clone, Debug)]
 pub struct CapturedTable {
     /// At the source.
     pub name: TableName,
     /// Its last change after which its rows at the destination cannot follow: it was created, dropped, renamed or altered.
     pub redefined_at: Option<Position>,
-    /// That change, as a phrase that follows its name.
+    /// Its last change after which rows may be gone or have other keys, without a logged change.
+    pub replaced_at: Option<Position>,
+    /// The change of `redefined_at`, as a phrase that follows its name.
     pub how: String,
     /// Its last change of defaults, indexes or constraints after which its rows still replicate.
     pub adjusted_at: Option<Position>,
-    /// When a column was last added or dropped.
+    /// When a column was last added, dropped or widened.
     pub columns_changed_at: Option<Position>,
+    /// It is a view.
+    pub is_view: bool,
     /// It was dropped or renamed.
     pub is_gone: bool,
     /// Why its changes are not captured, with the remedy.
@@ -54,7 +67,18 @@ pub struct ColumnPlan {
     pub changes: Vec<ColumnChange>,
 }
 
-/// One column to add or drop at the destination.
+/// What happens to a column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ColumnChangeKind {
+    /// It is added.
+    Add,
+    /// It is dropped.
+    Drop,
+    /// Its type takes more values, and keeps those that it has.
+    Widen,
+}
+
+/// One change of a column at the destination.
 #[derive(Clone, Debug)]
 pub struct ColumnChange {
     /// Its table at the source.
@@ -63,9 +87,10 @@ pub struct ColumnChange {
     pub table: TableName,
     /// Its name there.
     pub column: String,
-    /// Of a dropped column, a number that no other column of the project has. It is listed for ever, with statements whenever
-    /// the destination has a column of its name.
-    pub dropped: Option<u64>,
+    /// What happens to it.
+    pub kind: ColumnChangeKind,
+    /// Unless it is added, a number that no other change of the project has. Such a change stays listed after it was made.
+    pub number: Option<u64>,
     /// No rows may be applied between them.
     pub statements: Vec<String>,
     /// What the destination's column lacks of the source's.

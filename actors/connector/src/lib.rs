@@ -22,7 +22,7 @@ mod source;
 mod table_rebuild;
 
 pub use address::Address;
-pub use column_changes::{CapturedTable, ColumnChange, ColumnChanges, ColumnPlan};
+pub use column_changes::{CapturedTable, ColumnChange, ColumnChangeKind, ColumnChanges, ColumnPlan};
 pub use connector::{Connector, ConnectorDescriptor, Database, WriteFreeze};
 pub use credentials::{Credentials, DataSourceLogin};
 pub use data_source::DataSource;
@@ -34,5 +34,5 @@ pub use queue::{Queue, server_list};
 pub use registry::ConnectorRegistry;
 pub use route::{ObjectsPreview, ObjectsReport, Route, SchemaPlan, ServerObjects};
 pub use schema_check::{SchemaCheck, SchemaFindings};
-pub use source::{Catalog, PreparedTransactions, Routine, SourceDatabase, SourceOptions};
+pub use source::{Catalog, PreparedTransactions, Routine, SelectionChange, SourceDatabase, SourceOptions};
 pub use table_rebuild::{KeptForeignKey, RebuiltTable, TableRebuilder};

@@ -8,10 +8,10 @@ use oms_core::{
     PrecheckSide, ProjectId, Source, SqlDialect, TableName, TableSchema,
 };
 use oms_plan::MessageOrigin;
-use oms_proto::v1::HbaseOptions;
+use oms_proto::{meta::ProjectRecord, v1::HbaseOptions};
 use oms_schema::ConvertOptions;
 
-use crate::{Address, DataSource, DdlPorts, SchemaReader};
+use crate::{Address, ColumnChanges, DataSource, DdlPorts, SchemaReader};
 
 /// Options for opening a source. The default is enough to read schemas, log positions and current rows.
 #[derive(Clone, Debug)]
@@ -22,6 +22,10 @@ pub struct SourceOptions {
     pub project: Option<ProjectId>,
     /// The tables whose changes are needed.
     pub tables: CapturedTables,
+    /// How [`Self::tables`] has changed since the project was created, oldest first.
+    pub selection_changes: Vec<SelectionChange>,
+    /// Rows become messages, so no table at a destination limits their values.
+    pub for_messages: bool,
     /// Row images that lack columns are delivered instead of refused.
     pub partial_rows: bool,
     /// Decoded DDL is converted for the destination, so it must be in MySQL's SQL.
@@ -43,12 +47,25 @@ pub struct SourceOptions {
     pub hbase: HbaseOptions,
 }
 
+/// Tables that were added to a project, or removed from it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SelectionChange {
+    /// Rises with each change of the project.
+    pub number: u32,
+    /// They were added. Their changes are needed only from some position after the capture's first; their rows are copied from there.
+    pub adds: bool,
+    /// By their names at the source.
+    pub tables: Vec<TableName>,
+}
+
 impl Default for SourceOptions {
     fn default() -> Self {
         Self {
             reader_id: 0,
             project: None,
             tables: CapturedTables::these([]),
+            selection_changes: Vec::new(),
+            for_messages: false,
             partial_rows: false,
             replicates_ddl: false,
             as_of: None,
@@ -114,6 +131,11 @@ pub trait SourceDatabase: Send + Sync {
     /// can.
     async fn single_reader(&self) -> Result<Option<String>, Failure> {
         Ok(None)
+    }
+
+    /// As [`crate::Route::column_changes`], for a project to a queue: it plans no changes.
+    fn column_changes(&self, _project: &ProjectRecord) -> Option<Arc<dyn ColumnChanges>> {
+        None
     }
 
     /// Returns the reader of definitions for the schema history, or `None` if this source's DDL cannot be parsed. `log`

@@ -92,7 +92,7 @@ pub trait TableRebuilder: Send + Sync {
     ) -> Result<Vec<String>, Failure>;
 
     /// Gives views their present definitions, in the order of their dependencies, and drops those with
-    /// [`RebuiltTable::is_dropped`] that the source does not have.
+    /// [`RebuiltTable::is_dropped`] that the source does not have. One that schema migration skips is left as it is.
     ///
     /// # Errors
     /// With [`Failure::table`] if one cannot be converted or is refused.
@@ -101,5 +101,5 @@ pub trait TableRebuilder: Send + Sync {
         project: &ProjectRecord,
         views: &[RebuiltTable],
         session: &mut dyn DdlExecutor,
-    ) -> Result<(), Failure>;
+    ) -> Result<Vec<String>, Failure>;
 }

@@ -10,20 +10,22 @@ pub struct Capabilities {
     pub product: &'static str,
     /// It holds messages, not rows; this section of a spec describes them.
     pub messages: Option<MessageSection>,
-    /// It has no log: its changes are the net differences between snapshots, table by table. They are applied in strict order,
-    /// and the captured tables are fixed when the project is created.
+    /// It has no log: its changes are the net differences between snapshots, table by table. They are applied in strict order.
     pub net_changes: bool,
-    /// It holds cells, which the section `hbase` of a spec describes, and sends its edits to a replication peer until they are
-    /// applied. A change is the present content of a range of keys: a range delete, then the rows. Changes are applied by one lane in
-    /// safe mode, and those that were lost with a node come again with other positions.
+    /// Its tables have no DDL and hold cells, which the section `hbase` of a spec describes.
     pub cells: bool,
+    /// A change is the present content of a range of keys: a range delete, then the rows. One lane applies them, in safe mode.
+    pub range_changes: bool,
+    /// It sends changes until it hears that they are applied, and those that were lost with a node come again with other
+    /// positions. So no position tells what a table holds.
+    pub awaits_apply: bool,
     /// Its log may give an update as an insert, and a deleted row by its key alone: changes are always applied in safe mode.
     pub upserts: bool,
     /// Its log can be searched by time (`incremental.start_at`).
     pub seek_by_time: bool,
     /// Capture can begin at a position that a user names (`start_position`).
     pub seek_by_position: bool,
-    /// One capture delivers the changes of all tables, so projects can share it (`share_log`) and objects can be added.
+    /// One capture delivers the changes of all tables, so projects can share it (`share_log`).
     pub shared_log: bool,
     /// Rows can be read as of an earlier position (`incremental.lost_changes: reconcile`).
     pub as_of_reads: bool,
@@ -54,6 +56,8 @@ impl Capabilities {
         messages: None,
         net_changes: false,
         cells: false,
+        range_changes: false,
+        awaits_apply: false,
         upserts: false,
         seek_by_time: false,
         seek_by_position: false,

@@ -1,6 +1,6 @@
 //! Decoded log events: transaction boundaries, row changes and DDL.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use crate::{Gtid, Position, Row, TableName, TableSchema};
 
@@ -125,14 +125,20 @@ impl RowChange {
 #[derive(Clone, Debug, Default)]
 pub struct TableMap {
     tables: Vec<Arc<TableSchema>>,
+    numbers: HashMap<TableName, u32>,
     follows: bool,
 }
 
 impl TableMap {
     /// Numbers the tables in the given order.
     pub fn new(tables: Vec<Arc<TableSchema>>) -> Self {
+        let mut numbers = HashMap::with_capacity(tables.len());
+        for (number, table) in (0..).zip(&tables) {
+            numbers.entry(table.name.clone()).or_insert(number);
+        }
         Self {
             tables,
+            numbers,
             follows: false,
         }
     }
@@ -157,10 +163,7 @@ impl TableMap {
 
     /// The number of the table with this name.
     pub fn find(&self, name: &TableName) -> Option<u32> {
-        self.tables
-            .iter()
-            .position(|t| t.name == *name)
-            .and_then(|i| u32::try_from(i).ok())
+        self.numbers.get(name).copied()
     }
 
     /// All tables in the order of their numbers.

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 
 use crate::{Column, ColumnType, TableName, TableSchema};
 
-/// The reason why a row key column cannot be used to look up rows at the destination.
+/// What complicates looking up rows at the destination by a row key column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyProblem {
     /// It is generated, and the destination computes its own values.
     Generated,
-    /// It holds floating point numbers, which are not compared reliably.
+    /// It holds floating point numbers. This is no obstacle: their literals are exact.
     Float,
 }
 
-/// The columns of the row key that do not find rows at the destination.
+/// The columns of the row key that have a problem. One column may have several.
 pub fn key_problems(table: &TableSchema) -> Vec<(&Column, KeyProblem)> {
     let mut found = Vec::new();
     let key = table.row_key_columns().unwrap_or_default();

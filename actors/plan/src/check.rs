@@ -126,9 +126,9 @@ fn check_selection(spec: &ProjectSpec, source: &Capabilities, problems: &mut Vec
 
 /// Checks what does not go together with tables that become one.
 fn check_merging(spec: &ProjectSpec, problems: &mut Vec<String>) {
-    if spec.replicates_ddl() || spec.follows_columns() {
+    if spec.follows_columns() {
         problems.push(
-            "merge_tables: DDL on one of the tables cannot be replicated: set `incremental.ddl: stop`"
+            "merge_tables: columns of one of the tables cannot be replicated: set `incremental.ddl: stop`"
                 .to_owned(),
         );
     }
@@ -202,7 +202,7 @@ mod tests {
         }
     }
     #[test]
-    fn merged_tables_are_verified_and_their_statements_not_followed() {
+    fn merged_tables_are_verified_and_their_columns_not_followed() {
         let spec = |ddl: DdlSynchronization, verification| ProjectSpec {
             name: "n".into(),
             source: "a".into(),
@@ -224,11 +224,11 @@ mod tests {
             }),
             ..Default::default()
         };
-        let error = check_spec(&spec(DdlSynchronization::Follow, false)).unwrap_err();
+        let error = check_spec(&spec(DdlSynchronization::Columns, false)).unwrap_err();
         for part in ["cannot be replicated", "needs the step `verification`"] {
             assert!(error.detail().contains(part), "{part}: {error}");
         }
-        check_spec(&spec(DdlSynchronization::Stop, true)).unwrap();
+        check_spec(&spec(DdlSynchronization::Follow, true)).unwrap();
     }
     #[test]
     fn a_start_time_and_a_shared_log_are_for_changes_as_messages() {

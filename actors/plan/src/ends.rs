@@ -4,9 +4,10 @@ use oms_core::{Capabilities, Failure, LoopPrevention, MessageSection, codes};
 use oms_proto::v1::{LostChanges, ProjectSpec};
 
 use crate::{
-    TableOperation,
+    Operation,
     options::{hbase, incremental::replays_onto_backup},
-    table_obstacle,
+    route_obstacle,
+    support::copy_obstacle,
 };
 
 /// Gives the spec of a project to a queue its section about messages, so that the spec alone tells that it publishes.
@@ -22,10 +23,19 @@ pub fn add_message_section(spec: &mut ProjectSpec, destination: &Capabilities) {
 ///
 /// # Errors
 /// `OMS-API-0001`, naming the option and what to do.
-pub fn check_ends(
+pub fn check_ends(spec: &ProjectSpec, ends: (&Capabilities, &Capabilities)) -> Result<(), Failure> {
+    match route_obstacle(Operation::Create, spec, ends) {
+        Some(problem) => Err(Failure::new(codes::api::INVALID_ARGUMENT, problem)),
+        None => Ok(()),
+    }
+}
+
+/// The first option that these ends rule out.
+pub(crate) fn spec_obstacle(
     spec: &ProjectSpec,
-    (source, destination): (&Capabilities, &Capabilities),
-) -> Result<(), Failure> {
+    source: &Capabilities,
+    destination: &Capabilities,
+) -> Option<String> {
     let problems = [
         messages(spec, destination),
         lost_changes(spec, source),
@@ -37,10 +47,7 @@ pub fn check_ends(
         replay(spec, source),
         hbase::against_ends(spec, source, destination),
     ];
-    match problems.into_iter().flatten().next() {
-        Some(problem) => Err(Failure::new(codes::api::INVALID_ARGUMENT, problem)),
-        None => Ok(()),
-    }
+    problems.into_iter().flatten().next()
 }
 
 fn reconciles(spec: &ProjectSpec) -> bool {
@@ -74,14 +81,19 @@ fn capture(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
         Some(format!(
             "start_position: capture from {product} cannot begin at an earlier position; use the step `full`"
         ))
-    } else if spec.replicates_ddl() && source.column_changes {
-        let obstacle = table_obstacle(TableOperation::Rebuild, spec, source)?;
-        let advice = match spec.publishes() {
-            true => "leave it out: messages have a table's added and dropped columns without it",
-            false => "set `stop`, or `columns` to follow added and dropped columns",
-        };
+    } else if spec.merge_tables && source.net_changes {
+        // Changes come table by table: a row that moves to an earlier table would be deleted where it has just been written.
         Some(format!(
-            "incremental.ddl: `follow` rebuilds changed tables of {product}, but {obstacle}; {advice}"
+            "merge_tables: tables of {product} cannot be merged into one"
+        ))
+    } else if spec.merge_tables && spec.replicates_ddl() && source.column_changes {
+        Some(format!(
+            "merge_tables: {product} does not log when each of the tables changes: set `incremental.ddl: stop`"
+        ))
+    } else if spec.replicates_ddl() && source.column_changes {
+        let obstacle = copy_obstacle(spec, source)?;
+        Some(format!(
+            "incremental.ddl: `follow` rebuilds changed tables of {product}, but {obstacle}; set `stop`, or `columns` to follow added and dropped columns"
         ))
     } else if spec.replicates_ddl() && !source.ddl_replication {
         Some(format!(
@@ -91,11 +103,6 @@ fn capture(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
         Some(format!(
             "incremental.ddl: `columns` is not for {product}; set `follow` or `stop`"
         ))
-    } else if spec.merge_tables && source.net_changes {
-        // Changes come table by table: a row that moves to an earlier table would be deleted where it has just been written.
-        Some(format!(
-            "merge_tables: tables of {product} cannot be merged into one"
-        ))
     } else {
         None
     }
@@ -103,19 +110,22 @@ fn capture(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
 
 /// A parked or incomplete table comes back only by a copy.
 fn parking(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
+    if spec.skips_bad_values() && spec.publishes() {
+        let words = "a queue cannot take back a part of a transaction; set `on_table_error: park`";
+        return Some(format!("incremental.on_bad_value: {words}"));
+    }
     let keys = [
         ("on_table_error", spec.parks_tables()),
         ("on_bad_value", spec.skips_bad_values()),
     ];
     let (key, _) = keys.into_iter().find(|(_, is_set)| *is_set)?;
-    let obstacle = table_obstacle(TableOperation::Copy, spec, source)?;
+    let obstacle = copy_obstacle(spec, source)?;
     Some(format!("incremental.{key}: {obstacle}; set `stop`"))
 }
 
 /// Tables on which a change cannot be applied twice are copied instead.
 fn replay(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
-    let obstacle =
-        table_obstacle(TableOperation::Copy, spec, source).filter(|_| replays_onto_backup(spec))?;
+    let obstacle = copy_obstacle(spec, source).filter(|_| replays_onto_backup(spec))?;
     Some(format!(
         "incremental.start_at: {obstacle}; name the position of the backup as `start_position`"
     ))

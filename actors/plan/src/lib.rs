@@ -37,9 +37,9 @@ pub use selection::{
     NewTables, ResolvedObjects, check_against, check_expression_level, databases, resolve, table_transforms,
     transforms,
 };
-pub use support::{TableOperation, table_obstacle};
+pub use support::{Operation, copies_added_tables, route_obstacle};
 pub use switchover::{SwitchoverScope, items};
 pub use tables::{
-    all_mappings, captured_tables, mappings, merged, qualified_name, selected_table, server_charsets,
-    table_name, transformed,
+    all_mappings, captured_tables, filtered, mappings, merged, qualified_name, selected_table,
+    server_charsets, table_name, transformed,
 };

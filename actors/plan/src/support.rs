@@ -1,37 +1,52 @@
-//! Says what a project can do with single tables while it replicates, and why not.
+//! Says what a route supports, and why not.
 
 use oms_core::Capabilities;
 use oms_meta::has_step;
 use oms_proto::v1::{OnExistingRows, ProjectSpec, RebuildPolicy, StepKind};
 
-use crate::options::incremental::start_at_us;
+use crate::{ends::spec_obstacle, options::incremental::start_at_us};
 
-/// Something that incremental synchronization does to one table while the others flow.
+/// Something that is asked of a project.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TableOperation {
-    /// Add it to the project.
-    Add,
-    /// Recopy or repair it. Parking needs this, too: it is the way back.
-    Copy,
-    /// Replace it at the destination, on request.
-    Rebuild,
+pub enum Operation {
+    /// Create it with all options of its spec.
+    Create,
+    /// Add tables to it.
+    AddObjects,
+    /// Recopy or repair a table while the others flow. Parking needs this, too: it is the way back.
+    CopyTable,
+    /// Replace a table at the destination, on request.
+    RebuildTable,
     /// The same after a schema change, without being asked.
     AutomaticRebuild,
+    /// Leave out a transaction that the destination refuses.
+    SkipTransaction,
+    /// Switch the applications over.
+    Switchover,
 }
 
-/// Why a project of this spec cannot do that; `None`: it can.
-pub fn table_obstacle(
-    operation: TableOperation,
+/// Why a project of this spec cannot do that between this source and destination; `None`: it can.
+pub fn route_obstacle(
+    operation: Operation,
     spec: &ProjectSpec,
-    source: &Capabilities,
+    (source, destination): (&Capabilities, &Capabilities),
 ) -> Option<String> {
     let of_copy = || copy_obstacle(spec, source);
     match operation {
-        TableOperation::Add => add_obstacle(spec, source),
-        TableOperation::Copy => of_copy(),
-        TableOperation::Rebuild => of_copy().or_else(|| rebuild_obstacle(spec, source)),
-        TableOperation::AutomaticRebuild => of_copy().or_else(|| automatic_obstacle(spec).map(str::to_owned)),
+        Operation::Create => spec_obstacle(spec, source, destination),
+        Operation::AddObjects => add_obstacle(spec, source),
+        Operation::CopyTable | Operation::RebuildTable => of_copy(),
+        Operation::AutomaticRebuild => {
+            of_copy().or_else(|| automatic_obstacle(spec, source).map(str::to_owned))
+        }
+        Operation::SkipTransaction => skip_obstacle(spec, source),
+        Operation::Switchover => switchover_obstacle(source, destination),
     }
+}
+
+/// Whether the project's own incremental synchronization must copy added tables, because no second capture can run beside it.
+pub fn copies_added_tables(spec: &ProjectSpec, source: &Capabilities) -> bool {
+    !source.shared_log && has_step(spec, StepKind::IncrTransfer)
 }
 
 fn add_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
@@ -41,16 +56,12 @@ fn add_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
                 .to_owned(),
         );
     }
-    (!source.shared_log).then(|| {
-        format!(
-            "which tables of {} are captured is fixed when the project is created; make another project for the new ones",
-            source.product
-        )
-    })
+    let obstacle = copy_obstacle(spec, source).filter(|_| copies_added_tables(spec, source))?;
+    Some(format!("{obstacle}; make another project for the new ones"))
 }
 
-fn copy_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
-    if source.cells {
+pub(crate) fn copy_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
+    if source.awaits_apply {
         return Some(format!(
             "single tables of {} cannot be copied while its changes are applied",
             source.product
@@ -60,12 +71,8 @@ fn copy_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
         || !spec.reverse_of.is_empty()
         || !spec.start_position.is_empty()
         || start_at_us(spec).is_some();
-    let obstacle = if spec.publishes() {
-        "single tables cannot be sent to a queue again"
-    } else if !has_all_rows || !has_step(spec, StepKind::IncrTransfer) {
+    let obstacle = if !(has_all_rows || spec.publishes()) || !has_step(spec, StepKind::IncrTransfer) {
         "single tables are copied only in a project with the step `incremental`, and with the step `full`, `start_position`, `incremental.start_at` or `reverse_of`"
-    } else if spec.merge_tables {
-        "merged tables cannot be copied while changes are applied"
     } else if spec.is_bidirectional() || spec.conflicts.is_some() {
         "a copy would lose the rows that were written at the destination"
     } else {
@@ -74,16 +81,31 @@ fn copy_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
     Some(obstacle.to_owned())
 }
 
-fn rebuild_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
-    (source.column_changes && !spec.replicates_ddl()).then(|| {
+fn skip_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
+    if spec.publishes() {
+        return Some("a queue does not tell which transaction it refuses".to_owned());
+    }
+    // Such a change stands for many transactions, and its number for another one after the next capture.
+    (source.net_changes || source.awaits_apply)
+        .then(|| format!("changes of {} do not name their transactions", source.product))
+}
+
+fn switchover_obstacle(source: &Capabilities, destination: &Capabilities) -> Option<String> {
+    if destination.messages.is_some() {
+        return Some(format!(
+            "the destination is {}, which applications cannot be switched to",
+            destination.product
+        ));
+    }
+    source.awaits_apply.then(|| {
         format!(
-            "tables of {} are rebuilt only with `incremental.ddl: follow`; `omsnode project set PROJECT incremental.ddl=follow` turns it on",
+            "projects from {} have no switchover: stop the writers, wait until the project has caught up, verify, and release it",
             source.product
         )
     })
 }
 
-fn automatic_obstacle(spec: &ProjectSpec) -> Option<&'static str> {
+fn automatic_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<&'static str> {
     if !spec.replicates_ddl() {
         Some("DDL is not replicated")
     } else if spec
@@ -91,7 +113,9 @@ fn automatic_obstacle(spec: &ProjectSpec) -> Option<&'static str> {
         .is_some_and(|i| i.rebuild() == RebuildPolicy::Ask)
     {
         Some("`incremental.rebuild` is `ask`")
-    } else if !has_step(spec, StepKind::StructTransfer) {
+    } else if spec.publishes() && !source.column_changes {
+        Some("consumers would miss the statement")
+    } else if !spec.publishes() && !has_step(spec, StepKind::StructTransfer) {
         Some("the project did not create the destination's tables")
     } else if spec
         .full
@@ -112,8 +136,9 @@ mod tests {
     use super::*;
 
     fn possible(spec: &ProjectSpec, source: &Capabilities) -> [bool; 3] {
-        use TableOperation as O;
-        [O::Copy, O::Rebuild, O::AutomaticRebuild].map(|o| table_obstacle(o, spec, source).is_none())
+        use Operation as O;
+        [O::CopyTable, O::RebuildTable, O::AutomaticRebuild]
+            .map(|o| route_obstacle(o, spec, (source, &Capabilities::NONE)).is_none())
     }
 
     #[test]
@@ -124,7 +149,7 @@ mod tests {
             ..log
         };
         assert_eq!(possible(&spec, &log), [true, true, false]);
-        assert_eq!(possible(&spec, &catalog), [true, false, false]);
+        assert_eq!(possible(&spec, &catalog), [true, true, false]);
         spec.incremental = Some(IncrementalOptions {
             ddl: DdlSynchronization::Follow as i32,
             ..Default::default()
@@ -135,7 +160,8 @@ mod tests {
             ..Default::default()
         });
         assert_eq!(possible(&spec, &log), [true, true, false]);
-        spec.kafka = Some(KafkaOptions::default());
-        assert_eq!(possible(&spec, &log), [false; 3]);
+        (spec.full, spec.kafka) = (None, Some(KafkaOptions::default()));
+        assert_eq!(possible(&spec, &log), [true, true, false]);
+        assert_eq!(possible(&spec, &catalog), [true; 3]);
     }
 }

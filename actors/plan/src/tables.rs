@@ -17,9 +17,8 @@ pub fn server_charsets() -> Arc<dyn Charsets> {
     Arc::new(ServerCharsets::default())
 }
 
-/// The source as far as the project has chosen rows, columns and changes of it, with the tables that it merges as one; and
-/// what the choice leaves out, counted.
-pub fn transformed(
+/// The source as far as the project has chosen rows, columns and changes of it; and what the choice leaves out, counted.
+pub fn filtered(
     source: Arc<dyn Source>,
     project: &ProjectRecord,
 ) -> (Arc<dyn Source>, Option<Arc<FilterCounters>>) {
@@ -27,13 +26,20 @@ pub fn transformed(
     let choice = spec
         .map(|spec| table_transforms(spec, &project.selection))
         .unwrap_or_default();
-    let (source, left_out): (Arc<dyn Source>, _) = if choice.is_empty() {
-        (source, None)
-    } else {
-        let source = TransformedSource::new(source, choice);
-        let left_out = source.left_out();
-        (Arc::new(source), Some(left_out))
-    };
+    if choice.is_empty() {
+        return (source, None);
+    }
+    let source = TransformedSource::new(source, choice);
+    let left_out = source.left_out();
+    (Arc::new(source), Some(left_out))
+}
+
+/// As [`filtered`], with the tables that the project merges as one.
+pub fn transformed(
+    source: Arc<dyn Source>,
+    project: &ProjectRecord,
+) -> (Arc<dyn Source>, Option<Arc<FilterCounters>>) {
+    let (source, left_out) = filtered(source, project);
     let merged = merged(project);
     if merged.is_empty() {
         (source, left_out)
@@ -71,8 +77,7 @@ pub fn selected_table(names: &TableNameMapping) -> SelectedObject {
     }
 }
 
-/// All tables that the project has ever moved: what is captured must not change while it runs. Where it replicates DDL,
-/// also those that its rules select later.
+/// The project's tables, also those that are gone. Where it replicates DDL, also those that its rules select later.
 pub fn captured_tables(project: &ProjectRecord) -> CapturedTables {
     let tables = project.selection.iter().filter(|o| !o.view);
     let named: BTreeSet<TableName> = tables.filter_map(|o| o.source.as_ref().map(table_name)).collect();
@@ -85,6 +90,9 @@ pub fn captured_tables(project: &ProjectRecord) -> CapturedTables {
     let mut databases: BTreeSet<String> = new.databases(&[]).into_keys().collect();
     let has_patterns = new.has_database_patterns();
     databases.extend(named.iter().map(|table| table.database.clone()));
+    // Views, too: a source that logs no DDL watches their definitions.
+    let objects = project.selection.iter().filter_map(|o| o.source.as_ref());
+    let named: BTreeSet<TableName> = objects.map(table_name).collect();
     let selects = move |table: &TableName| named.contains(table) || new.destination(table).is_some();
     CapturedTables::selected(databases, Arc::new(selects)).with_other_databases(has_patterns)
 }
@@ -99,20 +107,18 @@ pub fn mappings(project: &ProjectRecord) -> Vec<TableNameMapping> {
 
 /// The selection without views and without what the user removed.
 pub fn all_mappings(project: &ProjectRecord) -> Vec<TableNameMapping> {
-    let removed = |t: &QualifiedName| {
-        project.objects.iter().any(|o| {
-            o.state() == ObjectState::Removed
-                && o.kind() == ObjectKind::Table
-                && o.database == t.database
-                && o.table == t.table
-        })
-    };
+    let removed: BTreeSet<(&str, &str)> = project
+        .objects
+        .iter()
+        .filter(|o| o.state() == ObjectState::Removed && o.kind() == ObjectKind::Table)
+        .map(|o| (o.database.as_str(), o.table.as_str()))
+        .collect();
     project
         .selection
         .iter()
         .filter(|o| !o.view && !o.gone)
         .filter_map(|o| Some((o.source.as_ref()?, o.destination.as_ref()?)))
-        .filter(|(s, _)| !removed(s))
+        .filter(|(s, _)| !removed.contains(&(s.database.as_str(), s.table.as_str())))
         .map(|(s, d)| TableNameMapping {
             source: table_name(s),
             destination: table_name(d),

@@ -27,6 +27,8 @@ pub(crate) const PARTS_OF_HEADER: &str = "oms-parts-of";
 /// A table's encoding plan, topic and partition count.
 #[derive(Debug)]
 pub(crate) struct PreparedTable {
+    /// Its name at the source.
+    source: TableName,
     plan: TablePlan,
     topic: Arc<str>,
     partitions: u32,
@@ -71,7 +73,8 @@ impl ComposerContext {
             // Rows come in the source's columns, under the table's name in messages.
             let mut schema = oms_core::TableSchema::clone(&pair.source);
             schema.name = name.clone();
-            let plan = TablePlan::new(Arc::new(schema), &publication.settings, None, &table.key_columns)?;
+            let plan = TablePlan::new(Arc::new(schema), &publication.settings, None, &table.key_columns)
+                .map_err(|error| Failure::from(error).of_table(&pair.source.name))?;
             let missing = |what: String| Failure::new(codes::message::TOPIC_MISSING, what);
             let count = partitions(&table.topic)
                 .ok_or_else(|| missing(format!("topic `{}` of table {name}", table.topic)))?;
@@ -85,6 +88,7 @@ impl ComposerContext {
                 return Err(missing(what));
             }
             tables.push(PreparedTable {
+                source: pair.source.name.clone(),
                 plan,
                 topic: table.topic.as_str().into(),
                 partitions: count,
@@ -119,7 +123,8 @@ impl ComposerContext {
                 continue;
             };
             let table = &subject.plan.schema().name;
-            let named = |failure: Failure| failure.context(format_args!("table {table}"));
+            let source = &subject.source;
+            let named = |failure: Failure| failure.context(format_args!("table {table}")).of_table(source);
             let key = match schemas.key {
                 Some(schema) => {
                     let subject = format!("{}-key", subject.topic);
@@ -412,6 +417,7 @@ impl MessageComposer {
             message_id: (u128::from(origin.number) << 32) | u128::from(ordinal),
         };
         append(subjects, subject.place(), (change, twin), &moment, draft)
+            .map_err(|failure| failure.of_table(&subject.source))
     }
 
     /// Messages to every partition that is written to: everything before the time that they tell is in front of them.

@@ -109,16 +109,27 @@ async fn partitions(
 ) -> Result<BTreeMap<String, u32>, Failure> {
     let mut known = claim.notes().clone();
     let mut new = taken_over(sink, &mut known).await?;
+    let tables = options
+        .tables
+        .iter()
+        .map(|pair| sink.publication.table(&pair.source.name, &pair.destination.name));
+    let tables = tables.collect::<Result<Vec<_>, _>>()?;
+    let has_new_topic = tables
+        .iter()
+        .any(|table| !known.contains_key(&note_of(&table.topic)));
+    if let Some(peer) = sink.peer.as_ref().filter(|_| has_new_topic || sink.is_for_copies) {
+        new.extend(adopted(sink.queue.notes(peer).await?, &mut known));
+    }
     let mut all = BTreeMap::new();
-    for pair in options.tables.iter() {
-        let (source, published) = (&pair.source.name, &pair.destination.name);
-        let table = sink.publication.table(source, published)?;
+    for (pair, table) in options.tables.iter().zip(&tables) {
+        let published = &pair.destination.name;
         let topic = table.topic.as_str();
         if all.contains_key(topic) {
             continue;
         }
         let note = known.get(&note_of(topic)).cloned();
-        let (used, is_new) = used(&*sink.queue, &sink.publication, (topic, published), note).await?;
+        let found = used(&*sink.queue, &sink.publication, (topic, published), note).await;
+        let (used, is_new) = found.map_err(|failure| failure.of_table(&pair.source.name))?;
         if is_new {
             new.push((note_of(topic), Some(Bytes::from(used.to_string()))));
         }
@@ -147,22 +158,24 @@ async fn taken_over(
             continue;
         }
         let theirs = sink.queue.notes(forerunner).await?;
-        let theirs: Vec<_> = theirs
-            .into_iter()
-            .filter(|(name, _)| name.starts_with(PARTITION_NOTES))
-            .collect();
         // One that has not written yet may do so later.
-        if !theirs.is_empty() {
+        if theirs.keys().any(|name| name.starts_with(PARTITION_NOTES)) {
             new.push((mark, Some(Bytes::from_static(b"1"))));
         }
-        for (name, note) in theirs {
-            if !known.contains_key(&name) {
-                known.insert(name.clone(), note.clone());
-                new.push((name, Some(note)));
-            }
-        }
+        new.extend(adopted(theirs, known));
     }
     Ok(new)
+}
+
+/// Adds another component's notes about partitions to those that are known, and gives the new ones.
+fn adopted(
+    theirs: BTreeMap<String, Bytes>,
+    known: &mut BTreeMap<String, Bytes>,
+) -> Vec<(String, Option<Bytes>)> {
+    let is_new = |(name, _): &(String, Bytes)| name.starts_with(PARTITION_NOTES) && !known.contains_key(name);
+    let new: Vec<_> = theirs.into_iter().filter(is_new).collect();
+    known.extend(new.iter().cloned());
+    new.into_iter().map(|(name, note)| (name, Some(note))).collect()
 }
 
 /// The name of the note that holds a topic's number of partitions.

@@ -24,6 +24,10 @@ pub struct TopicSink {
     pub(crate) publication: Arc<Publication>,
     pub(crate) clock: Clock,
     pub(crate) forerunners: Vec<ComponentId>,
+    /// The component that writes to the same topics at the same time.
+    pub(crate) peer: Option<ComponentId>,
+    /// It sends single tables again for its peer.
+    pub(crate) is_for_copies: bool,
     /// The notes of the latest claim.
     claimed: Mutex<Option<(ComponentId, Arc<StateStore>)>>,
 }
@@ -48,6 +52,8 @@ impl TopicSink {
             publication: Arc::new(publication),
             clock,
             forerunners: Vec::new(),
+            peer: None,
+            is_for_copies: false,
             claimed: Mutex::default(),
         }
     }
@@ -57,6 +63,23 @@ impl TopicSink {
     #[must_use]
     pub fn after(self, forerunners: Vec<ComponentId>) -> Self {
         Self { forerunners, ..self }
+    }
+
+    /// The same for the main stream of `main`, and another for the claims of `copies`, which send single tables beside it. Both
+    /// use the same partitions, and their messages name one stream.
+    pub fn with_copies(self, main: ComponentId, copies: ComponentId) -> (Self, Self) {
+        let for_copies = Self {
+            queue: self.queue.clone(),
+            source: self.source.clone(),
+            publication: self.publication.clone(),
+            clock: self.clock.clone(),
+            forerunners: Vec::new(),
+            peer: Some(main),
+            is_for_copies: true,
+            claimed: Mutex::default(),
+        };
+        let peer = Some(copies);
+        (Self { peer, ..self }, for_copies)
     }
 }
 
@@ -95,12 +118,13 @@ impl Sink for TopicSink {
     }
 
     async fn claim(&self, token: ClaimToken, options: SinkOptions) -> Result<Arc<dyn Claim>, Failure> {
-        let lanes = if token.component.kind() == ComponentKind::FullImport {
+        let lanes = if token.component.kind() == ComponentKind::FullImport || self.is_for_copies {
             self.publication.import_lanes.max(1)
         } else {
             options.lanes.max(1)
         };
-        let stream = token.component.project().to_string();
+        let named = self.peer.as_ref().filter(|_| self.is_for_copies);
+        let stream = named.unwrap_or(&token.component).project().to_string();
         let component = token.component.clone();
         let run = format!("{component}.{}", token.epoch);
         // Announcements and records beside the changes have a lane of their own. An import writes records only before its rows.

@@ -45,3 +45,15 @@ pub fn add_column(
     );
     vec![alter("ADD", &first), fill, alter("MODIFY", column)]
 }
+
+/// The statement that gives a column this definition.
+pub fn modify_column(
+    table: &TableName,
+    column: &ColumnDefinition,
+    destination: &DestinationTraits,
+) -> String {
+    format!(
+        "ALTER TABLE {table} MODIFY COLUMN {}",
+        column_clause(column, destination.flavor)
+    )
+}

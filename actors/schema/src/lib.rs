@@ -25,7 +25,7 @@ mod syntax;
 mod track;
 mod traits;
 
-pub use add_column::{UNFINISHED_COLUMN, add_column};
+pub use add_column::{UNFINISHED_COLUMN, add_column, modify_column};
 pub use choose::ColumnProjection;
 pub use compare::{SchemaDifference, compatible, differences};
 pub use convert::{

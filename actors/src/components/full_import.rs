@@ -1,16 +1,19 @@
 //! Full import: copies the existing rows.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_apply::{
     CascadeScope, ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer, TableState,
 };
-use oms_core::{ClaimToken, Failure, Position, Sink, SinkOptions, Source, TableName, TableNameMapping};
+use oms_core::{
+    Claim, ClaimToken, Failure, Position, Sink, SinkOptions, Source, TableName, TableNameMapping,
+};
 use oms_proto::v1::{StepState, TableCounts};
 use oms_transform::FilterCounters;
 
 use super::{
+    ImportHandover,
     continuity::find_reset,
     definitions::{Baseline, BaselineReader},
     incr_sync::left_out_words,
@@ -51,6 +54,7 @@ pub struct FullImport {
     cascades: Option<CascadeScope>,
     guard: Option<Arc<DestinationGuard>>,
     baseline: Option<(BaselineReader, Vec<TableName>)>,
+    handover: Option<ImportHandover>,
 }
 
 impl FullImport {
@@ -64,6 +68,7 @@ impl FullImport {
             cascades: None,
             guard: None,
             baseline: None,
+            handover: None,
         }
     }
 
@@ -91,6 +96,21 @@ impl FullImport {
         Self { baseline, ..self }
     }
 
+    /// Leaves tables that it cannot finish to incremental synchronization. Without this they fail it.
+    #[must_use]
+    pub(crate) fn handing_over(self, handover: Option<ImportHandover>) -> Self {
+        Self { handover, ..self }
+    }
+
+    async fn claim(&self, token: ClaimToken) -> Result<Arc<dyn Claim>, Failure> {
+        let options = SinkOptions {
+            tables: Arc::default(),
+            lanes: 1,
+            conflicts: None,
+        };
+        self.sink.claim(token, options).await
+    }
+
     async fn store_baseline(&self, context: &Context, token: ClaimToken) -> Result<(), Failure> {
         let (Some((reader, tables)), Some(records)) = (&self.baseline, self.sink.records(&context.id)) else {
             return Ok(());
@@ -99,13 +119,7 @@ impl FullImport {
             return Ok(());
         }
         let baseline = reader.read(tables, &context.log).await?;
-        let options = SinkOptions {
-            tables: Arc::default(),
-            lanes: 1,
-            conflicts: None,
-        };
-        let claim = self.sink.claim(token, options).await?;
-        baseline.save(&*claim.record_writer()?).await
+        baseline.save(&*self.claim(token).await?.record_writer()?).await
     }
 
     fn config(&self) -> ImportConfig {
@@ -259,7 +273,18 @@ pub(super) fn verdict(report: &ImportReport) -> Result<String, Failure> {
 impl Behavior for FullImport {
     async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         context.progress.advance();
-        let pairs = load_pairs(&*self.source, &*self.sink, &self.settings.tables).await?;
+        let (handover, tables) = (self.handover.as_ref(), &self.settings.tables);
+        let mut changed = BTreeSet::new();
+        let pairs = match (load_pairs(&*self.source, &*self.sink, tables).await, handover) {
+            (Err(failure), Some(handover)) if !failure.is_transient() && !handover.rebuildable.is_empty() => {
+                Arc::new(
+                    handover
+                        .pairs((&*self.source, &*self.sink), tables, &mut changed)
+                        .await?,
+                )
+            }
+            (pairs, _) => pairs?,
+        };
         let scope = self.cascades.as_ref().filter(|_| self.settings.log_position);
         let pairs = with_reproduced_keys(pairs, &*self.source, scope).await?;
         let token = ClaimToken {
@@ -274,19 +299,27 @@ impl Behavior for FullImport {
         let importer = Importer::new(
             self.source.clone(),
             self.sink.clone(),
-            token,
+            token.clone(),
             pairs.clone(),
             self.config(),
         );
         let end = tokio::select! {
-            end = importer.run(&context.cancel) => end?,
+            end = importer.run(&context.cancel) => end,
             () = follow(context, &importer, &self.settings.tuning, self.left_out.as_deref()) => return Ok(RunCompletion::Stopped),
         };
         publish(context, &importer, self.left_out.as_deref());
-        let report = match end {
-            ImportEnd::Cancelled => return Ok(RunCompletion::Stopped),
-            ImportEnd::Finished(report) => report,
+        let has_expired = |failure: &Failure| handover.is_some_and(|h| h.has_expired(failure));
+        let mut report = match end {
+            Ok(ImportEnd::Cancelled) => return Ok(RunCompletion::Stopped),
+            Ok(ImportEnd::Finished(report)) => report,
+            Err(failure) if has_expired(&failure) => ImportReport { tables: Vec::new() },
+            Err(failure) => return Err(failure),
         };
+        if let Some(handover) = handover {
+            handover
+                .excuse(&*self.source, (&pairs, &mut report), &mut changed)
+                .await?;
+        }
         for table in report.tables.iter().filter(|t| t.conflicts > 0) {
             context.log.warn(format!(
                 "{}: {} kept as they were at the destination",
@@ -295,7 +328,20 @@ impl Behavior for FullImport {
             ));
         }
         let summary = verdict(&report)? + &left_out_words(self.left_out.as_deref());
-        for (pair, table) in pairs.iter().zip(&report.tables) {
+        let mut claim = importer.take_claim();
+        let unfinished = importer
+            .progress()
+            .read()
+            .into_iter()
+            .filter(|t| t.state != TableState::Finished);
+        let unfinished: BTreeSet<TableName> = unfinished.map(|table| table.table).collect();
+        if let Some(handover) = handover.filter(|_| !unfinished.is_empty() || !changed.is_empty()) {
+            let latest = claim.insert(self.claim(token).await?);
+            handover
+                .request((context, &**latest), &unfinished, &changed)
+                .await?;
+        }
+        for (pair, table) in pairs.iter().zip(&report.tables).filter(|_| unfinished.is_empty()) {
             if !pair.source.cascades.is_empty() && table.snapshot.is_none() {
                 context.log.warn(format!(
                     "{} was copied by chunks, not in one snapshot: if its foreign keys acted meanwhile, only verification \
@@ -306,7 +352,17 @@ impl Behavior for FullImport {
         }
         // Nothing of the import can commit any more: what was read is older than this.
         let safe_until = match self.settings.log_position {
-            true => Some(self.source.current_position().await?),
+            true => Some(
+                match (
+                    self.source.current_position().await,
+                    handover.and_then(|h| h.present.as_ref()),
+                ) {
+                    (Err(failure), Some(present)) if has_expired(&failure) => {
+                        present.current_position().await?
+                    }
+                    (now, _) => now?,
+                },
+            ),
             false => None,
         };
         // In a log that was reset meanwhile, that position would end safe mode too early.
@@ -315,7 +371,7 @@ impl Behavior for FullImport {
         {
             return Err(reset);
         }
-        if let Some((guard, claim)) = self.guard.as_ref().zip(importer.take_claim()) {
+        if let Some((guard, claim)) = self.guard.as_ref().zip(claim) {
             guard.mark(context, &*claim, safe_until.as_ref()).await?;
         }
         if let Some(safe_until) = safe_until {

@@ -7,6 +7,7 @@ mod followed_log;
 mod full_import;
 mod full_verification;
 mod idle_log;
+mod import_handover;
 mod incr_sync;
 mod log_feed;
 mod log_registry;
@@ -18,7 +19,6 @@ mod plural;
 mod precheck;
 mod preview;
 mod primary_watch;
-mod reconciled_log;
 mod recopy;
 mod recorder;
 mod repair;
@@ -40,6 +40,7 @@ pub use definitions::{
 pub use failed_change::FailedChange;
 pub use full_import::{FullImport, FullImportSettings};
 pub use full_verification::{FullVerification, FullVerificationSettings};
+pub(crate) use import_handover::ImportHandover;
 pub use incr_sync::{
     DdlReplicationSettings, IncrSync, IncrSyncSettings, LoopCount, SafeModeTables, SettleTarget,
     UserInterventions,
@@ -52,7 +53,6 @@ pub use pairs::load_pairs_each;
 pub(crate) use precheck::{Precheck, cascade_scope};
 pub use precheck::{precheck_items, refuse_cycles, shared_topics};
 pub use primary_watch::PrimaryWatch;
-pub use reconciled_log::{AsOfSourceFactory, ReconcileSettings};
 pub(crate) use recopy::{Recopy, StoppedSync};
 pub(crate) use schema_migration::{MissedTables, SchemaMigration, SchemaPhase};
 pub use shared_store::SharedStore;
@@ -60,5 +60,7 @@ pub use store::{LogReaders, Store, StoreSettings};
 pub(crate) use switchover::{ContinuousVerification, Switchover, VerificationFactory};
 pub use switchover::{SwitchoverDatabases, reverse_missing, sub_step, untracked_plan};
 pub use table_sync::SkippedChange;
-pub(crate) use table_sync::{CopySourceFactory, TableStates, TableSyncSettings};
+pub(crate) use table_sync::{
+    CopySourceFactory, TableStates, TableSyncSettings, copy_component, edited_objects,
+};
 pub(crate) use topic_creation::TopicCreation;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oms_apply::CascadeScope;
-use oms_core::{Failure, Sink, Source, TableNameMapping, TablePair, codes};
+use oms_core::{Failure, Sink, Source, TableName, TableNameMapping, TablePair, TableSchema, codes};
 
 /// Reads the definitions of all tables at both sides and pairs their columns by name.
 ///
@@ -17,7 +17,14 @@ pub(crate) async fn load_pairs(
     let names: Vec<_> = mappings.iter().map(|m| m.source.clone()).collect();
     let targets: Vec<_> = mappings.iter().map(|m| m.destination.clone()).collect();
     let at_source = source.load_tables(&names).await?;
-    let at_destination = sink.load_tables(&targets).await?;
+    let at_destination = match sink.announces() {
+        true => at_source
+            .iter()
+            .zip(&targets)
+            .map(|(table, to)| Some(as_published(table, to)))
+            .collect(),
+        false => sink.load_tables(&targets).await?,
+    };
     let missing: Vec<_> = targets
         .iter()
         .zip(&at_destination)
@@ -33,6 +40,16 @@ pub(crate) async fn load_pairs(
         .map(|(s, d)| TablePair::by_name(Arc::new(s), Arc::new(d)))
         .collect::<Result<Vec<_>, _>>()?;
     Ok(Arc::new(pairs))
+}
+
+/// A table as messages have it: with what the source computes.
+pub(crate) fn as_published(table: &TableSchema, to: &TableName) -> TableSchema {
+    let mut schema = table.clone();
+    schema.name = to.clone();
+    for column in &mut schema.columns {
+        column.generated = None;
+    }
+    schema
 }
 
 /// The pairs with just the foreign keys whose actions are reproduced: none without a scope, or where the source logs them.

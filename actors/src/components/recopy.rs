@@ -75,7 +75,7 @@ impl StoppedSync {
         }
         claim.forget_announcements().await?;
         if claim.checkpoint().await?.is_some() {
-            move_checkpoint(&*claim, start).await?;
+            move_checkpoint(&*claim, start, 0).await?;
         }
         Ok(())
     }

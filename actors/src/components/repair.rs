@@ -24,14 +24,18 @@ pub(super) fn lane_state(applied: u64, position: Position) -> LaneState {
     }
 }
 
-/// Makes the claim's checkpoint exactly this position, and gives the state that says so.
-pub(super) async fn move_checkpoint(claim: &dyn Claim, to: &Position) -> Result<LaneState, Failure> {
+/// Makes the claim's checkpoint exactly this position, with a number above `floor`, and gives the state that says so.
+pub(super) async fn move_checkpoint(
+    claim: &dyn Claim,
+    to: &Position,
+    floor: u64,
+) -> Result<LaneState, Failure> {
     // The highest number of all lanes decides.
     let last = claim.checkpoint().await?.map_or(0, |checkpoint| {
         let above = checkpoint.above.ranges().last();
         above.map_or(checkpoint.watermark.applied, |range| range.1)
     });
-    let state = lane_state(last.saturating_add(1), to.clone());
+    let state = lane_state(last.max(floor).saturating_add(1), to.clone());
     let mut applier = claim.applier(LaneId(0)).await?;
     applier.begin().await?;
     applier.commit(&state).await?;

@@ -79,9 +79,6 @@ impl DdlHandler for ClaimedTruncation {
             pairs,
             manual,
         } = self;
-        let Position::Lsn(at) = &ddl.position else {
-            return Err(Failure::new(codes::apply::INTERNAL, "TRUNCATE without an LSN"));
-        };
         let due = ddl
             .context
             .truncated
@@ -102,20 +99,31 @@ impl DdlHandler for ClaimedTruncation {
             .zip(pairs.iter())
             .filter(|(_, pair)| truncated.contains(&&pair.source.name));
         for (number, pair) in emptied {
-            if !rules.publishes {
-                claim.clear_table(number).await?;
-                continue;
+            match rules.publishes {
+                true => announce_truncation(&**claim, ddl, (number, pair)).await?,
+                false => claim.clear_table(number).await?,
             }
-            let announcement = DdlAnnouncement {
-                number: (at.lsn, u64::from(at.part) << 32 | u64::from(number)),
-                kind: DdlStatementKind::TruncateTable,
-                statement: format!("TRUNCATE TABLE {}", pair.destination.name),
-                tables: vec![(pair.source.name.clone(), pair.destination.name.clone())],
-                position: ddl.position.clone(),
-                source_time_us: ddl.source_time_us,
-            };
-            claim.announce(&announcement).await?;
         }
         Ok(AfterDdl::Continue)
     }
+}
+
+/// Sends a logged TRUNCATE of the table with this number to a queue, once.
+pub(super) async fn announce_truncation(
+    claim: &dyn Claim,
+    ddl: &LoggedDdl,
+    (number, pair): (u32, &TablePair),
+) -> Result<(), Failure> {
+    let Position::Lsn(at) = &ddl.position else {
+        return Err(Failure::new(codes::apply::INTERNAL, "TRUNCATE without an LSN"));
+    };
+    let announcement = DdlAnnouncement {
+        number: (at.lsn, u64::from(at.part) << 32 | u64::from(number)),
+        kind: DdlStatementKind::TruncateTable,
+        statement: format!("TRUNCATE TABLE {}", pair.destination.name),
+        tables: vec![(pair.source.name.clone(), pair.destination.name.clone())],
+        position: ddl.position.clone(),
+        source_time_us: ddl.source_time_us,
+    };
+    claim.announce(&announcement).await
 }

@@ -81,6 +81,7 @@ pub(super) fn follow_settings(
         })?;
     Ok(DdlReplicationSettings {
         ports,
+        merged: None,
         selection: FollowedSelection {
             named,
             removed,
@@ -93,6 +94,7 @@ pub(super) fn follow_settings(
                     .filter(|_| !is_sub_project && !is_system(&table.database))
             }),
             databases,
+            merges: spec.merge_tables,
             choices: table_transforms(spec, &project.selection),
         },
         decisions: decisions.collect(),

@@ -9,9 +9,11 @@ use oms_apply::{ExistingPolicy, ImportConfig, ImportTuning};
 use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Epoch, Failure, TableName, TableNameMapping};
 use oms_plan::{
-    captured_tables, facts, mappings, options::full, position, steps_include, table_name, transformed,
+    Operation, captured_tables, facts, mappings, options::full, position, steps_include, table_name,
+    transformed, transforms,
 };
 use oms_proto::{
+    Feature,
     meta::{ProjectRecord, QualifiedName},
     v1::StepKind,
 };
@@ -19,7 +21,7 @@ use oms_proto::{
 use super::Assignment;
 use crate::{
     Behavior, FullImport, FullImportSettings, Live,
-    components::{Recopy, StoppedSync, cascade_scope},
+    components::{ImportHandover, Recopy, StoppedSync, cascade_scope, edited_objects},
     destination::DestinationGuard,
 };
 
@@ -37,6 +39,36 @@ impl Assignment<'_> {
             let spec = record.and_then(|r| r.public.as_ref()?.spec.as_ref());
             spec.map_or(first, full::tuning)
         })
+    }
+
+    /// `None` unless incremental synchronization may empty and copy the import's tables.
+    fn import_handover(&self) -> Result<Option<ImportHandover>, Failure> {
+        let (project, spec) = (self.project, &self.spec);
+        let is_possible = self.obstacle(Operation::CopyTable).is_none()
+            && project.public.as_ref().is_some_and(|p| p.parent.is_empty())
+            && !project.existing_rows_accepted
+            && full::config(spec).existing != ExistingPolicy::Ignore
+            && self.factory.metadata.state()?.supports(Feature::TableStates);
+        if !is_possible {
+            return Ok(None);
+        }
+        let present = self.source.capabilities().as_of_reads.then(|| {
+            self.source.as_source()?.source(SourceOptions {
+                tables: captured_tables(project),
+                ..self.source_options(&self.id.to_string())
+            })
+        });
+        let mut rebuildable = BTreeSet::new();
+        if self.obstacle(Operation::AutomaticRebuild).is_none() {
+            let (filtered, edited) = (transforms(spec, &project.selection), edited_objects(project));
+            rebuildable.extend(mappings(project).into_iter().map(|table| table.source));
+            rebuildable.retain(|name| !filtered.contains_key(name) && !edited.contains(name));
+        }
+        Ok(Some(ImportHandover {
+            metadata: self.metadata(),
+            present: present.transpose()?,
+            rebuildable,
+        }))
     }
 
     pub(super) fn full_import(&self, guard: Arc<DestinationGuard>) -> Result<Arc<dyn Behavior>, Failure> {
@@ -74,6 +106,7 @@ impl Assignment<'_> {
             .with_baseline(baseline)
             .cascading(cascade_scope(spec, &project.selection))
             .guarded(guard.clone())
+            .handing_over(self.import_handover()?)
             .leaving_out(left_out);
         let Some(recopy) = &project.recopy else {
             return Ok(Arc::new(import));

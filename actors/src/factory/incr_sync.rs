@@ -5,18 +5,20 @@ use std::{sync::Arc, time::Duration};
 use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, TableName, codes};
 use oms_plan::{
-    NewTables, all_mappings, facts, mappings,
+    NewTables, Operation, all_mappings, facts, filtered, mappings, merged,
     options::{conflicts::conflict_rule, incremental},
-    position, table_name, transformed, transforms,
+    position, table_name, transforms,
 };
 use oms_proto::{
     meta::{ComponentFacts, ProjectRecord},
     v1::ProjectSpec,
 };
+use oms_transform::MergedSource;
 
-use super::{Assignment, ddl, reconciling, shared_log};
+use super::{Assignment, ddl, shared_log};
 use crate::{
-    Behavior, DdlPosition, IncrSync, IncrSyncSettings, SafeModeTables, SettleTarget, UserInterventions,
+    Behavior, DdlPosition, DdlReplicationSettings, IncrSync, IncrSyncSettings, SafeModeTables, SettleTarget,
+    UserInterventions,
     components::{NewTableWatch, cascade_scope},
     destination::DestinationGuard,
 };
@@ -31,20 +33,22 @@ impl Assignment<'_> {
             ..self.source_options(id.as_str())
         })?;
         let history = self.history(&server)?;
-        let (log, left_out) = transformed(history.source.clone(), project);
-        // A net change stands for many transactions, and its number for another one after the next capture.
-        let names_transactions =
-            !spec.publishes() && !source.capabilities().net_changes && !source.capabilities().cells;
-        let dialect = match names_transactions {
-            true => Some(self.destination.as_destination()?.dialect()),
-            false => None,
+        let (log, left_out) = filtered(history.source.clone(), project);
+        let merged = spec
+            .merge_tables
+            .then(|| MergedSource::new(log.clone(), merged(project)));
+        let log = merged.clone().map_or(log, |merged| Arc::new(merged));
+        let dialect = match self.obstacle(Operation::SkipTransaction) {
+            None => Some(self.destination.as_destination()?.dialect()),
+            Some(_) => None,
         };
-        let columns = match source.capabilities().column_changes && !spec.publishes() {
-            true => source.route_to(&self.destination)?.column_changes(project),
-            false => None,
+        let columns = match spec.publishes() {
+            _ if !source.capabilities().column_changes => None,
+            true => source.as_source()?.column_changes(project),
+            false => source.route_to(&self.destination)?.column_changes(project),
         };
-        let (sink, settings) = (self.sink(&log)?, self.sync_settings()?);
-        let table_states = self.table_states(sink.clone(), &settings)?;
+        let ([sink, copy_sink], settings) = (self.sync_sinks(&log)?, self.sync_settings()?);
+        let table_states = self.table_states([sink.clone(), copy_sink], columns.clone(), &settings)?;
         let follows_catalog = spec.replicates_ddl() && source.capabilities().column_changes;
         let sync = IncrSync::new(log, sink, self.factory.log_registry.clone(), settings)
             .guarded(guard)
@@ -62,16 +66,13 @@ impl Assignment<'_> {
                     .then(|| shared_tables(project, spec)),
             )
             .cascading(cascade_scope(spec, &project.selection))
-            .reconciling(reconciling::how(self.metadata(), id, source, project))
+            .reconciling(self.reconciles())
             .counting_loops(Arc::new(move || filter.transactions()));
         Ok(Arc::new(match spec.replicates_ddl() && !follows_catalog {
-            true => sync.following(ddl::follow_settings(
-                project,
-                spec,
-                source,
-                &self.destination,
-                server,
-            )?),
+            true => sync.following(DdlReplicationSettings {
+                merged,
+                ..ddl::follow_settings(project, spec, source, &self.destination, server)?
+            }),
             false => sync,
         }))
     }
@@ -123,7 +124,7 @@ impl Assignment<'_> {
             config: incremental::config(spec, source),
             log_project: shared_log::read_by(project),
             publishes: spec.publishes(),
-            source_awaits_apply: source.cells,
+            source_awaits_apply: source.awaits_apply,
             conflicts: spec.conflicts.as_ref().map(conflict_rule),
             caught_up: Duration::from_secs(incremental::resolved(spec, source).caught_up_seconds.into()),
             settle: match project.settle {
@@ -132,7 +133,7 @@ impl Assignment<'_> {
                 }),
                 false => None,
             },
-            always_safe: if source.cells || source.upserts || filters_new_tables {
+            always_safe: if source.range_changes || source.upserts || filters_new_tables {
                 SafeModeTables::All
             } else {
                 let filtered = transforms(spec, &project.selection).into_iter();
@@ -186,16 +187,13 @@ fn interventions(project: &ProjectRecord) -> Result<UserInterventions, Failure> 
 /// The tables whose destination may hold other rows than theirs.
 fn shared_tables(project: &ProjectRecord, spec: &ProjectSpec) -> Vec<TableName> {
     let (all, shapes) = (all_mappings(project), transforms(spec, &project.selection));
+    let merged = merged(project);
     let shared = all.iter().filter(|table| {
         let has_all_changes = shapes
             .get(&table.source)
             .is_none_or(|shape| shape.changes.is_all());
-        let is_alone = all
-            .iter()
-            .filter(|other| other.destination == table.destination)
-            .count()
-            == 1;
-        !(has_all_changes && is_alone && spec.conflicts.is_none())
+        let is_merged = merged.is_hidden(&table.source) || merged.members(&table.source).is_some();
+        !has_all_changes || is_merged || spec.conflicts.is_some()
     });
     shared.map(|table| table.source.clone()).collect()
 }

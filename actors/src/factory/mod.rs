@@ -1,10 +1,10 @@
 //! Builds a project's components from its record.
 
+mod advice;
 mod ddl;
 mod full_import;
 mod history;
 mod incr_sync;
-mod reconciling;
 mod shared_log;
 mod sink;
 mod store;
@@ -13,21 +13,22 @@ mod verification;
 
 use std::{path::PathBuf, sync::Arc};
 
-use oms_connector::{DataSource, SourceOptions};
-use oms_core::{ComponentId, ComponentKind, Failure};
+use oms_connector::{DataSource, SelectionChange, SourceOptions};
+use oms_core::{ComponentId, ComponentKind, Failure, TableName};
 use oms_meta::{direction_ended, prepares_constraints};
 use oms_plan::{
-    mappings, message_options,
+    Operation, mappings, message_options,
     options::{incremental::applies_partial_rows, schema::restrict_to_level},
-    server_id, spec_of, table_name,
+    route_obstacle, server_id, spec_of, table_name,
 };
 use oms_proto::{
+    Feature,
     meta::{ComponentRecord, ProjectRecord},
-    v1::{ProjectSpec, StepKind},
+    v1::{LostChanges, ObjectChange, ObjectChangeKind, ObjectChangeState, ProjectSpec, StepKind},
 };
 
 use crate::{
-    Behavior, LogRegistry, Metadata,
+    Behavior, Live, LogRegistry, Metadata,
     components::{MissedTables, Precheck, SchemaMigration, SchemaPhase, Switchover, TopicCreation},
     destination::{DestinationGuard, GuardedBehavior, ProjectDestination},
 };
@@ -102,12 +103,44 @@ impl Assignment<'_> {
             metadata: self.metadata(),
             destination: ProjectDestination::new(&self.destination, self.project)?,
         });
-        let inner = build(self, guard.clone())?;
+        let refused = self.refused_commands();
+        let inner = Arc::new(advice::CheckedAdvice {
+            inner: build(self, guard.clone())?,
+            refused,
+        });
         Ok(Arc::new(GuardedBehavior { guard, inner }))
     }
 
     fn metadata(&self) -> Metadata {
         self.factory.metadata.clone()
+    }
+
+    /// Why the project's route does not support this.
+    fn obstacle(&self, operation: Operation) -> Option<String> {
+        route_obstacle(
+            operation,
+            &self.spec,
+            (self.source.capabilities(), self.destination.capabilities()),
+        )
+    }
+
+    /// Whether the project compares all rows after a gap in the log, as it is at any time. `None`: its source cannot show them as
+    /// they were.
+    fn reconciles(&self) -> Option<Live<bool>> {
+        let (metadata, project) = (self.metadata(), self.id.project().to_string());
+        let is_wanted = move || {
+            let state = metadata.state().ok()?;
+            let options = state
+                .project(&project)?
+                .public
+                .as_ref()?
+                .spec
+                .as_ref()?
+                .incremental?;
+            Some(options.lost_changes() == LostChanges::Reconcile)
+        };
+        let has_past = self.source.capabilities().as_of_reads;
+        has_past.then(|| Live::new(move || is_wanted() == Some(true)))
     }
 
     /// How the project reads its source; `reader` is the name from which its number at the server is derived.
@@ -117,6 +150,12 @@ impl Assignment<'_> {
             project: Some(self.id.project().clone()),
             partial_rows: applies_partial_rows(&self.spec),
             replicates_ddl: self.spec.replicates_ddl(),
+            // An older node would not know positions that name a change.
+            selection_changes: match self.factory.metadata.state() {
+                Ok(state) if state.supports(Feature::TableStates) => selection_changes(self.project),
+                _ => Vec::new(),
+            },
+            for_messages: self.spec.publishes(),
             spill_dir: Some(self.factory.logs_dir.clone()),
             hbase: self.spec.hbase.clone().unwrap_or_default(),
             ..SourceOptions::default()
@@ -181,4 +220,21 @@ impl Assignment<'_> {
             },
         }))
     }
+}
+
+/// The tables that were added to the project and removed from it.
+fn selection_changes(project: &ProjectRecord) -> Vec<SelectionChange> {
+    let changes = project.public.iter().flat_map(|project| &project.changes);
+    let change = |change: &ObjectChange| {
+        let tables = change.objects.iter().filter(|object| !object.view);
+        SelectionChange {
+            number: change.number,
+            adds: change.kind() == ObjectChangeKind::Add,
+            tables: tables.map(|o| TableName::new(&o.database, &o.table)).collect(),
+        }
+    };
+    changes
+        .filter(|c| c.state() == ObjectChangeState::Succeeded)
+        .map(change)
+        .collect()
 }

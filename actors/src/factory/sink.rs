@@ -13,12 +13,13 @@ use oms_proto::{
 use oms_publish::TopicSink;
 
 use super::Assignment;
+use crate::components::copy_component;
 
 impl Assignment<'_> {
     /// The destination's tables, or the topics for the tables of `source`.
     pub(super) fn sink(&self, source: &Arc<dyn Source>) -> Result<Arc<dyn Sink>, Failure> {
         let spec = &self.spec;
-        let Some(options) = message_options(spec) else {
+        let Some(topics) = self.topic_sink(source)? else {
             let settings = SinkSettings {
                 bidirectional: spec.is_bidirectional(),
                 protects_other_rows: spec.is_bidirectional() && self.source.capabilities().net_changes,
@@ -28,6 +29,25 @@ impl Assignment<'_> {
                 collator: self.source.as_source()?.collator(),
             };
             return Ok(self.destination.as_destination()?.sink(settings));
+        };
+        Ok(Arc::new(topics))
+    }
+
+    /// The sinks of the main stream and of the copies of single tables beside it.
+    pub(super) fn sync_sinks(&self, source: &Arc<dyn Source>) -> Result<[Arc<dyn Sink>; 2], Failure> {
+        let Some(topics) = self.topic_sink(source)? else {
+            let sink = self.sink(source)?;
+            return Ok([sink.clone(), sink]);
+        };
+        let (main, copies) = topics.with_copies(self.id.clone(), copy_component(self.id.project())?);
+        Ok([Arc::new(main), Arc::new(copies)])
+    }
+
+    /// `None` unless the destination is a queue.
+    fn topic_sink(&self, source: &Arc<dyn Source>) -> Result<Option<TopicSink>, Failure> {
+        let spec = &self.spec;
+        let Some(options) = message_options(spec) else {
+            return Ok(None);
         };
         let (queue, origin) = (
             self.destination.as_queue()?,
@@ -46,7 +66,7 @@ impl Assignment<'_> {
         let metadata = self.metadata();
         let clock = Arc::new(move || metadata.now_ms());
         let sink = TopicSink::new(queue.sink(spec), source.clone(), publication, clock);
-        Ok(Arc::new(sink.after(predecessors(self.id, self.project))))
+        Ok(Some(sink.after(predecessors(self.id, self.project))))
     }
 }
 

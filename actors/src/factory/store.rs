@@ -7,7 +7,7 @@ use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, Pro
 use oms_meta::reads_from_stop;
 use oms_plan::{captured_tables, facts, log_family, options::incremental, position};
 
-use super::{Assignment, full_import::sync_epoch, reconciling, shared_log};
+use super::{Assignment, full_import::sync_epoch, shared_log};
 use crate::{
     Behavior, Live, Metadata, PrimaryWatch, SharedStore, Store, StoreSettings, components::StoppedSync,
 };
@@ -84,11 +84,11 @@ impl Assignment<'_> {
             .starting_at_present(restarts)
             .moving_checkpoint(sync)
             .after_import(end_of_import(self.metadata(), id))
-            .confirming(noted_as_applied(self.metadata(), id), capabilities.cells)
+            .confirming(noted_as_applied(self.metadata(), id), capabilities.awaits_apply)
             .keeping_slot(switches_over(self.metadata(), id));
-        Ok(Arc::new(match capabilities.as_of_reads {
-            true => store.recreating_log(reconciling::is_wanted(self.metadata(), id)),
-            false => store,
+        Ok(Arc::new(match self.reconciles() {
+            Some(wanted) => store.recreating_log(wanted),
+            None => store,
         }))
     }
 }

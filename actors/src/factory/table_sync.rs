@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use oms_connector::SourceOptions;
+use oms_connector::{ColumnChanges, SourceOptions};
 use oms_core::{Failure, LoopFilter, LoopPrevention, Sink};
 use oms_plan::{
-    NewTables, TableOperation, captured_tables,
+    NewTables, Operation, captured_tables, filtered,
     options::{full, incremental},
-    table_obstacle, transformed, transforms,
+    transforms,
 };
 
 use super::Assignment;
@@ -20,20 +20,29 @@ impl Assignment<'_> {
     /// `None` if the project cannot copy single tables.
     pub(super) fn table_states(
         &self,
-        sink: Arc<dyn Sink>,
+        [sink, copy_sink]: [Arc<dyn Sink>; 2],
+        catalog: Option<Arc<dyn ColumnChanges>>,
         sync: &IncrSyncSettings,
     ) -> Result<Option<Arc<TableStates>>, Failure> {
-        let (project, spec, capabilities) = (self.project, &self.spec, self.source.capabilities());
-        if table_obstacle(TableOperation::Copy, spec, capabilities).is_some() {
+        let (project, spec) = (self.project, &self.spec);
+        // Any project of such a source can be set to reconcile, which says that the destination has no rows of its own.
+        if self.obstacle(Operation::CopyTable).is_some() && self.reconciles().is_none() {
             return Ok(None);
         }
-        let route = self.source.route_to(&self.destination)?;
-        let destination = self.destination.as_destination()?;
-        let rebuilder = destination.rebuilder(route);
+        let (rebuilder, dialect) = match spec.publishes() {
+            true => (None, None),
+            false => {
+                let destination = self.destination.as_destination()?;
+                let route = self.source.route_to(&self.destination)?;
+                (destination.rebuilder(route), Some(destination.dialect()))
+            }
+        };
         let is_sub_project = project.public.as_ref().is_some_and(|p| !p.parent.is_empty());
-        let automatic_rebuild = match table_obstacle(TableOperation::AutomaticRebuild, spec, capabilities) {
+        let automatic_rebuild = match self.obstacle(Operation::AutomaticRebuild) {
             Some(obstacle) => Err(obstacle),
-            None if rebuilder.is_none() => Err("tables of this destination cannot be replaced".to_owned()),
+            None if rebuilder.is_none() && !spec.publishes() => {
+                Err("tables of this destination cannot be replaced".to_owned())
+            }
             None if is_sub_project => Err("it is being added to its project".to_owned()),
             None => Ok(incremental::max_rebuild_bytes(spec)),
         };
@@ -41,18 +50,25 @@ impl Assignment<'_> {
             metadata: self.metadata(),
             project: self.id.project().clone(),
             log_registry: self.factory.log_registry.clone(),
+            log_project: sync.log_project.as_ref().unwrap_or(self.id.project()).clone(),
             source: self.copy_source(),
+            catalog,
             sink,
+            copy_sink,
             rebuilder,
             import: full::config(spec),
             tuning: self.import_tuning(),
-            apply: sync.config.clone(),
+            apply: match spec.publishes() {
+                true => sync.config.clone().for_messages(None),
+                false => sync.config.clone(),
+            },
+            merges: spec.merge_tables,
             cascades: cascade_scope(spec, &project.selection),
             always_safe: sync.always_safe.clone(),
             replays_onto_backup: incremental::replays_onto_backup(spec),
             // A sub-project takes no requests, so its tables could not come back.
             parks: spec.parks_tables() && !is_sub_project,
-            skips_bad_values: (spec.skips_bad_values() && !is_sub_project).then(|| destination.dialect()),
+            skips_bad_values: dialect.filter(|_| spec.skips_bad_values() && !is_sub_project),
             automatic_rebuild,
             filtered: transforms(spec, &project.selection).into_keys().collect(),
             new_tables: spec.replicates_ddl().then(|| NewTables::of(spec)).transpose()?,
@@ -75,7 +91,7 @@ impl Assignment<'_> {
                 as_of: as_of.cloned(),
                 ..options.clone()
             };
-            Ok(transformed(source.as_source()?.source(options)?, &project).0)
+            Ok(filtered(source.as_source()?.source(options)?, &project).0)
         })
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use oms_node::CONNECTORS;
-use oms_plan::{TableOperation, add_message_section, check_ends, check_spec, table_obstacle};
+use oms_plan::{Operation, add_message_section, check_ends, check_spec, route_obstacle};
 use oms_proto::v1::{CaptureMethod, Connection, DataSourceKind, ProjectSpec};
 
 const SOURCES: [(&str, DataSourceKind, CaptureMethod); 6] = [
@@ -31,7 +31,7 @@ const FOLLOW: &str = "incremental: {ddl: follow}";
 const CHANGES: &str = "steps: {incremental: true}";
 
 /// A row's label, the keys that it adds to a spec, and the command that is then asked for.
-const OPTIONS: [(&str, &[&str], Option<TableOperation>); 14] = [
+const OPTIONS: [(&str, &[&str], Option<Operation>); 17] = [
     ("`ddl: follow`", &[FOLLOW], None),
     (
         "`follow` with a DML filter",
@@ -65,18 +65,25 @@ const OPTIONS: [(&str, &[&str], Option<TableOperation>); 14] = [
     ),
     ("`share_log`", &["share_log: true"], None),
     ("`merge_tables`", &["merge_tables: true"], None),
-    ("`objects add`", &[], Some(TableOperation::Add)),
+    (
+        "`merge_tables` with `follow`",
+        &["merge_tables: true", FOLLOW],
+        None,
+    ),
+    ("`objects add`", &[], Some(Operation::AddObjects)),
     (
         "recopy or repair while other tables flow",
         &[],
-        Some(TableOperation::Copy),
+        Some(Operation::CopyTable),
     ),
-    ("`rebuild` under `stop`", &[], Some(TableOperation::Rebuild)),
+    ("`rebuild` under `stop`", &[], Some(Operation::RebuildTable)),
     (
         "automatic rebuild under `follow`",
         &[FOLLOW],
-        Some(TableOperation::AutomaticRebuild),
+        Some(Operation::AutomaticRebuild),
     ),
+    ("`--skip-transaction`", &[], Some(Operation::SkipTransaction)),
+    ("switchover", &[], Some(Operation::Switchover)),
 ];
 
 fn obstacle(source: usize, destination: DataSourceKind, option: usize) -> Option<String> {
@@ -102,7 +109,7 @@ fn obstacle(source: usize, destination: DataSourceKind, option: usize) -> Option
     add_message_section(&mut spec, ends.1);
     match check_spec(&spec, ends.0).and_then(|()| check_ends(&spec, ends)) {
         Err(failure) => Some(failure.detail().to_owned()),
-        Ok(()) => table_obstacle(operation?, &spec, ends.0),
+        Ok(()) => route_obstacle(operation?, &spec, ends),
     }
 }
 

@@ -23,6 +23,7 @@ async fn objects_that_cannot_move() {
         "INSERT INTO shop.old VALUES (1, 1)",
         "CREATE TABLE shop.vectors (id INT PRIMARY KEY, v VECTOR(3))",
         "CREATE TABLE shop.floating (f FLOAT PRIMARY KEY)",
+        "INSERT INTO shop.floating VALUES (1.1), (-0e0)",
     ];
     root.run_all(&statements).await.unwrap();
     let (project, node) = (&scenario.project, &scenario.node);
@@ -89,25 +90,23 @@ async fn objects_that_cannot_move() {
         &types.message,
         &["OMS-SRC-0016", "`shop`.`vectors`", "`v`", "vector"],
     );
-    let keys = item(&found.items, "DB_DATA_TYPE_INDEX");
-    mentions(&keys.message, &["OMS-IMPORT-0003", "`shop`.`floating`"]);
-    assert!(!keys.skippable && !keys.action.is_empty());
+    assert!(!types.skippable && !types.action.is_empty());
 
     // What can be skipped is skipped by name; what cannot be is not.
     let spec = skipping(
-        &["DB_ENGINE", "DB_DATA_TYPE_INDEX"],
-        only(&["fine", "old", "floating"], &[]),
+        &["DB_ENGINE", "DB_DATA_TYPE"],
+        only(&["fine", "old", "vectors", "floating"], &[]),
     );
     scenario.launch(spec).await.unwrap();
     let (code, message) = project.wait_failed(node).await.unwrap();
     assert_eq!(code, "OMS-PRECHECK-0001");
-    mentions(&message, &["DB_DATA_TYPE_INDEX", "`shop`.`floating`"]);
+    mentions(&message, &["DB_DATA_TYPE", "`shop`.`vectors`"]);
     assert!(!message.contains("DB_ENGINE"), "{message}");
     let items = project.precheck_items(node).await.unwrap();
     let engine = items.iter().find(|i| i.key == "DB_ENGINE").unwrap();
     assert_eq!(engine.status(), PrecheckStatus::Skipped, "{engine:?}");
     // Fixed at the source, the same project goes on.
-    root.query_drop("ALTER TABLE shop.floating MODIFY f INT NOT NULL")
+    root.query_drop("ALTER TABLE shop.vectors DROP COLUMN v")
         .await
         .unwrap();
     project.resume(node).await.unwrap().unwrap();
@@ -127,7 +126,7 @@ async fn objects_that_cannot_move() {
         .await
         .unwrap();
     scenario
-        .assert_equal("shop", &["fine", "old", "floating"])
+        .assert_equal("shop", &["fine", "old", "vectors", "floating"])
         .await
         .unwrap();
 }

@@ -170,6 +170,29 @@ async fn rows_and_ddl_arrive_through_a_service_that_lags_and_leaves() {
             .unwrap()
             > 20
     );
+
+    // The destination now is a backup as of this position.
+    let name = &project.name;
+    for command in ["pause", "release --watch --yes", "delete --yes"] {
+        shell(node, source).ok(&format!("project {command} {name}"));
+    }
+    let at = log.query_strings("SHOW MASTER STATUS").await.unwrap().remove(0);
+    application
+        .query_drop("INSERT INTO shop.keyless VALUES (1, 'after')")
+        .await
+        .unwrap();
+    let spec = ProjectSpec {
+        steps: Some(Steps {
+            incremental: true,
+            ..Steps::default()
+        }),
+        start_position: format!("{}:{}", at[0], at[1]),
+        ..scenario.spec(&["shop"])
+    };
+    scenario.launch(spec).await.unwrap();
+    follows(project, node).await;
+    project.wait_caught_up(node).await.unwrap();
+    scenario.assert_equal("shop", &TABLES).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -253,6 +253,13 @@ async fn a_run_that_begins_after_a_renaming_names_it() {
         bed.node.restart().await.unwrap();
         bed.assert_stops("OMS-APPLY-0003", &[format!("`n` {RENAMED_TO} `m`").as_str()])
             .await;
+        // A rebuild is a way out, and the same kind of change stops the project again.
+        super::reverse::omsnode(&bed.node, 0, "project rebuild test --table public.t");
+        bed.run("INSERT INTO t VALUES (1, 2)").await;
+        bed.caught_up().await;
+        bed.assert_same("id, m", "t").await;
+        bed.run("ALTER TABLE t RENAME m TO n").await;
+        bed.assert_stops("OMS-APPLY-0003", &[RENAMED_TO]).await;
     }
 }
 

@@ -1,8 +1,9 @@
 //! `incremental.ddl: follow`: changed tables are rebuilt, and new ones join.
 
-use oms_proto::v1::TableState;
+use oms_proto::v1::{StepKind, StepState, TableState};
 
 use super::{Bed, reverse::omsnode};
+use crate::wording::WAITS_FOR_COPY;
 
 const TABLES: &str = "
     CREATE TYPE role AS ENUM ('user', 'admin');
@@ -12,11 +13,13 @@ const TABLES: &str = "
     CREATE TABLE event (m int, id int, PRIMARY KEY (m, id)) PARTITION BY LIST (m);
     CREATE TABLE event_1 PARTITION OF event FOR VALUES IN (1);
     CREATE TABLE event_2 PARTITION OF event FOR VALUES IN (2);
+    CREATE VIEW staff AS SELECT id FROM member;
+    CREATE VIEW retired AS SELECT id FROM member;
     INSERT INTO member VALUES (1, 'a', 'user'), (2, 'b', 'admin');
     INSERT INTO post VALUES (1, 1);
     INSERT INTO event VALUES (1, 1), (2, 2);";
 
-const NAMES: &str = "SELECT table_name FROM information_schema.tables WHERE table_schema = 'shop' ORDER BY 1";
+const NAMES: &str = "SELECT table_name FROM information_schema.tables WHERE table_schema = 'shop' AND table_type <> 'VIEW' ORDER BY 1";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deployment_stops_nothing() {
@@ -61,17 +64,31 @@ async fn a_deployment_stops_nothing() {
         "TRUNCATE keyless; INSERT INTO keyless VALUES (3), (3)",
         "INSERT INTO event_1 VALUES (1, 5); ALTER TABLE tag ADD note text DEFAULT 'n'",
         "ALTER TYPE role RENAME VALUE 'user' TO 'reader'",
+        "CREATE OR REPLACE VIEW staff AS SELECT id, name FROM member; DROP VIEW retired",
+        "CREATE VIEW posts AS SELECT id FROM article",
     ] {
         bed.run(statements).await;
     }
     bed.caught_up().await;
-    for table in ["member", "article", "tag", "event", "event_1", "keyless"] {
+    for table in [
+        "member", "article", "tag", "event", "event_1", "keyless", "staff", "posts",
+    ] {
         bed.assert_same("*", table).await;
     }
     let names = bed.at_destination(NAMES).await.concat();
     assert_eq!(names, ["article", "event", "event_1", "keyless", "member", "tag"]);
     let keys = "SELECT table_name, referenced_table_name FROM information_schema.referential_constraints";
     assert_eq!(bed.at_destination(keys).await, [["article", "member"]]);
+    let views = "SELECT table_name FROM information_schema.views WHERE table_schema = 'shop' ORDER BY 1";
+    assert_eq!(bed.at_destination(views).await.concat(), ["posts", "staff"]);
+
+    // A longer type needs no copy.
+    let copies = || bed.node.log().matches(WAITS_FOR_COPY).count();
+    let before = copies();
+    bed.run("ALTER TABLE tag ALTER label TYPE varchar(30); INSERT INTO tag VALUES (9, 'more than nine characters')").await;
+    bed.caught_up().await;
+    bed.assert_same("*", "tag").await;
+    assert!(before > 0 && copies() == before);
     omsnode(&bed.node, 0, "project watch test --until verified --timeout 2m");
 }
 
@@ -101,6 +118,13 @@ async fn routine_ddl_needs_no_rebuild() {
     for table in ["bill", "pair", "person"] {
         bed.assert_same("*", table).await;
     }
+
+    bed.run("CREATE TABLE added (id int PRIMARY KEY); INSERT INTO added VALUES (1)")
+        .await;
+    crate::objects::add_table(&bed.project, &bed.node, "public", "added").await;
+    bed.run("INSERT INTO added VALUES (2)").await;
+    bed.verify().await;
+    bed.assert_same("*", "added").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,4 +139,25 @@ async fn truncate_does_not_empty_a_new_table_of_an_archive() {
     bed.run("TRUNCATE late").await;
     bed.assert_stops("OMS-APPLY-0003", &["late"]).await;
     assert_eq!(bed.at_destination("SELECT id FROM shop.late").await, [["1"]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tables_that_change_during_the_import_are_rebuilt() {
+    let bed = Bed::usual(
+        "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO a SELECT generate_series(1, 300)",
+    )
+    .await;
+    let keys = "incremental: {ddl: follow}, full: {max_rows_per_second: 10, chunk_rows: 10}";
+    bed.node.launch(super::spec(keys)).await.unwrap();
+    let importing = bed
+        .project
+        .wait_step(&bed.node, StepKind::FullTransfer, &[StepState::Running]);
+    importing.await.unwrap();
+    omsnode(&bed.node, 0, "project pause test");
+    bed.run("ALTER TABLE a ADD n int DEFAULT 7; DROP TABLE b").await;
+    omsnode(&bed.node, 0, "project tune test --full-rows-per-second 100000");
+    omsnode(&bed.node, 0, "project resume test");
+    omsnode(&bed.node, 0, "project watch test --until verified --timeout 2m");
+    bed.assert_same("*", "a").await;
+    assert_eq!(bed.at_destination(NAMES).await, [["a"]]);
 }

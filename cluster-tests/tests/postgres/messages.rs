@@ -7,6 +7,7 @@ use oms_testbed::{
 };
 use serde_json::Value;
 
+use super::reverse::omsnode;
 use crate::kafka_bed::committed;
 
 const FORMATS: [&str; 9] = [
@@ -21,7 +22,7 @@ const FORMATS: [&str; 9] = [
     "maxwell",
 ];
 
-/// Sends a table's rows and changes to the topic of each format's name.
+/// Sends a table's rows and changes to the topic of each format's name, and those of a deployment to the topic `deployed`.
 async fn send(queue: Connection, formats: &[&str]) {
     let (folder, section) = (tempfile::tempdir().unwrap(), queue.kind().name());
     let one = if section == "kafka" {
@@ -74,6 +75,60 @@ async fn send(queue: Connection, formats: &[&str]) {
     for project in &projects {
         project.wait_caught_up(&node).await.unwrap();
     }
+
+    sql.execute("CREATE SCHEMA app; CREATE TABLE app.t (id int PRIMARY KEY, v varchar(3)); ALTER TABLE app.t REPLICA IDENTITY FULL; INSERT INTO app.t VALUES (1, 'a')").await.unwrap();
+    let more = format!(
+        "databases: [{{name: app}}], incremental: {{ddl: follow, on_table_error: park}}, {section}: {{topic: deployed, {one}: 1}}"
+    );
+    node.launch(super::spec(&more)).await.unwrap();
+    omsnode(&node, 0, "project watch test --until monitoring --timeout 2m");
+    for (statements, command) in [
+        (
+            "ALTER TABLE app.t ALTER v TYPE varchar(9); INSERT INTO app.t VALUES (2, 'longer')",
+            "wait",
+        ),
+        ("DELETE FROM app.t WHERE id = 1", "recopy --table app.t"),
+        (
+            "INSERT INTO app.t VALUES (3, 'old'); ALTER TABLE app.t RENAME v TO w",
+            "wait",
+        ),
+        ("ALTER TABLE app.t RENAME TO u", "wait"),
+    ] {
+        sql.execute(statements).await.unwrap();
+        omsnode(&node, 0, &format!("project {command} test"));
+        omsnode(&node, 0, "project wait test");
+    }
+}
+
+/// No change is skipped, and all rows follow a change of their shape.
+fn judge_deployment(messages: &[Value]) {
+    let summary = |message: &Value| {
+        let (table, row) = (
+            message["allMetaData"]["table_name"].as_str().unwrap(),
+            &message["postStruct"],
+        );
+        let what = row["ddl"].as_str().or(row["v"].as_str()).or(row["w"].as_str());
+        format!(
+            "{} {table} {}",
+            message["recordType"].as_str().unwrap(),
+            what.unwrap_or("-")
+        )
+    };
+    let expected = [
+        "ROW t a",
+        "INSERT t longer",
+        "DELETE t -",
+        "ROW t longer",
+        "INSERT t old",
+        "ROW t longer",
+        "ROW t old",
+        "DDL t DROP TABLE `app`.`t`",
+        "DDL u TRUNCATE TABLE `app`.`u`",
+        "ROW u longer",
+        "ROW u old",
+    ];
+    assert_eq!(messages.iter().map(summary).collect::<Vec<_>>(), expected);
+    assert_eq!(messages[6]["postStruct"]["w"], "old");
 }
 
 fn judge(format: &str, messages: &[Value]) {
@@ -122,6 +177,7 @@ async fn every_format_reaches_kafka() {
     for format in FORMATS {
         judge(format, &committed(&bootstrap, format)[&0]);
     }
+    judge_deployment(&committed(&bootstrap, "deployed")[&0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,15 +195,13 @@ async fn every_format_reaches_rocketmq() {
     )
     .await;
     let sink = RocketmqSink::new(&RocketmqSettings::new(vec![cluster.name_server_address()]));
+    let read = async |topic: &str| -> Vec<Value> {
+        let stored = sink.read(topic).await.unwrap();
+        let bodies = stored.iter().flatten().map(|message| &message.body);
+        bodies.map(|body| serde_json::from_slice(body).unwrap()).collect()
+    };
     for format in formats {
-        let stored = sink.read(format).await.unwrap();
-        judge(
-            format,
-            &stored
-                .iter()
-                .flatten()
-                .map(|message| serde_json::from_slice(&message.body).unwrap())
-                .collect::<Vec<_>>(),
-        );
+        judge(format, &read(format).await);
     }
+    judge_deployment(&read("deployed").await);
 }

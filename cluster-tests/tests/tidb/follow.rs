@@ -91,7 +91,19 @@ async fn a_deployment_stops_nothing_and_a_backup_catches_up() {
     })
     .await;
     bed.tidb.commit(&["INSERT INTO items (id) VALUES (5)"]).await;
-    from(backup).await;
+    let keys = format!(
+        "steps: {{incremental: true, verification: true}}, start_position: '{backup}', databases: [{{name: shop, tables: [{{name: items}}]}}]"
+    );
+    bed.node.launch(spec(&keys)).await.unwrap();
     bed.verified().await;
     bed.assert_caught_up(&["items"]).await;
+
+    bed.there()
+        .await
+        .query_drop("DELETE FROM shop.orders")
+        .await
+        .unwrap();
+    crate::objects::add_table(&bed.project, &bed.node, "shop", "orders").await;
+    bed.tidb.commit(&["INSERT INTO orders (id) VALUES (4)"]).await;
+    bed.assert_caught_up(&["items", "orders"]).await;
 }

@@ -19,7 +19,7 @@ use std::pin::Pin;
 use futures::Stream;
 use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, MetaState};
-use oms_plan::{effective_spec, spec_of, summary};
+use oms_plan::{Operation, effective_spec, route_obstacle, spec_of, summary};
 use oms_proto::{
     meta::{ChangeProject, DecideObject, DeleteProject, ProjectChange, ProjectRecord, TuneProject},
     v1::{
@@ -65,6 +65,22 @@ fn public(record: &ProjectRecord) -> Result<Project, Failure> {
         .public
         .clone()
         .ok_or_else(|| Failure::new(codes::api::INTERNAL, "the project's record is empty"))
+}
+
+/// Why the project's route does not support this.
+fn obstacle(state: &MetaState, record: &ProjectRecord, operation: Operation) -> Option<String> {
+    let [source, destination] =
+        [&record.source_id, &record.destination_id].map(|id| create::capabilities(state, id));
+    route_obstacle(operation, &spec_of(record), (&source, &destination))
+}
+
+fn refuse_unsupported(
+    state: &MetaState,
+    record: &ProjectRecord,
+    operation: Operation,
+) -> Result<(), Failure> {
+    obstacle(state, record, operation)
+        .map_or(Ok(()), |words| Err(Failure::new(codes::api::WRONG_STATE, words)))
 }
 
 impl ProjectApi {
@@ -185,6 +201,11 @@ impl ProjectService for ProjectApi {
             accept_destination: r.accept_destination,
             ..Default::default()
         };
+        if r.skip_transaction != 0 {
+            let state = self.0.visible().await.map_err(status)?;
+            let record = find(&state, &r.project).map_err(status)?;
+            refuse_unsupported(&state, record, Operation::SkipTransaction).map_err(status)?;
+        }
         if r.safe_mode {
             change.safe_mode_until = self.end_of_log(&r.project).await.map_err(status)?;
         }

@@ -36,7 +36,9 @@ pub fn chooses_rows_or_columns(spec: &ProjectSpec) -> bool {
 /// combinations that came later than their parts.
 fn of_spec(spec: &ProjectSpec) -> u32 {
     let replicates_ddl = spec.replicates_ddl();
-    let combined = if replicates_ddl && chooses_rows_or_columns(spec) {
+    let combined = if replicates_ddl && spec.merge_tables {
+        Feature::DdlWithMergedTables.level()
+    } else if replicates_ddl && chooses_rows_or_columns(spec) {
         Feature::DdlWithFilters.level()
     } else if replicates_ddl && spec.kafka.is_some() {
         Feature::DdlToKafka.level()
@@ -50,6 +52,7 @@ fn of_project(record: Option<&ProjectRecord>) -> u32 {
     let Some(record) = record else { return BASE };
     let project = record.public.as_ref();
     let needs = [
+        (Feature::TableStates, record.copied_by_parent),
         // An older node would read a log of its own.
         (Feature::SharedLog, !record.log_project.is_empty()),
         // An older node would not know where the log of a way back begins, nor which writes are those of the other project.

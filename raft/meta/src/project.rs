@@ -264,6 +264,7 @@ impl MetaState {
             );
         }
         let log = record.log_project.clone();
+        self.note_full_copy(id);
         self.projects.remove(id);
         self.leave_log(now, &log);
         Ok(0)

@@ -93,12 +93,35 @@ impl MetaState {
             .projects
             .get(&project.reverse_of)
             .and_then(|r| r.public.as_ref());
-        forward.is_some_and(|forward| {
-            forward_stopped(forward)
-                && !filters_dml(project)
-                && !filters_dml(forward)
-                && (state_of(forward, StepKind::FullTransfer).is_some() || self.reverses_full_copy(forward))
-        })
+        let Some(forward) = forward else {
+            return self
+                .projects
+                .get(&project.id)
+                .is_some_and(|r| r.source_has_all_rows);
+        };
+        forward_stopped(forward)
+            && !filters_dml(project)
+            && !filters_dml(forward)
+            && (state_of(forward, StepKind::FullTransfer).is_some() || self.reverses_full_copy(forward))
+    }
+
+    /// Keeps [`Self::reverses_full_copy`] true for the reverse projects of one that is deleted.
+    pub(crate) fn note_full_copy(&mut self, forward: &str) {
+        if !self.supports(Feature::TableStates) {
+            return;
+        }
+        let all = self.projects.values().filter_map(|record| record.public.as_ref());
+        let reverse = all.filter(|project| project.reverse_of == forward && self.reverses_full_copy(project));
+        for id in reverse.map(|project| project.id.clone()).collect::<Vec<_>>() {
+            if let Some(record) = self.project_mut(&id) {
+                record.source_has_all_rows = true;
+            }
+        }
+    }
+
+    fn is_to_queue(&self, record: &ProjectRecord) -> bool {
+        let destination = self.data_source(&record.destination_id);
+        destination.is_some_and(|d| capabilities_of(d).messages)
     }
 
     /// Why the project cannot begin such a recopy now, with the way out. The tables of `wanted` do not matter.
@@ -116,10 +139,15 @@ impl MetaState {
         let was_loaded = project.spec.as_ref().is_some_and(|spec| {
             !spec.start_position.is_empty() || spec.incremental.is_some_and(|i| i.start_at != 0)
         });
+        let is_queue = self.is_to_queue(record);
+        let wanted = Recopy {
+            resend: is_queue,
+            ..Default::default()
+        };
         self.copy_obstacle(
             record,
-            &Recopy::default(),
-            was_loaded || self.reverses_full_copy(project),
+            &wanted,
+            is_queue || was_loaded || self.reverses_full_copy(project),
         )
     }
 
@@ -134,8 +162,7 @@ impl MetaState {
             "if the source's log is lost, `omsnode project restart-capture PROJECT` goes on without a copy";
         const NEW_PROJECT: &str = "release it and create it again (`omsnode project export` prints its spec)";
         let project = record.public.as_ref()?;
-        let destination = self.data_source(&record.destination_id).map(capabilities_of);
-        let is_queue = destination.is_some_and(|d| d.messages);
+        let is_queue = self.is_to_queue(record);
         let is_done = |kind| state_of(project, kind).is_none_or(is_passed);
         let restarts =
             record.recopy.as_ref().is_some_and(|r| r.capture_only) && !is_done(StepKind::TransferIncrLogPull);
@@ -360,6 +387,11 @@ fn forget_log(record: &mut ProjectRecord) {
     record.ddl_decisions.clear();
     record.stops = None;
     record.existing_rows_accepted = false;
+    // The import copies them now.
+    record
+        .table_requests
+        .iter_mut()
+        .for_each(|request| request.added.clear());
 }
 
 fn note(project: &mut Project, wanted: &Recopy, now: i64) {

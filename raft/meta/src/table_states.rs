@@ -44,6 +44,11 @@ pub fn takes_table_requests(record: &ProjectRecord) -> bool {
 
 impl MetaState {
     pub(crate) fn request_table_copy(&mut self, now: i64, c: &RequestTableCopy) -> CommandResult {
+        if c.import_epoch != 0 {
+            let record = self.owned(&c.project, ComponentKind::FullImport, c.import_epoch)?;
+            add_request(record, c.request.clone().unwrap_or_default(), now);
+            return bump(record, now);
+        }
         let missing = || format!("project {} does not exist", c.project);
         let Some(record) = self.projects.get(&c.project) else {
             return refuse(codes::api::NOT_FOUND, missing());
@@ -82,15 +87,7 @@ impl MetaState {
         verification::reset(record);
         record.verified_tables.clear();
         stops::forget_blocker(record);
-        let last = record.table_requests.last().map_or(0, |r| r.number);
-        let after = last.max(record.taken_table_request).saturating_add(1);
-        record.table_requests.push(TableRequest {
-            number: u64::try_from(now).unwrap_or_default().max(after),
-            ..request
-        });
-        let excess = record.table_requests.len().saturating_sub(KEPT_REQUESTS);
-        record.table_requests.drain(..excess);
-        list_requested(record, now);
+        add_request(record, request, now);
         bump(record, now)
     }
 
@@ -122,6 +119,27 @@ impl MetaState {
     }
 }
 
+/// Numbers a request, and puts it after the others.
+pub(crate) fn add_request(record: &mut ProjectRecord, request: TableRequest, now: i64) {
+    let last = record.table_requests.last().map_or(0, |r| r.number);
+    let after = last.max(record.taken_table_request).saturating_add(1);
+    record.table_requests.push(TableRequest {
+        number: u64::try_from(now).unwrap_or_default().max(after),
+        ..request
+    });
+    let taken = record
+        .table_requests
+        .iter()
+        .filter(|r| r.number <= record.taken_table_request);
+    let excess = record
+        .table_requests
+        .len()
+        .saturating_sub(KEPT_REQUESTS)
+        .min(taken.count());
+    record.table_requests.drain(..excess);
+    list_requested(record, now);
+}
+
 /// The listed tables, each with whether it has an error.
 fn left_out(record: &ProjectRecord) -> BTreeSet<(String, String, bool)> {
     let states = record.public.iter().flat_map(|project| &project.table_states);
@@ -141,7 +159,10 @@ fn list_requested(record: &mut ProjectRecord, now: i64) {
         .table_requests
         .iter()
         .filter(|r| r.number > record.taken_table_request);
-    for name in pending.flat_map(|r| r.emptied.iter().chain(&r.repaired).chain(&r.rebuilt)) {
+    for name in pending
+        .flat_map(|r| [&r.emptied, &r.repaired, &r.rebuilt, &r.added])
+        .flatten()
+    {
         let table = Some(ObjectName {
             database: name.database.clone(),
             table: name.table.clone(),

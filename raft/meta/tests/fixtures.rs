@@ -241,6 +241,8 @@ fn project() -> ProjectRecord {
         recopy: None,
         table_requests: Vec::new(),
         taken_table_request: 0,
+        source_has_all_rows: false,
+        copied_by_parent: false,
         public: Some(v1::Project {
             owner: String::new(),
             department: String::new(),
@@ -748,7 +750,9 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                     emptied: vec![name("a", "b")],
                     repaired: vec![name("a", "c")],
                     rebuilt: vec![name("a", "d")],
+                    added: vec![name("a", "e")],
                 }),
+                import_epoch: 3,
             }),
         ),
         (

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use oms_core::{
-    ChunkEnds, ChunkRange, ChunkReceipt, ColumnType, ExistingRows, Failure, KeyOrder, TRACES, TablePair,
-    WriteOutcome, codes,
+    ChunkEnds, ChunkRange, ChunkReceipt, ExistingRows, Failure, KeyOrder, TRACES, TablePair, WriteOutcome,
+    codes,
 };
 
 use tokio::time::Instant;
@@ -122,20 +122,6 @@ impl ImportPass {
     }
 
     async fn prepare(&self, table: usize, pair: &TablePair) -> Result<ChunkPlan, Failure> {
-        let inexact = |column: &usize| {
-            let column = pair.source.columns.get(*column);
-            column.is_some_and(|c| matches!(c.ty, ColumnType::Float | ColumnType::Double))
-        };
-        if pair
-            .source
-            .row_key_columns()
-            .unwrap_or_default()
-            .iter()
-            .any(inexact)
-        {
-            let text = format!("{} is identified by a floating point column", pair.source.name);
-            return Err(Failure::new(codes::import::KEY_NOT_USABLE, text));
-        }
         let receipts = self.claim.receipts(&pair.source.name).await?;
         let first = receipts.is_empty();
         if first

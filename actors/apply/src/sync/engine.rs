@@ -135,6 +135,13 @@ impl Synchronizer {
         }
     }
 
+    /// The same with another [`SyncConfig::heartbeat`].
+    #[must_use]
+    pub fn with_heartbeat(mut self, heartbeat: Option<std::time::Duration>) -> Self {
+        self.config.heartbeat = heartbeat;
+        self
+    }
+
     /// Rows, bytes and transactions that were committed.
     pub fn counters(&self) -> Arc<ProgressCounters> {
         self.counters.clone()

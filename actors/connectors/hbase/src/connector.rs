@@ -19,6 +19,8 @@ const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     capabilities: Capabilities {
         product: PRODUCT,
         cells: true,
+        range_changes: true,
+        awaits_apply: true,
         is_system_database: |namespace| namespace == "hbase",
         ..Capabilities::NONE
     },

@@ -100,7 +100,6 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
     let bad = run(&s, &d, &plan(&tables, &[("v", "v")])).await;
     let keys = failed(&bad);
     for key in [
-        "DB_DATA_TYPE_INDEX",
         "DB_ENGINE",
         "DB_FOREIGN_REFERENCE",
         "DB_TABLE_NAME_UNIQUE",
@@ -110,6 +109,7 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
     ] {
         assert!(keys.contains(&key), "{key} is not in {keys:?}");
     }
+    assert!(!keys.contains(&"DB_DATA_TYPE_INDEX"), "{keys:?}");
     assert!(message(&bad, "RDB_TABLE_EXIST").contains("`zz`"));
 
     let mut poor = endpoint(&source, "poor");

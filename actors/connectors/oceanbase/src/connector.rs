@@ -43,6 +43,7 @@ const LOGGED: ConnectorDescriptor = ConnectorDescriptor {
     feature_level: Feature::CaptureMethod.level(),
     capabilities: Capabilities {
         product: "OceanBase",
+        seek_by_position: true,
         shared_log: true,
         ddl_replication: true,
         executes_ddl: true,
@@ -132,7 +133,8 @@ impl MysqlFamilyMember for Tenant {
                 loop_filter,
             }));
         }
-        let mut source = OceanBaseSource::new(endpoint, options.tables);
+        let mut source =
+            OceanBaseSource::new(endpoint, options.tables).with_selection_changes(options.selection_changes);
         if let Some(position) = &options.as_of {
             source = source.reading_as_of(position)?;
         }

@@ -1,11 +1,11 @@
 //! The snapshot reader: reads current rows, or rows as of an SCN.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
     ChunkDigest, ChunkRange, DigestColumn, Failure, KeyOrder, Position, Row, RowBatch, RowCondition,
-    RowDigest, ScnPosition, SnapshotReader, TableName, TableRead, TableSchema,
+    RowDigest, ScnPosition, SnapshotReader, TableName, TableRead, TableSchema, codes,
 };
 use oms_mysql::snapshot::MysqlSnapshotReader;
 use tokio::sync::Semaphore;
@@ -27,6 +27,8 @@ pub(crate) struct OceanBaseReader {
     snapshots: Box<dyn SnapshotProvider>,
     /// The moment that is read whenever no other is.
     always: Option<ScnPosition>,
+    /// Tables that were added to the project after that moment. The log lacks their changes right after it.
+    added: BTreeSet<TableName>,
     scn: Option<u64>,
 }
 
@@ -35,11 +37,13 @@ impl OceanBaseReader {
         inner: MysqlSnapshotReader,
         snapshots: Box<dyn SnapshotProvider>,
         always: Option<ScnPosition>,
+        added: BTreeSet<TableName>,
     ) -> Self {
         let mut reader = Self {
             inner,
             snapshots,
             always,
+            added,
             scn: None,
         };
         reader.see_again();
@@ -56,6 +60,17 @@ impl OceanBaseReader {
         self.see(scn);
     }
 
+    /// Refuses a table whose rows the log could not bring up to date.
+    fn check_captured(&self, table: &TableName) -> Result<(), Failure> {
+        match &self.always {
+            Some(at) if self.added.contains(table) => {
+                let words = format!("{table} was added to the project after {at}");
+                Err(Failure::new(codes::src::REDEFINED, words))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn explained<T>(&self, result: Result<T, Failure>) -> Result<T, Failure> {
         result.map_err(|failed| match self.scn {
             Some(scn) => scn::explained(failed, scn),
@@ -67,6 +82,7 @@ impl OceanBaseReader {
 #[async_trait]
 impl SnapshotReader for OceanBaseReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
+        self.check_captured(&table.name)?;
         let found = self.inner.key_span(table).await;
         self.explained(found)
     }
@@ -107,6 +123,7 @@ impl SnapshotReader for OceanBaseReader {
         range: &ChunkRange,
         order: KeyOrder,
     ) -> Result<(), Failure> {
+        self.check_captured(&table.name)?;
         let begun = self.inner.read_chunk(table, range, order).await;
         self.explained(begun)
     }
@@ -154,6 +171,7 @@ impl SnapshotReader for OceanBaseReader {
     }
 
     async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
+        self.check_captured(&table.name)?;
         let begun = self.inner.read_keys(table, keys).await;
         self.explained(begun)
     }
@@ -183,6 +201,7 @@ impl SnapshotReader for OceanBaseReader {
     }
 
     async fn read_all(&mut self, table: Arc<TableSchema>) -> Result<TableRead, Failure> {
+        self.check_captured(&table.name)?;
         let begun = self.inner.read_all(table).await;
         self.explained(begun)
     }

@@ -1,6 +1,6 @@
 //! Reports schema changes from the publication's record, for `incremental.ddl: columns` and `follow`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use oms_connector::{CapturedTable, ColumnChanges, ColumnPlan};
@@ -13,7 +13,8 @@ use crate::{database::PostgresDatabase, schema, slot::Slot};
 
 pub(crate) struct ProjectColumns {
     pub(crate) source: PostgresDatabase,
-    pub(crate) destination: MysqlFamilyDestination,
+    /// `None` for a queue.
+    pub(crate) destination: Option<MysqlFamilyDestination>,
     pub(crate) project: ProjectRecord,
 }
 
@@ -43,7 +44,18 @@ impl ColumnChanges for ProjectColumns {
         self.slot()?.captured_tables(&self.source.session().await?).await
     }
 
+    async fn accept(&self, tables: &BTreeSet<TableName>) -> Result<(), Failure> {
+        self.slot()?.accept(&self.source.session().await?, tables).await
+    }
+
+    async fn captures(&self, tables: &[TableName]) -> Result<bool, Failure> {
+        self.slot()?.captures(&self.source.session().await?, tables).await
+    }
+
     async fn plan(&self, moved: &[TableNameMapping]) -> Result<ColumnPlan, Failure> {
+        let Some(destination) = &self.destination else {
+            return Ok(ColumnPlan::default());
+        };
         let mut tables = BTreeMap::new();
         for altered in self.slot()?.altered_tables(&self.source.session().await?).await? {
             if moved.iter().any(|mapping| mapping.source == altered.name) {
@@ -56,6 +68,7 @@ impl ColumnChanges for ProjectColumns {
                     ColumnHistory {
                         added: added.collect(),
                         dropped: altered.dropped,
+                        widened: altered.widened,
                     },
                 );
             }
@@ -64,7 +77,7 @@ impl ColumnChanges for ProjectColumns {
             return Ok(ColumnPlan::default());
         }
         let selection: Vec<_> = moved.iter().map(selected_table).collect();
-        self.destination
+        destination
             .column_plan(&self.source, (&spec_of(&self.project), &selection), &tables)
             .await
     }

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use oms_codec::DbType;
 use oms_connector::{
-    Catalog, DataSource, Database, DestinationDatabase, LinkProbe, PreparedTransactions, Route, Routine,
-    SourceDatabase, SourceOptions, WriteFreeze,
+    Catalog, ColumnChanges, DataSource, Database, DestinationDatabase, LinkProbe, PreparedTransactions,
+    Route, Routine, SourceDatabase, SourceOptions, WriteFreeze,
 };
 use oms_core::{
     CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
@@ -14,10 +14,11 @@ use oms_core::{
 };
 use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::MessageOrigin;
-use oms_proto::v1::ServerFacts;
+use oms_proto::{meta::ProjectRecord, v1::ServerFacts};
 
 use crate::{
     catalog,
+    column_changes::ProjectColumns,
     connection::{Endpoint, Session, Side},
     destination::FromMysqlFamily,
     dialect::PostgresSql,
@@ -128,6 +129,14 @@ impl SourceDatabase for PostgresDatabase {
 
     async fn loop_test(&self, writer: ClaimToken, side: PrecheckSide, _: &[TableName]) -> PrecheckItem {
         precheck::loop_test(&self.endpoint, writer, side).await
+    }
+
+    fn column_changes(&self, project: &ProjectRecord) -> Option<Arc<dyn ColumnChanges>> {
+        Some(Arc::new(ProjectColumns {
+            source: self.clone(),
+            destination: None,
+            project: project.clone(),
+        }))
     }
 
     async fn single_reader(&self) -> Result<Option<String>, Failure> {

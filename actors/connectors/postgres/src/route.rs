@@ -61,7 +61,7 @@ impl Route for ToMysqlFamily {
     fn column_changes(&self, project: &ProjectRecord) -> Option<Arc<dyn ColumnChanges>> {
         Some(Arc::new(ProjectColumns {
             source: self.source.clone(),
-            destination: self.destination.clone(),
+            destination: Some(self.destination.clone()),
             project: project.clone(),
         }))
     }

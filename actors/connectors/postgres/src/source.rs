@@ -77,9 +77,17 @@ impl Source for PostgresSource {
         let session = self.session().await?;
         let read_at = wal::inserted(&session).await?.position.lsn;
         let tables = catalog::load(&session, names).await?;
-        let decoded = tables
-            .iter()
-            .map(|table| (table.name().clone(), Arc::new(DecodedTable::of(table, read_at))));
+        // Messages about older rows are sent as well as they can be, since all rows follow them.
+        let former = match self.slot() {
+            Ok(slot) if self.options.for_messages && self.options.replicates_ddl => {
+                slot.former_definitions(&session).await?
+            }
+            _ => BTreeMap::new(),
+        };
+        let decoded = tables.iter().map(|table| {
+            let decoded = DecodedTable::of(table, read_at, former.get(&table.relation.oid));
+            (table.name().clone(), Arc::new(decoded))
+        });
         self.loaded.lock().extend(decoded);
         self.loaded_at.store(read_at, Ordering::Relaxed);
         Ok(tables.iter().map(catalog::Table::schema).collect())
@@ -99,7 +107,7 @@ impl Source for PostgresSource {
 
     async fn prepare(&self) -> Result<(), Failure> {
         let session = self.session().await?;
-        self.slot()?.create(&session, &self.options.tables).await?;
+        self.slot()?.create(&session, &self.options).await?;
         // Before the start position is taken, so that every later write of the other direction is marked.
         if let Some(project) = &self.options.project {
             publish_marker(&session, project).await?;

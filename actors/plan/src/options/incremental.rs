@@ -24,7 +24,7 @@ pub fn resolved(spec: &ProjectSpec, source: &Capabilities) -> IncrementalOptions
         // One lane keeps the source's order in every topic, whatever messages are keyed by.
         _ if spec.publishes() => (1, Concurrency::Unspecified),
         // A range delete conflicts with rows that it does not name.
-        _ if source.cells => (1, Concurrency::Custom),
+        _ if source.range_changes => (1, Concurrency::Custom),
         0 => (0, Concurrency::Auto),
         n => (n, Concurrency::Custom),
     };
@@ -59,7 +59,7 @@ pub fn config(spec: &ProjectSpec, source: &Capabilities) -> SyncConfig {
             CommitOrder::Strict => oms_apply::CommitOrder::Strict,
             CommitOrder::Relaxed | CommitOrder::Unspecified => oms_apply::CommitOrder::Relaxed,
         },
-        range_deletes: source.cells,
+        range_deletes: source.range_changes,
         ..SyncConfig::default()
     }
 }
@@ -119,13 +119,6 @@ pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {
     if (follows || spec.follows_columns()) && !has_step(spec, StepKind::IncrTransfer) {
         problems.push("incremental.ddl: has no effect without the step `incremental`".to_owned());
     }
-    if follows && spec.kafka.is_some() && oms_meta::chooses_rows_or_columns(spec) {
-        problems.push(
-            "incremental.ddl: to Kafka `follow` and row or column filters do not go together: statements are sent as \
-             the source has them"
-                .to_owned(),
-        );
-    }
     check_start(spec, problems);
     if spec.share_log && !spec.publishes() {
         problems.push(
@@ -176,9 +169,6 @@ fn check_lost_changes(spec: &ProjectSpec, problems: &mut Vec<String>) {
         return;
     }
     let mut problem = |words: &str| problems.push(format!("incremental.lost_changes: {words}"));
-    if spec.publishes() {
-        problem("messages that were sent cannot be compared with rows");
-    }
     if spec.full.unwrap_or_default().on_existing_rows() == OnExistingRows::Ignore {
         problem(
             "not with `full.on_existing_rows: ignore`: rows that were there before could not be told from deleted ones",

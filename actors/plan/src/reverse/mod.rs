@@ -19,6 +19,8 @@ use oms_proto::{
 };
 use oms_types::ProjectId;
 
+use crate::{NewTables, qualified_name, table_name};
+
 /// What a reverse project's spec must leave to its project, and does not.
 pub fn named_besides(asked: &ProjectSpec) -> Vec<String> {
     let named = [
@@ -99,7 +101,7 @@ pub struct ReverseProjectRequest {
     pub follows_ddl: bool,
     /// It skips values that the old database cannot hold, and parks tables if its project does. Only after a switchover.
     pub outlasts_errors: bool,
-    /// The tables that the forward destination has now. If they are given, whole databases are whole in the reverse project, too,
+    /// The tables that the forward destination has now. If they are given, whole databases and rules hold in the reverse project, too,
     /// except for those of these tables that the forward project does not write.
     pub present_tables: Option<BTreeSet<TableName>>,
 }
@@ -133,9 +135,11 @@ pub fn reverse_record(
         problems.push("the project has no table whose changes could come back".to_owned());
     }
     merged(&selection, &mut problems);
-    let (mut databases, rules) = selected(&spec, &selection, &mut problems);
+    let (mut databases, mut rules) = selected(&spec, &selection, &mut problems);
     if let Some(present) = wanted.present_tables.as_ref().filter(|_| rules.is_none()) {
         select_whole(&mut databases, &spec, present, wanted.lower_case);
+        rules = same_rules(&spec, &selection, present);
+        databases.retain(|_| rules.is_none());
     }
     let name = match wanted.name.is_empty() {
         true => {
@@ -435,6 +439,28 @@ fn select_whole(
             database.all_tables = !database.tables.is_empty();
         }
     }
+}
+
+/// The forward project's rules, if they keep all names, without the present tables that it does not write.
+fn same_rules(
+    forward: &ProjectSpec,
+    selection: &[SelectedObject],
+    present: &BTreeSet<TableName>,
+) -> Option<MatchRules> {
+    let (mut rules, new) = (forward.rules.clone()?, NewTables::of(forward).ok()?);
+    if rules.include.iter().any(|rule| rule.contains('='))
+        || selection.iter().any(|o| o.source != o.destination)
+    {
+        return None;
+    }
+    let written: BTreeSet<TableName> = selection.iter().flat_map(|o| &o.source).map(table_name).collect();
+    let others = present
+        .difference(&written)
+        .filter(|table| new.destination(table).is_some());
+    rules
+        .exclude
+        .extend(others.map(|table| rule_name(&qualified_name(table))));
+    Some(rules)
 }
 
 /// What the project says of a table of its source.

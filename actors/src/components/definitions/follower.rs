@@ -13,10 +13,11 @@ use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler, EventSource};
 use oms_connector::{DdlPorts, SourceFacts};
 use oms_core::{
-    Claim, Failure, LoggedDdl, Position, RecordReader, Sink, TableName, TablePair, TableSchema, Watermark,
-    codes,
+    Claim, Column, Failure, LoggedDdl, Position, RecordReader, Sink, TableName, TablePair, TableSchema,
+    Watermark, codes,
 };
 use oms_schema::{DdlStatement, OTHER_FILL_TIME, StatementContext};
+use oms_transform::MergedSource;
 use parking_lot::Mutex;
 
 use super::{
@@ -26,11 +27,12 @@ use super::{
     entry::{DdlDecision, DdlEntry, EntryState, EntryStep},
     followed::{HistoryPlacement, HistoryState, is_under_way, without_phase},
     selection::FollowedSelection,
+    shards::constant_default,
     verdict::{DdlAction, DdlPlanner, DdlVerdict, is_about, shortened, unusable_key},
 };
 use crate::{
     Clock, ComponentLog,
-    components::{TableStates, plural::counted},
+    components::{TableStates, pairs::as_published, plural::counted},
 };
 
 /// Converts a schema derived from DDL to the form in which the source reports that table.
@@ -43,6 +45,8 @@ pub(crate) struct DdlReplicatorDeps {
     pub(crate) seen: SchemaNormalizer,
     pub(crate) sink: Arc<dyn Sink>,
     pub(crate) records: Arc<dyn RecordReader>,
+    /// `None` if the project merges no tables.
+    pub(crate) merged: Option<MergedSource>,
     pub(crate) selection: FollowedSelection,
     pub(crate) decisions: Vec<DdlDecision>,
     /// `None` if single tables cannot be copied.
@@ -273,20 +277,51 @@ impl DdlReplicator {
             // What is told is told as it is.
             shapes
                 .iter()
-                .map(|(_, to, shape)| Arc::new(renamed(shape, to)))
+                .map(|(_, to, shape)| Arc::new(as_published(shape, to)))
                 .collect()
         } else {
             self.found.load(&*self.parts.sink, &targets).await?
         };
-        let mut pairs = Vec::with_capacity(shapes.len());
-        for ((from, _, shape), destination) in shapes.iter().zip(found) {
-            let left_out = self.state.lock().left_out(from);
+        // The tables of each destination, in the order of their first.
+        let (mut groups, mut places) = (
+            Vec::<(Vec<TableSchema>, Arc<TableSchema>)>::new(),
+            BTreeMap::new(),
+        );
+        for ((_, to, shape), destination) in shapes.iter().zip(found) {
             let seen = (self.parts.seen)(TableSchema::clone(shape))?;
-            pairs.push(TablePair::by_name_without(
-                Arc::new(seen),
-                destination,
-                &left_out,
-            )?);
+            let place = self
+                .parts
+                .merged
+                .as_ref()
+                .map(|_| *places.entry(to).or_insert(groups.len()));
+            match place.and_then(|place| groups.get_mut(place)) {
+                Some((shards, _)) => shards.push(seen),
+                None => groups.push((vec![seen], destination)),
+            }
+        }
+        let default = |table: &TableName, column: &Column| {
+            constant_default(
+                self.state.lock().tracker().table(table)?.column(&column.name)?,
+                &column.ty,
+            )
+        };
+        let mut pairs = Vec::with_capacity(groups.len());
+        for (mut shards, destination) in groups {
+            let left_out: Vec<String> = shards
+                .iter()
+                .flat_map(|t| self.state.lock().left_out(&t.name))
+                .collect();
+            let table = match &self.parts.merged {
+                Some(merged) => merged.follow(shards, &default)?,
+                None => shards.pop(),
+            };
+            if let Some(table) = table {
+                pairs.push(TablePair::by_name_without(
+                    Arc::new(table),
+                    destination,
+                    &left_out,
+                )?);
+            }
         }
         if !missing.is_empty() {
             tracing::debug!(?missing, "selected tables that are gone or no longer replicated");
@@ -501,16 +536,6 @@ impl DdlReplicator {
         }
         Ok(context)
     }
-}
-
-/// A table as messages have it: with what the source computes.
-fn renamed(shape: &TableSchema, to: &TableName) -> TableSchema {
-    let mut schema = shape.clone();
-    schema.name = to.clone();
-    for column in &mut schema.columns {
-        column.generated = None;
-    }
-    schema
 }
 
 /// The statement of an entry as the log gave it.

@@ -12,6 +12,7 @@ mod kept_rows;
 mod manual_history;
 mod parsed_ddl;
 mod selection;
+mod shards;
 mod table_list;
 #[cfg(test)]
 mod tests;

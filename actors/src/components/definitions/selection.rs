@@ -32,6 +32,8 @@ pub struct FollowedSelection {
     pub databases: BTreeMap<String, String>,
     /// `None` unless a rule has a pattern for the database.
     pub new_databases: Option<NewDatabases>,
+    /// Several tables may have one destination.
+    pub merges: bool,
     /// Which rows and columns of them move.
     pub choices: TableTransforms,
 }
@@ -136,7 +138,7 @@ impl DdlSelection for CurrentSelection<'_> {
     }
 
     fn obstacle(&self, table: &TableName) -> Option<String> {
-        let to = self.destination(table)?;
+        let to = self.destination(table).filter(|_| !self.selection.merges)?;
         let other = self.taken.owner(&to).filter(|other| *other != table)?;
         Some(format!(
             "at the destination it would be {to}, which is {other} already"

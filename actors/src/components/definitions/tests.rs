@@ -125,11 +125,13 @@ impl World {
         });
         let named = ["a", "b"].map(|t| (TableName::new("d", t), TableName::new("d", t)));
         let parts = DdlReplicatorDeps {
+            merged: None,
             ports: Arc::new(FakePorts(self.clone())),
             seen: Arc::new(Ok),
             sink: Arc::new(FakeSink(self.clone())),
             records: self.records.reader(&component()),
             selection: FollowedSelection {
+                merges: false,
                 named: BTreeMap::from(named),
                 removed: BTreeSet::new(),
                 joined: self.joined.lock().clone(),

@@ -233,6 +233,7 @@ impl DdlPlanner {
                     .collect(),
             },
         };
+        let verdict = self.merged_verdict(&statement, (before, &after), &concerned, verdict);
         let verdict = kept_rows::verdict(&statement, &self.selection.choices, &concerned).unwrap_or(verdict);
         let verdict = match (verdict, self.misfit(&after, &concerned)) {
             (refused @ DdlAction::Refuse { .. }, _) | (refused, None) => refused,
@@ -272,7 +273,7 @@ impl DdlPlanner {
         pairs.sort_by_key(|(from, _)| is_new(from));
         let found = name_collisions(&pairs, self.destination.lower_case_names).into_iter();
         found
-            .filter(|(_, (from, _))| is_new(from))
+            .filter(|((_, taken), (from, to))| is_new(from) && !(self.selection.merges && taken == to))
             .map(|((other, taken), (from, to))| {
                 let why = if taken == to { "" } else { ", where names that differ only in case are one" };
                 let reason = format!(
@@ -382,13 +383,11 @@ impl DdlPlanner {
 
 /// Why the key of a table does not find its rows at the destination: the precheck refuses such tables, too.
 pub(super) fn unusable_key(table: &TableSchema) -> Option<String> {
-    let (column, problem) = key_problems(table).into_iter().next()?;
-    let why = match problem {
-        KeyProblem::Generated => "is computed, and the destination computes its own",
-        KeyProblem::Float => "has floating point numbers, which are not compared reliably",
-    };
+    let (column, _) = key_problems(table)
+        .into_iter()
+        .find(|(_, problem)| *problem == KeyProblem::Generated)?;
     Some(format!(
-        "rows of {} are found by column {:?}, which {why}",
+        "rows of {} are found by column {:?}, which is computed, and the destination computes its own",
         table.name, column.name
     ))
 }

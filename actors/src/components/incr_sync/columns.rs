@@ -1,14 +1,14 @@
-//! Follows the schema changes of a source that logs no DDL: adds and drops columns, and has other changed tables rebuilt.
+//! Follows the schema changes of a source that logs no DDL: adds, drops and widens columns, and has other changed tables rebuilt.
 
 use std::sync::Arc;
 
-use oms_connector::{ColumnChange, ColumnChanges, ColumnPlan};
+use oms_connector::{ColumnChange, ColumnChangeKind, ColumnChanges, ColumnPlan};
 use oms_core::{Claim, DdlExecutor, Failure, Record, TableNameMapping, codes};
 
 use super::IncrSync;
 use crate::{Context, components::definitions::forget_definitions};
 
-/// The list of records with one for each dropped column: a column that the user creates under its name afterwards must stay.
+/// The list of records with one for each dropped or widened column: what the user makes of it afterwards must stay.
 const DROPPED: &str = "dropped-columns";
 
 impl IncrSync {
@@ -87,7 +87,7 @@ impl IncrSync {
         let mut plan = columns.plan(&tables).await?;
         let records = self.sink.records(&context.id);
         for change in std::mem::take(&mut plan.changes) {
-            let is_due = match change.dropped.zip(records.as_ref()) {
+            let is_due = match change.number.zip(records.as_ref()) {
                 Some((number, records)) => records
                     .read(DROPPED, number, 1)
                     .await?
@@ -107,10 +107,10 @@ async fn make(
     claim: &dyn Claim,
     definer: &mut dyn DdlExecutor,
 ) -> Result<(), Failure> {
-    let verb = if change.dropped.is_some() {
-        "dropped"
-    } else {
-        "added"
+    let verb = match change.kind {
+        ColumnChangeKind::Add => "added",
+        ColumnChangeKind::Drop => "dropped",
+        ColumnChangeKind::Widen => "widened",
     };
     let column = format!("column `{}` of {}", change.column, change.table);
     for statement in &change.statements {
@@ -119,7 +119,7 @@ async fn make(
             .await
             .map_err(|failure| failure.context(format_args!("{column} was not {verb}")))?;
     }
-    if let Some(number) = change.dropped {
+    if let Some(number) = change.number {
         let record = Record {
             list: DROPPED.to_owned(),
             number,

@@ -1,6 +1,7 @@
 //! Incremental synchronization: applies the change log to the destination.
 
 mod columns;
+mod lost_changes;
 mod numbering;
 mod rounds;
 mod tables;
@@ -22,7 +23,7 @@ use oms_core::{
     SinkOptions, Source, SqlDialect, TableMap, TableName, TableNameMapping, TablePair,
 };
 use oms_proto::v1::TableCounts;
-use oms_transform::FilterCounters;
+use oms_transform::{FilterCounters, MergedSource};
 use oms_types::ProjectId;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -36,11 +37,10 @@ use super::{
     log_registry::LogRegistry,
     manual_ddl::DdlPosition,
     plural::counted,
-    reconciled_log::{ReconcileSettings, ReconciledLog},
     table_sync::TableCoordinator,
     truncation::Truncation,
 };
-use crate::{Behavior, Context, ReportedFact, RunCompletion, destination::DestinationGuard};
+use crate::{Behavior, Context, Live, ReportedFact, RunCompletion, destination::DestinationGuard};
 
 /// How often progress is published and retention is told what is still needed.
 const TICK: Duration = Duration::from_millis(200);
@@ -123,6 +123,8 @@ pub struct UserInterventions {
 pub struct DdlReplicationSettings {
     /// Both servers.
     pub ports: Arc<dyn DdlPorts>,
+    /// Decodes merged tables as one; `None` if the project merges none.
+    pub merged: Option<MergedSource>,
     /// Which tables are followed, and where they go.
     pub selection: FollowedSelection,
     /// What the user decided about statements.
@@ -148,7 +150,7 @@ pub struct IncrSync {
     new_tables: Option<NewTableWatch>,
     left_out: Option<Arc<FilterCounters>>,
     loops: Option<LoopCount>,
-    reconciling: Option<ReconcileSettings>,
+    reconciling: Option<Live<bool>>,
     cascades: Option<CascadeScope>,
     guard: Option<Arc<DestinationGuard>>,
     truncation: Option<Arc<Truncation>>,
@@ -196,10 +198,10 @@ impl IncrSync {
         }
     }
 
-    /// The same, which compares all rows where the source has lost what follows. Without that it stops there.
+    /// The same, which has all tables repaired where the source has lost what follows, while that is wanted. Otherwise it stops there.
     #[must_use]
-    pub fn reconciling(mut self, how: Option<ReconcileSettings>) -> Self {
-        self.reconciling = how;
+    pub(crate) fn reconciling(mut self, wanted: Option<Live<bool>>) -> Self {
+        self.reconciling = wanted;
         self
     }
 
@@ -588,21 +590,7 @@ impl IncrSync {
             Some(checked) => checked?,
             None => return Ok(None),
         }
-        let feed = ReconciledLog {
-            log: self.feed(context, tables, marks.clone(), link.clone()),
-            // What comes to rest somewhere does not go beyond.
-            how: self
-                .reconciling
-                .clone()
-                .filter(|_| self.settings.settle.is_none()),
-            ahead: {
-                let applied = round.checkpoint.watermark.applied;
-                let last = round.checkpoint.above.ranges().last().map(|range| range.1);
-                last.map_or(0, |last| last.saturating_sub(applied))
-            },
-            pairs: round.pairs.clone(),
-            sink: self.sink.clone(),
-        };
+        let feed = self.feed(context, tables, marks.clone(), link.clone());
         let progress = synchronizer.progress();
         let first = round.checkpoint.watermark.position.clone();
         let pause = match self.settings.source_awaits_apply {

@@ -100,11 +100,19 @@ impl IncrSync {
         Ok(true)
     }
 
-    /// Gets past a failure without stopping the project, where its table can be rebuilt or parked.
-    async fn recover(&self, failure: Failure) -> Result<(), Failure> {
+    /// Gets past a failure without stopping the project, where tables can be repaired, rebuilt or parked.
+    async fn recover(&self, context: &Context, failure: Failure) -> Result<(), Failure> {
         let redefined = [codes::apply::DDL_NOT_FOLLOWED, codes::dst::COLUMN_MISSING];
         match &self.table_states {
             None => Err(failure),
+            Some(states) if failure.code() == codes::apply::POSITION_BEHIND_STORE && self.reconciles() => {
+                let passing = Box::pin(self.pass_gap(context, states));
+                context
+                    .cancel
+                    .run_until_cancelled(passing)
+                    .await
+                    .unwrap_or(Ok(()))
+            }
             // A restart of the component would interrupt the copies. Without the source it cannot go on anyway.
             Some(_) if self.follows_catalog && failure.code() == codes::src::COLUMNS_CHANGED => {
                 self.source.current_position().await.map(drop)
@@ -180,7 +188,9 @@ impl IncrSync {
         };
         loop {
             match Box::pin(self.apply(context, &mut session)).await {
-                Err(failure) if session.coordinator.is_some() => Box::pin(self.recover(failure)).await?,
+                Err(failure) if session.coordinator.is_some() => {
+                    Box::pin(self.recover(context, failure)).await?
+                }
                 Err(failure) => return Err(failure),
                 Ok(Some(completion)) => return Ok(completion),
                 Ok(None) => {}
@@ -279,6 +289,8 @@ impl IncrSync {
                 }
             };
             let drain = CancellationToken::new();
+            // A heartbeat says that all earlier changes were sent.
+            let next = next.with_heartbeat(config.heartbeat.filter(|_| self.detached().is_empty()));
             let next = next.following(ddl).remembering(self.failure_memory.clone());
             let next = &*synchronizer.insert(next.draining(drain.clone()));
             let tables = (coordinator.as_ref(), &drain);
@@ -296,7 +308,7 @@ impl IncrSync {
                     {
                         return Ok(None);
                     }
-                    let ddl = (&*manual, &definitions);
+                    let (failure, ddl) = (self.awaiting_new_log(failure), (&*manual, &definitions));
                     return Err(Box::pin(self.diagnose(context, (failure, next), plan, ddl)).await);
                 }
             };

@@ -78,7 +78,7 @@ impl IncrSync {
         self.feed(context, nothing, Arc::default(), Arc::default())
     }
 
-    fn detached(&self) -> BTreeSet<TableName> {
+    pub(super) fn detached(&self) -> BTreeSet<TableName> {
         self.table_states
             .as_ref()
             .map(|states| states.detached())
@@ -163,6 +163,7 @@ impl IncrSync {
             seen: Arc::new(move |table| source.seen(table)),
             sink: self.sink.clone(),
             records: self.records(context)?,
+            merged: follow.merged.clone(),
             selection: follow.selection.clone(),
             decisions: follow.decisions.clone(),
             table_states: self.table_states.clone(),
@@ -181,7 +182,11 @@ impl IncrSync {
         if let Some(history) = &self.history {
             history.source.set_logs_cascades(follower.logs_cascades());
         }
-        let list = TableList::new(follower.clone(), context.reporter.clone(), &self.settings.tables);
+        let listed = self
+            .history
+            .as_ref()
+            .map_or(&self.settings.tables, |history| &history.tables);
+        let list = TableList::new(follower.clone(), context.reporter.clone(), listed);
         Ok(SchemaOrigin::Replicated(follower, Arc::new(list)))
     }
 

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use oms_core::{ClaimToken, Failure, ObjectType, PrecheckSide, codes};
 use oms_meta::{MetaCommand, MetaState, switched_over};
 use oms_plan::{
-    NewTables, ReverseProjectRequest, ReverseStart, TableOperation, check_ends, check_spec, reverse_record,
-    server_id, spec_of, steps_include, table_obstacle, transforms,
+    NewTables, Operation, ReverseProjectRequest, ReverseStart, check_ends, check_spec, reverse_record,
+    route_obstacle, server_id, spec_of, steps_include, transforms,
 };
 use oms_proto::{
     Feature,
@@ -168,7 +168,12 @@ async fn made(
     let plain = spec_of(&checked_record(ends, wanted.clone())?);
     wanted.outlasts_errors = state.supports(Feature::TableStates)
         && has_all_rows
-        && table_obstacle(TableOperation::Copy, &plain, ends.destination.capabilities()).is_none();
+        && route_obstacle(
+            Operation::CopyTable,
+            &plain,
+            (ends.destination.capabilities(), ends.source.capabilities()),
+        )
+        .is_none();
     let following = ReverseProjectRequest {
         follows_ddl: true,
         ..wanted.clone()

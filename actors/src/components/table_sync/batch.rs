@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{Failure, Position, Source, TableName, TableSchema, codes};
-use oms_plan::all_mappings;
+use oms_transform::merge_problems;
 
 use super::{
     TableStates,
@@ -34,11 +34,8 @@ impl TableStates {
     /// Says whether a state has changed.
     pub(super) async fn detach_tied(&self, ties: &[CascadeTie]) -> Result<bool, Failure> {
         let (record, now_ms) = (self.record(), self.settings.metadata.now_ms());
+        let listed = self.settings.selection()?.listed;
         let tied = self.settings.with_project(|project| {
-            let listed: BTreeMap<TableName, TableName> = all_mappings(project)
-                .into_iter()
-                .map(|m| (m.source, m.destination))
-                .collect();
             let follower = |name: &TableName, (other, leader): (&TableName, &DetachedTable)| {
                 let rebuilds = leader.mode == CopyMode::Rebuild
                     && (leader.requested_at.is_some() || self.customization(project, name).is_none());
@@ -75,11 +72,72 @@ impl TableStates {
                 };
             ties.iter().filter_map(tied).collect::<Vec<_>>()
         })?;
-        self.update(|record| {
-            tied.into_iter()
-                .for_each(|(name, table)| record.detach(&name, table))
-        })
-        .await
+        self.detach_all(tied).await
+    }
+
+    /// Parks the merged tables whose definitions differ: a schema change has not reached all of them. Says whether there are any.
+    async fn park_unequal_shards(&self, present: &[TableSchema]) -> Result<bool, Failure> {
+        let record = self.record();
+        let mut groups: BTreeMap<&TableName, Vec<TableSchema>> = BTreeMap::new();
+        for schema in present.iter().filter(|_| self.settings.merges) {
+            if let Some(table) = record.tables.get(&schema.name) {
+                groups.entry(&table.destination).or_default().push(schema.clone());
+            }
+        }
+        let parked = groups
+            .values()
+            .filter(|shards| shards.len() > 1)
+            .filter_map(|shards| {
+                let (problem, name) = (merge_problems(shards).into_iter().next()?, &shards.first()?.name);
+                let words =
+                    format!("the merged tables are copied once all have the same definition: {problem}");
+                let table = DetachedTable {
+                    phase: TablePhase::Parked(ParkCause::from(&Failure::new(
+                        codes::schema::DEFINITION_DIFFERS,
+                        words,
+                    ))),
+                    ..record.tables.get(name)?.clone()
+                };
+                Some((name.clone(), table))
+            });
+        self.detach_all(parked.collect()).await
+    }
+
+    /// Those of the waiting tables that the destination lacks.
+    ///
+    /// # Errors
+    /// With [`Failure::table`] for a new one whose name is taken, or an added one that has rows there.
+    async fn missing_tables(
+        &self,
+        waiting: &[(&TableName, &DetachedTable)],
+    ) -> Result<BTreeSet<TableName>, Failure> {
+        let (sink, mut missing, mut taken) = (&self.settings.sink, BTreeSet::new(), BTreeSet::new());
+        if self.settings.publishes() {
+            return Ok(missing);
+        }
+        let destinations: Vec<TableName> = waiting
+            .iter()
+            .map(|(_, table)| table.destination.clone())
+            .collect();
+        for ((name, table), existing) in waiting.iter().zip(sink.load_tables(&destinations).await?) {
+            let to = &table.destination;
+            let refuse =
+                |words: String| Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, words).of_table(name));
+            let is_twin =
+                table.is_new && !self.settings.merges && !taken.insert(to.to_string().to_lowercase());
+            if table.is_new && (existing.is_some() || is_twin) {
+                return refuse(format!(
+                    "{name} is new, and its name at the destination, {to}, is taken"
+                ));
+            } else if existing.is_none() {
+                missing.insert(TableName::clone(name));
+            } else if table.must_be_empty && sink.has_rows(to).await? {
+                return refuse(format!(
+                    "{name} is copied for the first time, and {to} has rows already"
+                ));
+            }
+        }
+        Ok(missing)
     }
 
     /// Makes the waiting tables a batch from the main stream's position, or first detaches tables that are tied to them.
@@ -99,7 +157,7 @@ impl TableStates {
         }
         let present = present_tables(&*source, &names).await?;
         let mut ties: Vec<CascadeTie> = Vec::new();
-        if !source.logs_cascades().await? {
+        if !self.settings.publishes() && !source.logs_cascades().await? {
             for table in &present {
                 ties.extend(
                     table
@@ -109,53 +167,65 @@ impl TableStates {
                 );
             }
         }
-        if self.detach_tied(&ties).await? {
+        if self.detach_tied(&ties).await? || self.park_unequal_shards(&present).await? {
             return Ok(());
         }
-        let present: BTreeSet<TableName> = present.into_iter().map(|table| table.name).collect();
-        let destinations: Vec<TableName> = waiting().map(|(_, table)| table.destination.clone()).collect();
-        let existing = self.settings.sink.load_tables(&destinations).await?;
-        let (mut dropped, mut created, mut unborn) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
-        let mut taken = BTreeSet::new();
-        for ((name, table), existing) in waiting().zip(existing) {
-            let refuse = |code, words: String| Err(Failure::new(code, words).of_table(name));
-            let is_twin = table.is_new && !taken.insert(table.destination.to_string().to_lowercase());
-            if !present.contains(name) && !table.may_be_gone {
-                return refuse(codes::src::TABLE_MISSING, name.to_string());
-            } else if !present.contains(name) && table.is_new {
-                unborn.push(name.clone());
-            } else if !present.contains(name) {
-                dropped.insert(name.clone());
-            } else if table.is_new && (existing.is_some() || is_twin) {
-                let words = format!(
-                    "{name} is new, and its name at the destination, {}, is taken",
-                    table.destination
-                );
-                return refuse(codes::apply::TABLE_NOT_STREAMING, words);
-            } else if existing.is_none() {
-                created.insert(name.clone());
+        let has_key: BTreeMap<TableName, bool> = present
+            .into_iter()
+            .map(|t| (t.name.clone(), t.row_key().is_some()))
+            .collect();
+        let (present, absent): (Vec<_>, Vec<_>) = waiting().partition(|(name, _)| has_key.contains_key(name));
+        let created = self.missing_tables(&present).await?;
+        let (mut dropped, mut unborn, mut given_back) = (BTreeSet::new(), Vec::new(), Vec::new());
+        for (name, table) in &absent {
+            let name = TableName::clone(name);
+            match (table.may_be_gone, table.is_new) {
+                // The main stream has yet to see what became of it.
+                (false, _) if table.is_streamed => given_back.push(name),
+                (false, _) => {
+                    return Err(Failure::new(codes::src::TABLE_MISSING, name.to_string()).of_table(&name));
+                }
+                (true, true) => unborn.push(name),
+                (true, false) => drop(dropped.insert(name)),
+            }
+        }
+        let (mut leaders, mut hidden) = (BTreeMap::new(), BTreeSet::new());
+        let members = present
+            .iter()
+            .chain(absent.iter().filter(|(name, _)| dropped.contains(name)));
+        for (name, table) in members.filter(|_| self.settings.merges) {
+            let leader = *leaders.entry(&table.destination).or_insert(*name);
+            if leader != *name {
+                hidden.insert(TableName::clone(name));
+                ties.push((TableName::clone(name), leader.clone()));
             }
         }
         self.report_gone(unborn.clone()).await?;
+        let publishes = self.settings.publishes();
         self.update(|record| {
-            record.tables.retain(|name, _| !unborn.contains(name));
-            for (name, table) in record
+            record
                 .tables
-                .iter_mut()
-                .filter(|(name, _)| present.contains(name) || dropped.contains(name))
-            {
-                table.phase = TablePhase::Copying;
-                if dropped.contains(name) || created.contains(name) {
+                .retain(|name, _| !unborn.contains(name) && !given_back.contains(name));
+            let is_member = |name: &TableName| has_key.contains_key(name) || dropped.contains(name);
+            for (name, table) in record.tables.iter_mut().filter(|(name, _)| is_member(name)) {
+                let has_key = has_key.get(name) == Some(&true);
+                // Consumers can match rows only by a key, and only if they have got all changes.
+                let needs_truncate = publishes && !(has_key && table.is_streamed);
+                if dropped.contains(name) || created.contains(name) || needs_truncate {
                     table.mode = CopyMode::Rebuild;
+                } else if !has_key {
+                    table.mode = table.mode.max(CopyMode::Recopy);
                 }
+                (table.phase, table.is_streamed, table.must_be_empty) = (TablePhase::Copying, false, false);
             }
-            if !present.is_empty() || !dropped.is_empty() {
+            if !has_key.is_empty() || !dropped.is_empty() {
                 record.last_batch += 1;
                 record.batch = Some(CopyBatch {
                     number: record.last_batch,
                     from: from.clone(),
                     ties,
                     dropped,
+                    hidden,
                     swap: None,
                 });
             }
@@ -173,15 +243,18 @@ impl TableStates {
         let views: Vec<_> = rebuilt
             .map(|(name, view)| rebuilt_table(name, view, view.may_be_gone))
             .collect();
-        if !views.is_empty() {
+        if !views.is_empty() && !self.settings.publishes() {
             let (rebuilder, project) = (
                 self.settings.rebuilder()?,
                 self.settings.with_project(Clone::clone)?,
             );
-            let mut session = self.owner()?.1.definer(&rebuilder.settings().await?).await?;
+            let (context, claim) = self.owner()?;
+            let mut session = claim.definer(&rebuilder.settings().await?).await?;
             let replaced = rebuilder.replace_views(&project, &views, &mut *session).await;
             session.close().await;
-            replaced?;
+            replaced?
+                .into_iter()
+                .for_each(|warning| context.log.warn(warning));
         }
         self.update(|record| record.tables.retain(|_, view| view.phase != TablePhase::Waiting))
             .await

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_connector::{CapturedTable, ColumnChanges};
 use oms_core::{Failure, Position, TableName, TableNameMapping, codes};
-use oms_plan::{all_mappings, mappings};
+use oms_plan::mappings;
 
 use super::{
     SchemaChange, TableStates,
-    policy::not_rebuilt,
-    record::{CopyMode, ParkCause, TablePhase, TableStateRecord},
+    policy::{edited_objects, not_rebuilt},
+    record::{CopyMode, DetachedTable, ParkCause, TablePhase, TableStateRecord},
+    selection::TableSelection,
 };
 
 fn is_after(change: Option<&Position>, known: Option<&Position>) -> bool {
@@ -46,33 +47,88 @@ impl TableStates {
         let mut captured = catalog.captured_tables().await?;
         // Of a name that was dropped and created again, the new table counts.
         captured.sort_by_key(|table| !table.is_gone);
-        let captured: BTreeMap<TableName, CapturedTable> =
-            captured.into_iter().map(|t| (t.name.clone(), t)).collect();
-        let listed: BTreeSet<TableName> = self
-            .settings
-            .with_project(|project| all_mappings(project).into_iter().map(|m| m.source).collect())?;
+        let (views, captured): (BTreeMap<_, _>, BTreeMap<_, _>) = captured
+            .into_iter()
+            .map(|t| (t.name.clone(), t))
+            .partition(|(_, table)| table.is_view);
+        let selection = self.settings.selection()?;
         let hides_something =
             |table: &CapturedTable| table.is_gone && self.settings.filtered.contains(&table.name);
         let may_expose = captured.values().any(hides_something);
         let mut seen = BTreeMap::new();
         for table in captured.values() {
-            let is_listed = listed.contains(&table.name);
-            let is_new = || {
-                let selects = |project: &_| self.settings.destination(project, &table.name).is_some();
-                self.settings
-                    .with_project(selects)
-                    .map(|is_selected| is_selected && !table.is_gone)
-            };
-            if is_listed || before.tables.contains_key(&table.name) || is_new()? {
+            let is_listed = selection.listed.contains_key(&table.name);
+            let is_new = !table.is_gone && selection.destination(&table.name).is_some();
+            if is_listed || is_new || before.tables.get(&table.name).is_some_and(|t| !t.is_view) {
                 self.follow_table(table, &before, (is_listed, may_expose)).await?;
                 let changes = [&table.redefined_at, &table.adjusted_at].into_iter().flatten();
                 let last = changes.reduce(|a, b| if a < b { b } else { a });
                 seen.extend(last.map(|at| (table.name.clone(), at.clone())));
             }
         }
-        self.update(|record| record.seen_changes = seen).await?;
+        let mut seen_views = BTreeMap::new();
+        for view in views.into_values() {
+            let seen = self.follow_view(&view, &selection).await?;
+            seen_views.extend(seen.map(|at| (view.name, at)));
+        }
+        self.update(|record| (record.seen_changes, record.seen_views) = (seen, seen_views))
+            .await?;
         self.report().await?;
         Ok(before.tables != self.record().tables)
+    }
+
+    /// Has a changed view replaced. Gives the position of its last change that was acted on.
+    async fn follow_view(
+        &self,
+        view: &CapturedTable,
+        selection: &TableSelection<'_>,
+    ) -> Result<Option<Position>, Failure> {
+        let (name, record) = (&view.name, self.record());
+        let seen = record.seen_views.get(name);
+        // A table of its name must go first.
+        let is_table =
+            selection.listed.contains_key(name) || record.tables.get(name).is_some_and(|t| !t.is_view);
+        if is_table || selection.destination(name).is_none() || !is_after(view.redefined_at.as_ref(), seen) {
+            return Ok(seen.cloned());
+        }
+        let change = SchemaChange {
+            objects: BTreeSet::from([name.clone()]),
+            are_views: true,
+            may_remove: view.is_gone,
+            obstacle: None,
+            code: codes::apply::TABLE_NOT_STREAMING,
+            reason: format!("the view {name} {}", view.how),
+        };
+        let is_edited = self.settings.with_project(edited_objects)?.contains(name);
+        let edited = is_edited.then(|| "it was edited by hand".to_owned());
+        match self.rebuild_obstacle(&BTreeSet::new()).await?.or(edited) {
+            Some(obstacle) => self
+                .owner()?
+                .0
+                .log
+                .warn(format!("{}; it is not replaced: {obstacle}", change.reason)),
+            None => self.detach(&change, None).await?,
+        }
+        Ok(view.redefined_at.clone())
+    }
+
+    /// Has the rows of a changed table sent to a queue again, while its changes go on. Says whether that is allowed.
+    async fn resend(&self, change: &SchemaChange, name: &TableName, mode: CopyMode) -> Result<bool, Failure> {
+        let destination = self.settings.selection()?.destination(name);
+        let Some(destination) = destination.filter(|_| self.settings.publishes()) else {
+            return Ok(false);
+        };
+        if self.rebuild_obstacle(&change.objects).await?.is_some() {
+            return Ok(false);
+        }
+        let table = DetachedTable::waiting(
+            destination,
+            mode,
+            change.reason.clone(),
+            self.settings.metadata.now_ms(),
+        );
+        self.update(|record| record.resend(name, table)).await?;
+        Ok(true)
     }
 
     async fn follow_table(
@@ -115,6 +171,13 @@ impl TableStates {
             let is_requested = detached
                 .zip(table.redefined_at.as_ref())
                 .is_some_and(|(t, at)| t.was_requested_after(at));
+            let mode = match is_after(table.replaced_at.as_ref(), record.seen_changes.get(name)) {
+                true => CopyMode::Rebuild,
+                false => CopyMode::Recopy,
+            };
+            if is_listed && !table.is_gone && self.resend(&change, name, mode).await? {
+                return Ok(());
+            }
             // A new table replaces nothing.
             if is_requested || is_new && change.obstacle.is_none() {
                 return self.detach(&change, None).await;
@@ -138,7 +201,8 @@ impl TableStates {
             }
         }
         let from = record.batch.as_ref().map(|batch| &batch.from);
-        if from.is_some() && is_after(table.columns_changed_at.as_ref(), from) {
+        // To a queue the worker goes on with the new columns.
+        if from.is_some() && !self.settings.publishes() && is_after(table.columns_changed_at.as_ref(), from) {
             self.update(|record| record.restart(name)).await?;
         }
         Ok(())

@@ -5,8 +5,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler, SyncConfig, SyncEnd, SyncPlan, Synchronizer};
 use oms_core::{
-    ClaimToken, Failure, LoggedDdl, Position, SinkOptions, Source, TableMap, TableName, TablePair, Watermark,
-    codes,
+    Claim, Failure, LoggedDdl, Position, Source, TableMap, TableName, TablePair, Watermark, codes,
 };
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
@@ -16,6 +15,7 @@ use crate::{
     Context,
     components::{
         failed_change::FailedChangeSearch, failed_change::is_about_a_row, log_feed::LogEventSource,
+        truncation::announce_truncation,
     },
 };
 
@@ -29,15 +29,19 @@ const MEMORY_BYTES: usize = 32 << 20;
 pub(super) struct CatchUp {
     pub(super) states: Arc<TableStates>,
     pub(super) context: Context,
-    pub(super) token: ClaimToken,
     pub(super) source: Arc<dyn Source>,
     pub(super) pairs: Arc<Vec<TablePair>>,
     pub(super) snapshots: Vec<(TableName, Position)>,
     pub(super) safe_until: Position,
 }
 
-/// Passes DDL, which the main stream has judged. It does not see a TRUNCATE that is logged as a change of rows.
-struct TruncateOnly;
+/// Passes DDL, which the main stream has judged. It does not see a TRUNCATE that is logged as a change of rows: that is sent to a
+/// queue, and otherwise lets the copy begin again.
+struct TruncateOnly {
+    queue: Option<Arc<dyn Claim>>,
+    pairs: Arc<Vec<TablePair>>,
+    snapshots: Vec<(TableName, Position)>,
+}
 
 #[async_trait]
 impl DdlHandler for TruncateOnly {
@@ -46,8 +50,22 @@ impl DdlHandler for TruncateOnly {
     }
 
     async fn on_ddl(&self, ddl: &LoggedDdl, _: &Watermark) -> Result<AfterDdl, Failure> {
-        let failure = Failure::new(codes::src::COLUMNS_CHANGED, ddl.statement.clone());
-        Err(ddl.context.truncated.iter().fold(failure, Failure::of_table))
+        let truncated = &ddl.context.truncated;
+        let Some(claim) = &self.queue else {
+            let failure = Failure::new(codes::src::COLUMNS_CHANGED, ddl.statement.clone());
+            return Err(truncated.iter().fold(failure, Failure::of_table));
+        };
+        for (number, pair) in (0..).zip(self.pairs.iter()) {
+            let name = &pair.source.name;
+            let is_in_snapshot = self
+                .snapshots
+                .iter()
+                .any(|(table, at)| table == name && ddl.position <= *at);
+            if truncated.contains(name) && !is_in_snapshot {
+                announce_truncation(&**claim, ddl, (number, pair)).await?;
+            }
+        }
+        Ok(AfterDdl::Continue)
     }
 }
 
@@ -84,12 +102,10 @@ impl CatchUp {
             ..settings.apply.clone()
         };
         let claim = || async {
-            let options = SinkOptions {
-                tables: self.pairs.clone(),
-                lanes: config.lanes,
-                conflicts: None,
-            };
-            let claim = settings.sink.claim(self.token.clone(), options).await?;
+            let claim = self
+                .states
+                .claim_copies(self.context.epoch, self.pairs.clone(), config.lanes)
+                .await?;
             let lost = || {
                 Failure::new(
                     codes::apply::POSITION_BEHIND_STORE,
@@ -115,7 +131,7 @@ impl CatchUp {
         };
         let log = LogEventSource {
             log_registry: settings.log_registry.clone(),
-            project: settings.project.clone(),
+            project: settings.log_project.clone(),
             reader: settings.project.clone(),
             source: self.source.clone(),
             tables,
@@ -123,19 +139,24 @@ impl CatchUp {
             link: Arc::default(),
             log: self.context.log.clone(),
         };
-        let engine = Synchronizer::new(plan.clone(), config.clone()).following(Arc::new(TruncateOnly));
         let (held, checkpoint) = claim().await?;
+        let ddl = Arc::new(TruncateOnly {
+            queue: settings.publishes().then(|| held.clone()),
+            pairs: self.pairs.clone(),
+            snapshots: self.snapshots.clone(),
+        });
+        let engine = Synchronizer::new(plan.clone(), config.clone()).following(ddl.clone());
         let failure = match Box::pin(engine.run(&*held, &log, checkpoint, &self.context.cancel)).await {
             Ok(SyncEnd::Reached(reached)) => return Ok(reached.position),
             Ok(_) => return Err(Failure::new(codes::dst::TRANSIENT, "catching up was interrupted")),
-            Err(failure) if is_about_a_row(&failure) => failure,
+            Err(failure) if is_about_a_row(&failure) && !settings.publishes() => failure,
             Err(failure) => return Err(failure),
         };
         let (claim, checkpoint) = claim().await?;
         let search = FailedChangeSearch {
             plan,
             config: &config,
-            ddl: Arc::new(TruncateOnly),
+            ddl,
             claim,
             last_number: checkpoint.watermark.applied.saturating_add(config.window as u64),
             checkpoint,

@@ -17,7 +17,7 @@ use super::{
     catch_up::CatchUp,
     policy::StreamingTables,
     record::{CopyMode, TablePhase, TableStateRecord, rebuilt_table},
-    worker::{TableWorker, WorkerProgress, is_outdated},
+    worker::{BatchMembers, TableWorker, WorkerProgress, is_outdated},
 };
 use crate::{Context, components::plural::counted};
 
@@ -27,7 +27,7 @@ const TICK: Duration = Duration::from_millis(100);
 const ASK_SOURCE: Duration = Duration::from_secs(10);
 
 struct RunningWorker {
-    members: Option<(u64, Vec<TableName>)>,
+    members: Option<BatchMembers>,
     task: AbortOnDropHandle<Result<CatchUp, Failure>>,
     main: watch::Sender<Position>,
     progress: Arc<Mutex<WorkerProgress>>,
@@ -68,7 +68,7 @@ impl TableCoordinator {
 
     /// Notes the tables of the next run. Says whether some must leave it, because cascades tie them to detached ones.
     pub(crate) async fn detach_tied(&self, pairs: &[TablePair], has_ties: bool) -> Result<bool, Failure> {
-        let streaming = StreamingTables::of(pairs, has_ties);
+        let streaming = StreamingTables::of(pairs, has_ties && !self.states.settings.publishes());
         let ties = streaming.ties.clone();
         *self.states.streaming.lock() = streaming;
         if self.states.begin_replay(pairs, &ties).await? {
@@ -81,11 +81,11 @@ impl TableCoordinator {
     pub(crate) async fn start(&mut self, context: &Context, at: &Position) -> Result<bool, Failure> {
         self.states.report().await?;
         let record = self.states.record();
-        let members = TableWorker::members(&record);
+        let members = BatchMembers::of(&record);
         if let Some(outdated) = self.worker.take_if(|worker| worker.members != members) {
             outdated.task.abort();
             drop(outdated.task.await);
-            self.drop_parked_shadows(context, &record).await?;
+            self.clean_up(context, &record).await?;
         }
         let Some(batch) = record.batch.clone() else {
             self.states.is_catching_up.store(false, Ordering::Relaxed);
@@ -105,6 +105,7 @@ impl TableCoordinator {
                 batch,
                 main: main.subscribe(),
                 progress: progress.clone(),
+                repaired: BTreeSet::new(),
             };
             self.worker = Some(RunningWorker {
                 members,
@@ -116,7 +117,11 @@ impl TableCoordinator {
         Ok(false)
     }
 
-    async fn drop_parked_shadows(&self, context: &Context, record: &TableStateRecord) -> Result<(), Failure> {
+    /// Removes what a worker that has ended early has left: open transactions, and the shadow tables of parked tables.
+    async fn clean_up(&self, context: &Context, record: &TableStateRecord) -> Result<(), Failure> {
+        if record.batch.is_none() {
+            self.states.end_open_messages().await?;
+        }
         let parked = record
             .tables
             .iter()
@@ -180,7 +185,7 @@ impl TableCoordinator {
         };
         let (at, tables) = (
             &checkpoint.watermark.position,
-            worker.members.unwrap_or_default().1,
+            worker.members.map(|members| members.tables).unwrap_or_default(),
         );
         let ended = worker.task.await;
         let catch_up = ended
@@ -192,10 +197,16 @@ impl TableCoordinator {
             let is_short = at.ends_polling_cycle() && reached < *at;
             Ok::<_, Failure>(reached <= *at && !is_short && catch_up.safe_until <= *at)
         };
+        let settings = &self.states.settings;
+        let is_followed = |failure: &Failure| {
+            settings.new_tables.is_some() && failure.code() == codes::apply::DDL_NOT_FOLLOWED
+        };
         match Box::pin(reached).await {
             Ok(true) => return Ok(Some(tables)),
             Ok(false) => {}
-            Err(failure) if is_outdated(&failure) => {
+            // The next worker goes on with the new columns.
+            Err(failure) if settings.publishes() && failure.code() == codes::src::COLUMNS_CHANGED => {}
+            Err(failure) if is_outdated(&failure) || is_followed(&failure) => {
                 self.states
                     .owner()?
                     .0
@@ -214,7 +225,7 @@ impl TableCoordinator {
                     .park(words.into_iter().fold(failure, Failure::context))
                     .await?;
                 let (context, record) = (self.states.owner()?.0, self.states.record());
-                self.drop_parked_shadows(&context, &record).await?;
+                self.clean_up(&context, &record).await?;
             }
         }
         Ok(Some(Vec::new()))
@@ -278,7 +289,7 @@ impl TableCoordinator {
             return String::new();
         };
         let tables = counted(
-            worker.members.as_ref().map_or(0, |(_, names)| names.len()),
+            worker.members.as_ref().map_or(0, |members| members.tables.len()),
             "table",
         );
         match self.states.is_catching_up.load(Ordering::Relaxed) {

@@ -1,12 +1,12 @@
 //! Ends a batch: swaps its tables in and hands them back to the main stream, or removes what it has left.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use oms_connector::RebuiltTable;
-use oms_core::{Claim, ClaimToken, DdlExecutor, Epoch, Failure, SinkOptions, TableName};
+use oms_core::{Claim, ClaimToken, DdlExecutor, Epoch, Failure, SinkOptions, TableName, TablePair};
 
 use super::{
-    TableStates,
+    TableStates, copy_component,
     record::{CopyMode, TablePhase, rebuilt_table},
 };
 use crate::{Context, ReportedFact, components::plural::counted};
@@ -49,7 +49,7 @@ impl TableStates {
         let (record, (context, claim)) = (self.record(), self.owner()?);
         let Some(batch) = &record.batch else { return Ok(()) };
         let rebuilt = record.rebuilt();
-        if !rebuilt.is_empty() {
+        if !rebuilt.is_empty() && !self.settings.publishes() {
             let (rebuilder, project) = (
                 self.settings.rebuilder()?,
                 self.settings.with_project(Clone::clone)?,
@@ -72,6 +72,7 @@ impl TableStates {
         }
         let joined: Vec<TableName> = record
             .in_phase(TablePhase::Copying)
+            .filter(|(_, table)| table.next_copy.is_none())
             .map(|(name, _)| name.clone())
             .collect();
         let gone = joined.iter().filter(|name| batch.dropped.contains(name));
@@ -79,12 +80,12 @@ impl TableStates {
         self.forget_skipped(&joined).await?;
         self.update(|record| {
             record.incomplete.retain(|name, _| !joined.contains(name));
-            record
-                .tables
-                .retain(|_, table| table.phase != TablePhase::Copying);
-            record.batch = None;
+            record.end_batch();
         })
         .await?;
+        if joined.is_empty() {
+            return Ok(());
+        }
         let names: Vec<String> = joined.iter().map(ToString::to_string).collect();
         let names = oms_core::listed(&names);
         context.log.info(format!(
@@ -121,28 +122,51 @@ impl TableStates {
     /// Forgets the tables that the user has removed from the project.
     pub(super) async fn forget_removed(&self) -> Result<(), Failure> {
         let record = self.record();
-        let removed: Vec<RebuiltTable> = self.settings.with_project(|project| {
-            let removed = record
-                .tables
-                .iter()
-                .filter(|(name, _)| self.settings.destination(project, name).is_none());
-            removed
-                .map(|(name, table)| rebuilt_table(name, table, false))
-                .collect()
-        })?;
+        let selection = self.settings.selection()?;
+        let is_removed = |name: &TableName| selection.destination(name).is_none();
+        let removed = record.tables.iter().filter(|(name, _)| is_removed(name));
+        let removed: Vec<RebuiltTable> = removed
+            .map(|(name, table)| rebuilt_table(name, table, false))
+            .collect();
         let (context, claim) = self.owner()?;
         self.drop_shadows(&context, &*claim, &removed).await?;
-        let unselected: Vec<TableName> = self.settings.with_project(|project| {
-            let names = record.tables.keys().chain(record.incomplete.keys());
-            names
-                .filter(|name| self.settings.destination(project, name).is_none())
-                .cloned()
-                .collect()
-        })?;
+        if !removed.is_empty() {
+            self.end_open_messages().await?;
+        }
+        let names = record.tables.keys().chain(record.incomplete.keys());
+        let unselected: Vec<TableName> = names.filter(|name| is_removed(name)).cloned().collect();
         self.forget_skipped(&unselected).await?;
         self.update(|record| unselected.iter().for_each(|name| record.remove(name)))
             .await
             .map(drop)
+    }
+
+    /// Claims the destination for the copies.
+    pub(super) async fn claim_copies(
+        &self,
+        epoch: Epoch,
+        tables: Arc<Vec<TablePair>>,
+        lanes: u32,
+    ) -> Result<Arc<dyn Claim>, Failure> {
+        let token = ClaimToken {
+            component: copy_component(&self.settings.project)?,
+            epoch,
+        };
+        let options = SinkOptions {
+            tables,
+            lanes,
+            conflicts: None,
+        };
+        self.settings.copy_sink.claim(token, options).await
+    }
+
+    /// Aborts the transactions that an ended worker has left open at a queue, where they would hold up consumers.
+    pub(super) async fn end_open_messages(&self) -> Result<(), Failure> {
+        if self.settings.publishes() {
+            self.claim_copies(self.owner()?.0.epoch, Arc::default(), 1)
+                .await?;
+        }
+        Ok(())
     }
 
     /// Fences the copies for good, and removes their shadow tables and checkpoints.
@@ -152,16 +176,13 @@ impl TableStates {
         if record.last_batch == 0 {
             return Ok(());
         }
-        let token = ClaimToken {
-            component: self.settings.copy_component()?,
-            epoch: Epoch::ENDED,
+        // A queue has its end recorded elsewhere.
+        let epoch = if self.settings.publishes() {
+            context.epoch
+        } else {
+            Epoch::ENDED
         };
-        let options = SinkOptions {
-            tables: std::sync::Arc::default(),
-            lanes: 0,
-            conflicts: None,
-        };
-        let claim = self.settings.sink.claim(token.clone(), options).await?;
+        let claim = self.claim_copies(epoch, Arc::default(), 0).await?;
         // An interrupted swap has dropped foreign keys, and may have left old tables.
         if let Some(keys) = record.batch.as_ref().and_then(|batch| batch.swap.as_ref()) {
             let (rebuilt, project) = (record.rebuilt(), self.settings.with_project(Clone::clone)?);
@@ -182,6 +203,9 @@ impl TableStates {
             .map(|(name, table)| rebuilt_table(name, table, false))
             .collect();
         self.drop_shadows(context, &*claim, &shadowed).await?;
-        self.settings.sink.forget(&token.component).await
+        self.settings
+            .copy_sink
+            .forget(&copy_component(&self.settings.project)?)
+            .await
     }
 }

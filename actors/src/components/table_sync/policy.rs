@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use oms_core::{ErrorCode, Failure, Position, TableName, TablePair, codes};
-use oms_plan::all_mappings;
 use oms_proto::{
     Feature,
     meta::ProjectRecord,
-    v1::{ObjectKind, ObjectState},
+    v1::{ObjectKind, ObjectState, SchemaObject},
 };
 
 use super::{
@@ -57,18 +56,26 @@ impl StreamingTables {
     }
 }
 
+/// The tables and views that the user has created or edited at the destination.
+pub(crate) fn edited_objects(project: &ProjectRecord) -> BTreeSet<TableName> {
+    let is_users = |o: &&SchemaObject| {
+        let was_there = o.kind() == ObjectKind::Table && o.started_at_ms == 0;
+        o.state() != ObjectState::Removed && (o.edited || was_there)
+    };
+    project
+        .objects
+        .iter()
+        .filter(is_users)
+        .map(|o| TableName::new(&o.database, &o.table))
+        .collect()
+}
+
 impl TableStates {
     /// What a rebuild of this table would lose or expose.
     pub(super) fn customization(&self, project: &ProjectRecord, name: &TableName) -> Option<String> {
-        let is_users = project.objects.iter().any(|o| {
-            let was_there = o.kind() == ObjectKind::Table && o.started_at_ms == 0;
-            (&o.database, &o.table) == (&name.database, &name.table)
-                && o.state() != ObjectState::Removed
-                && (o.edited || was_there)
-        });
         let what = if self.settings.filtered.contains(name) {
             "has a filter or a choice of columns"
-        } else if is_users {
+        } else if edited_objects(project).contains(name) {
             "was created or edited by hand at the destination"
         } else if self.streaming.lock().extended.contains(name) {
             "has columns that only the destination has"
@@ -95,7 +102,7 @@ impl TableStates {
                 Feature::TableStates.level()
             )));
         }
-        let mut group = tables.clone();
+        let mut group = self.settings.selection()?.with_shards(&self.record(), tables);
         add_tied(&mut group, &self.streaming.lock().ties);
         let customized =
             |project: &ProjectRecord| group.iter().find_map(|name| self.customization(project, name));
@@ -163,28 +170,21 @@ impl TableStates {
         cause: Option<ParkCause>,
     ) -> Result<(), Failure> {
         let now_ms = self.settings.metadata.now_ms();
-        let tables = self.settings.with_project(|project| {
-            let listed: BTreeSet<TableName> = all_mappings(project).into_iter().map(|m| m.source).collect();
-            let table = |name: &TableName| {
-                let destination = self.settings.destination(project, name)?;
-                let table = DetachedTable {
-                    is_view: change.are_views,
-                    is_new: !change.are_views && !listed.contains(name),
-                    may_be_gone: change.may_remove && self.settings.new_tables.is_some(),
-                    phase: cause.clone().map_or(TablePhase::Waiting, TablePhase::Parked),
-                    ..DetachedTable::waiting(destination, CopyMode::Rebuild, change.reason.clone(), now_ms)
-                };
-                Some((name.clone(), table))
+        let selection = self.settings.selection()?;
+        let table = |name: &TableName| {
+            let destination = selection.destination(name)?;
+            let table = DetachedTable {
+                is_view: change.are_views,
+                is_new: !change.are_views && !selection.listed.contains_key(name),
+                may_be_gone: change.may_remove && self.settings.new_tables.is_some(),
+                phase: cause.clone().map_or(TablePhase::Waiting, TablePhase::Parked),
+                ..DetachedTable::waiting(destination, CopyMode::Rebuild, change.reason.clone(), now_ms)
             };
-            change.objects.iter().filter_map(table).collect::<Vec<_>>()
-        })?;
-        self.update(|record| {
-            tables
-                .into_iter()
-                .for_each(|(name, table)| record.detach(&name, table))
-        })
-        .await
-        .map(drop)
+            Some((name.clone(), table))
+        };
+        self.detach_all(change.objects.iter().filter_map(table).collect())
+            .await
+            .map(drop)
     }
 
     /// Parks the table of a failure if the project asks for that. Otherwise gives the failure back.
@@ -194,9 +194,7 @@ impl TableStates {
             return Err(failure);
         };
         let known = record.tables.get(name).cloned();
-        let destination = self
-            .settings
-            .with_project(|project| self.settings.destination(project, name))?;
+        let destination = self.settings.selection()?.destination(name);
         let Some(destination) = destination.filter(|_| !known.as_ref().is_some_and(DetachedTable::is_parked))
         else {
             return Err(failure);
@@ -208,7 +206,7 @@ impl TableStates {
                 DetachedTable::waiting(destination, CopyMode::Recopy, String::new(), now_ms)
             })
         };
-        self.update(|record| record.detach(name, table)).await.map(drop)
+        self.detach_all(vec![(name.clone(), table)]).await.map(drop)
     }
 
     /// Rebuilds the table of a failure that a schema change has caused, or parks it. Otherwise gives the failure back.
@@ -218,7 +216,7 @@ impl TableStates {
             record
                 .tables
                 .get(*name)
-                .is_some_and(|t| t.mode == CopyMode::Rebuild)
+                .is_some_and(|t| t.mode == CopyMode::Rebuild && !t.is_streamed)
         };
         let Some(name) = failure.table().filter(|name| !passes && !is_left_out(name)) else {
             return self.park(failure).await;

@@ -17,9 +17,9 @@ const LIST: &str = "tables";
 pub(super) enum CopyMode {
     /// Rows that differ are overwritten.
     Repair,
-    /// The table is emptied and copied.
+    /// The table is emptied and copied. To a queue its rows are sent again.
     Recopy,
-    /// A shadow table is copied and swapped in.
+    /// A shadow table is copied and swapped in. To a queue a TRUNCATE message precedes its rows.
     Rebuild,
 }
 
@@ -51,7 +51,7 @@ impl From<&Failure> for ParkCause {
     }
 }
 
-/// A table or view that the main stream leaves out.
+/// A table or view that is not streaming.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DetachedTable {
     pub(super) destination: TableName,
@@ -67,6 +67,15 @@ pub(super) struct DetachedTable {
     pub(super) may_be_gone: bool,
     /// The user has asked for the copy, knowing the schema changes up to here.
     pub(super) requested_at: Option<Position>,
+    /// It was added to the project, so rows at the destination are somebody else's.
+    #[serde(default)]
+    pub(super) must_be_empty: bool,
+    /// To a queue: the main stream sends its changes while it waits, so that none is skipped.
+    #[serde(default)]
+    pub(super) is_streamed: bool,
+    /// To a queue: it has changed in its batch. That only sends its changes, and it then waits for this copy.
+    #[serde(default)]
+    pub(super) next_copy: Option<CopyMode>,
 }
 
 impl DetachedTable {
@@ -81,6 +90,9 @@ impl DetachedTable {
             is_new: false,
             may_be_gone: false,
             requested_at: None,
+            must_be_empty: false,
+            is_streamed: false,
+            next_copy: None,
         }
     }
 
@@ -90,7 +102,7 @@ impl DetachedTable {
 
     /// Whether the user's request took a schema change at this position into account.
     pub(super) fn was_requested_after(&self, change: &Position) -> bool {
-        !self.is_parked() && self.requested_at.as_ref().is_some_and(|at| change <= at)
+        !self.is_parked() && !self.is_streamed && self.requested_at.as_ref().is_some_and(|at| change <= at)
     }
 }
 
@@ -116,6 +128,9 @@ pub(super) struct CopyBatch {
     pub(super) ties: Vec<CascadeTie>,
     /// Those that the source no longer has.
     pub(super) dropped: BTreeSet<TableName>,
+    /// Merged tables that another one of the batch stands for.
+    #[serde(default)]
+    pub(super) hidden: BTreeSet<TableName>,
     /// Set once the copies are at the main stream's checkpoint, which stands still until they are swapped in.
     pub(super) swap: Option<Vec<KeptForeignKey>>,
 }
@@ -131,6 +146,9 @@ pub(super) struct TableStateRecord {
     /// For a source that logs no DDL: each table's last schema change that was acted on.
     #[serde(with = "pairs")]
     pub(super) seen_changes: BTreeMap<TableName, Position>,
+    /// The same of views.
+    #[serde(default, with = "pairs")]
+    pub(super) seen_views: BTreeMap<TableName, Position>,
     /// Tables of which changes were skipped, with the first cause and its time. They stay in the main stream.
     #[serde(default, with = "pairs")]
     pub(super) incomplete: BTreeMap<TableName, (ParkCause, i64)>,
@@ -152,11 +170,22 @@ impl TableStateRecord {
         self.tables.iter().filter(move |(_, table)| table.phase == phase)
     }
 
+    /// The tables of the batch, with one for all that are merged.
+    pub(super) fn copied(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
+        let is_hidden = |name: &TableName| {
+            self.batch
+                .as_ref()
+                .is_some_and(|batch| batch.hidden.contains(name))
+        };
+        self.in_phase(TablePhase::Copying)
+            .filter(move |(name, _)| !is_hidden(name))
+    }
+
     /// The tables of the batch that are replaced or dropped.
     pub(super) fn rebuilt(&self) -> Vec<RebuiltTable> {
         let rebuilt = self
-            .in_phase(TablePhase::Copying)
-            .filter(|(_, t)| t.mode == CopyMode::Rebuild);
+            .copied()
+            .filter(|(_, t)| t.mode == CopyMode::Rebuild && t.next_copy.is_none());
         let is_dropped = |name| {
             self.batch
                 .as_ref()
@@ -177,9 +206,13 @@ impl TableStateRecord {
             .get(name)
             .is_some_and(|table| table.phase == TablePhase::Copying)
         {
-            for (_, table) in self.tables.iter_mut().filter(|(name, _)| group.contains(name)) {
-                if table.phase == TablePhase::Copying {
-                    table.phase = TablePhase::Waiting;
+            for name in &group {
+                if let Some(table) = self
+                    .tables
+                    .get_mut(name)
+                    .filter(|t| t.phase == TablePhase::Copying)
+                {
+                    (table.phase, table.next_copy) = (TablePhase::Waiting, None);
                 }
             }
         }
@@ -191,12 +224,49 @@ impl TableStateRecord {
     /// Gives a table this state in place of the one that it has.
     pub(super) fn detach(&mut self, name: &TableName, mut table: DetachedTable) {
         self.restart(name);
+        (table.is_streamed, table.next_copy) = (false, None);
         if let Some(earlier) = self.tables.get(name) {
+            table.must_be_empty |= earlier.must_be_empty && table.requested_at.is_none();
             table.since_ms = earlier.since_ms;
             table.may_be_gone |= earlier.may_be_gone;
             table.is_new |= earlier.is_new && table.requested_at.is_none();
         }
         self.tables.insert(name.clone(), table);
+    }
+
+    /// Lets a table wait for its rows to be sent to a queue again. If all its changes were sent so far, none will be skipped.
+    pub(super) fn resend(&mut self, name: &TableName, mut table: DetachedTable) {
+        let is_dropped = self
+            .batch
+            .as_ref()
+            .is_some_and(|batch| batch.dropped.contains(name));
+        match self.tables.get_mut(name) {
+            Some(earlier) if earlier.phase == TablePhase::Copying && !is_dropped => {
+                earlier.next_copy = earlier.next_copy.max(Some(table.mode.max(earlier.mode)));
+                earlier.reason = table.reason;
+            }
+            Some(earlier) if earlier.is_streamed => {
+                (earlier.mode, earlier.reason) = (earlier.mode.max(table.mode), table.reason);
+            }
+            Some(_) => self.detach(name, table),
+            None => {
+                table.is_streamed = true;
+                self.tables.insert(name.clone(), table);
+            }
+        }
+    }
+
+    /// Ends the batch: its tables stream, or wait for their next copy.
+    pub(super) fn end_batch(&mut self) {
+        self.tables
+            .retain(|_, table| table.phase != TablePhase::Copying || table.next_copy.is_some());
+        for table in self.tables.values_mut() {
+            if let Some(mode) = table.next_copy.take() {
+                (table.phase, table.mode, table.is_streamed) = (TablePhase::Waiting, mode, true);
+                table.is_new = false;
+            }
+        }
+        self.batch = None;
     }
 
     /// Forgets a table that is no longer selected.
@@ -250,8 +320,10 @@ pub(crate) async fn restart_table_copies(
     };
     record.batch = None;
     record.seen_changes.clear();
+    record.seen_views.clear();
     for table in record.tables.values_mut() {
         (table.phase, table.requested_at, table.is_new) = (TablePhase::Waiting, None, false);
+        (table.must_be_empty, table.next_copy) = (false, None);
     }
     record.save(writer).await
 }
@@ -295,6 +367,7 @@ mod tests {
                 from: from.into(),
                 ties: vec![(name("c"), name("b")), (name("a"), name("b"))],
                 dropped: BTreeSet::new(),
+                hidden: BTreeSet::new(),
                 swap: None,
             }),
             ..Default::default()
@@ -304,6 +377,24 @@ mod tests {
         assert!(record.batch.is_some());
         record.remove(&name("large"));
         assert_eq!(record.batch, None);
+    }
+
+    #[test]
+    fn a_table_of_a_queue_leaves_the_stream_only_for_its_batch() {
+        let resent = |mode| DetachedTable::waiting(name("a"), mode, String::new(), 0);
+        let state =
+            |record: &TableStateRecord| record.tables.values().map(|t| (t.is_streamed, t.mode)).next();
+        let mut record = TableStateRecord::default();
+        record.resend(&name("a"), resent(CopyMode::Recopy));
+        assert_eq!(state(&record), Some((true, CopyMode::Recopy)));
+        record.tables = [in_phase("a", TablePhase::Copying)].into();
+        record.resend(&name("a"), resent(CopyMode::Recopy));
+        assert!(waiting(&record).is_empty() && record.rebuilt().is_empty());
+        record.end_batch();
+        assert_eq!(state(&record), Some((true, CopyMode::Rebuild)));
+        record.detach(&name("a"), resent(CopyMode::Recopy));
+        record.resend(&name("a"), resent(CopyMode::Recopy));
+        assert_eq!(state(&record), Some((false, CopyMode::Recopy)));
     }
 
     #[test]

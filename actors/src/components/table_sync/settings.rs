@@ -3,16 +3,17 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_apply::{CascadeScope, ImportConfig, ImportTuning, SyncConfig};
-use oms_connector::TableRebuilder;
+use oms_connector::{ColumnChanges, TableRebuilder};
 use oms_core::{
     ComponentId, ComponentKind, Failure, Position, ProjectId, Sink, Source, SqlDialect, TableName, codes,
 };
-use oms_plan::{NewTables, server_id, table_name};
-use oms_proto::{meta::ProjectRecord, v1::ObjectState};
+use oms_plan::{NewTables, server_id};
+use oms_proto::meta::ProjectRecord;
 
+use super::selection::TableSelection;
 use crate::{Live, LogRegistry, Metadata, SafeModeTables};
 
-/// Opens the source with its present definitions and the project's filters. Each copy needs its own: a standby is only as
+/// Opens the source with its present definitions and the project's filters, merging nothing. Each copy needs its own: a standby is only as
 /// recent as the primary was when the first reader was opened. A source that can shows its rows as of the position.
 pub(crate) type CopySourceFactory =
     Box<dyn Fn(Option<&Position>) -> Result<Arc<dyn Source>, Failure> + Send + Sync>;
@@ -22,8 +23,15 @@ pub(crate) struct TableSyncSettings {
     pub(crate) metadata: Metadata,
     pub(crate) project: ProjectId,
     pub(crate) log_registry: Arc<LogRegistry>,
+    /// Whose change log it reads.
+    pub(crate) log_project: ProjectId,
     pub(crate) source: CopySourceFactory,
+    /// `None` unless the source logs no DDL.
+    pub(crate) catalog: Option<Arc<dyn ColumnChanges>>,
+    /// The main stream's.
     pub(crate) sink: Arc<dyn Sink>,
+    /// For claims of the [`copy_component`].
+    pub(crate) copy_sink: Arc<dyn Sink>,
     /// `None` if the destination's tables cannot be replaced.
     pub(crate) rebuilder: Option<Arc<dyn TableRebuilder>>,
     pub(crate) import: ImportConfig,
@@ -33,6 +41,8 @@ pub(crate) struct TableSyncSettings {
     pub(crate) always_safe: SafeModeTables,
     /// The first changes may be in the destination's tables already (`incremental.start_at`).
     pub(crate) replays_onto_backup: bool,
+    /// Several tables may have one destination.
+    pub(crate) merges: bool,
     /// An error of one table parks it.
     pub(crate) parks: bool,
     /// A change with a value that the destination cannot hold is skipped, and its key is written in this SQL.
@@ -55,24 +65,14 @@ impl TableSyncSettings {
             .ok_or_else(|| Failure::new(codes::apply::FENCED, "the project was deleted"))
     }
 
-    /// Where a table or view goes; `None` if it is not selected.
-    pub(super) fn destination(&self, project: &ProjectRecord, name: &TableName) -> Option<TableName> {
-        let is_removed = project.objects.iter().any(|o| {
-            o.state() == ObjectState::Removed
-                && o.part.is_empty()
-                && (&o.database, &o.table) == (&name.database, &name.table)
-        });
-        let mut selected = project.selection.iter();
-        let listed = selected.find(|o| {
-            o.source
-                .as_ref()
-                .is_some_and(|s| s.table == name.table && s.database == name.database)
-        });
-        match listed {
-            _ if is_removed => None,
-            Some(object) => object.destination.as_ref().map(table_name),
-            None => self.new_tables.as_ref()?.destination(name),
-        }
+    /// The selection as this node's copy of the project's record has it now.
+    pub(super) fn selection(&self) -> Result<TableSelection<'_>, Failure> {
+        self.with_project(|project| TableSelection::of(project, self.new_tables.as_ref(), self.merges))
+    }
+
+    /// Whether the destination is a queue.
+    pub(super) fn publishes(&self) -> bool {
+        self.sink.announces()
     }
 
     pub(super) fn rebuilder(&self) -> Result<&dyn TableRebuilder, Failure> {
@@ -81,16 +81,13 @@ impl TableSyncSettings {
             .as_deref()
             .ok_or_else(|| Failure::new(codes::apply::TABLE_NOT_STREAMING, words))
     }
+}
 
-    /// The name under which copies claim the destination, for a checkpoint and chunk receipts of their own. It is of the
-    /// project's family, so that loop prevention and a switchover know these writes.
-    pub(super) fn copy_component(&self) -> Result<ComponentId, Failure> {
-        let own = format!("t{:06x}", server_id(self.project.as_str()) & 0xff_ffff);
-        let project = self
-            .project
-            .reverse(&own)
-            .or_else(|_| ProjectId::from_suffix(&own));
-        let project = project.map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))?;
-        Ok(ComponentId::new(project, ComponentKind::IncrSync))
-    }
+/// The name under which copies claim the destination, for a checkpoint and chunk receipts of their own. It is of the
+/// project's family, so that loop prevention and a switchover know these writes.
+pub(crate) fn copy_component(project: &ProjectId) -> Result<ComponentId, Failure> {
+    let own = format!("t{:06x}", server_id(project.as_str()) & 0xff_ffff);
+    let project = project.reverse(&own).or_else(|_| ProjectId::from_suffix(&own));
+    let project = project.map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))?;
+    Ok(ComponentId::new(project, ComponentKind::IncrSync))
 }

@@ -1,7 +1,7 @@
 //! Keeps the table states at the destination, under the claim of incremental synchronization, and reports them.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -10,9 +10,9 @@ use std::{
 
 use oms_core::{Claim, Failure, TableName, TableNameMapping, codes};
 use oms_meta::{LISTED_TABLE_STATES, MetaCommand};
-use oms_plan::{all_mappings, table_name};
+use oms_plan::all_mappings;
 use oms_proto::{
-    meta::{ReportTableStates, TableRequest},
+    meta::ReportTableStates,
     v1::{ErrorInfo, ObjectName, TableState, TableStatus},
 };
 use parking_lot::Mutex;
@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use super::{
     TableSyncSettings,
     policy::StreamingTables,
-    record::{CopyMode, DetachedTable, ParkCause, TablePhase, TableStateRecord, rebuilt_table},
+    record::{DetachedTable, ParkCause, TablePhase, TableStateRecord},
 };
 use crate::{Context, ReportedFact};
 
@@ -83,7 +83,9 @@ impl TableStates {
 
     /// The tables and views that the main stream leaves out.
     pub(crate) fn detached(&self) -> BTreeSet<TableName> {
-        self.record().tables.keys().cloned().collect()
+        let record = self.record();
+        let left_out = record.tables.iter().filter(|(_, table)| !table.is_streamed);
+        left_out.map(|(name, _)| name.clone()).collect()
     }
 
     pub(crate) fn parks(&self) -> bool {
@@ -119,61 +121,10 @@ impl TableStates {
         Ok(true)
     }
 
-    pub(super) fn pending_requests(&self) -> Result<Vec<TableRequest>, Failure> {
-        let taken = self.record().last_request;
-        self.settings.with_project(|project| {
-            let pending = project.table_requests.iter().filter(|r| r.number > taken);
-            pending.cloned().collect()
-        })
-    }
-
-    /// Lets the tables of new requests wait for their copy.
-    pub(crate) async fn take_requests(&self) -> Result<(), Failure> {
-        let requests = self.pending_requests()?;
-        let Some(last) = requests.last().map(|request| request.number) else {
-            return Ok(());
-        };
-        let now = (self.settings.source)(None)?.current_position().await?;
-        let (record, now_ms) = (self.record(), self.settings.metadata.now_ms());
-        let mut modes = BTreeMap::new();
-        for request in &requests {
-            let lists = [
-                (&request.repaired, CopyMode::Repair),
-                (&request.emptied, CopyMode::Recopy),
-                (&request.rebuilt, CopyMode::Rebuild),
-            ];
-            for (names, mode) in lists {
-                modes.extend(names.iter().map(|name| (table_name(name), mode)));
-            }
-        }
-        let requested = self.settings.with_project(|project| {
-            let table = |(name, mode): (TableName, CopyMode)| {
-                let destination = self.settings.destination(project, &name)?;
-                let table = DetachedTable {
-                    is_view: record.tables.get(&name).is_some_and(|table| table.is_view),
-                    requested_at: Some(now.clone()),
-                    ..DetachedTable::waiting(destination, mode, "requested".to_owned(), now_ms)
-                };
-                Some((name, table))
-            };
-            modes.into_iter().filter_map(table).collect::<Vec<_>>()
-        })?;
-        let is_given_up = |(name, table): &&(TableName, DetachedTable)| {
-            table.mode != CopyMode::Rebuild && !table.is_view && self.is_rebuilt(name)
-        };
-        let given_up = requested.iter().filter(is_given_up);
-        let given_up: Vec<_> = given_up
-            .map(|(name, table)| rebuilt_table(name, table, false))
-            .collect();
-        self.update(|record| {
-            record.last_request = last;
-            for (name, table) in requested {
-                record.detach(&name, table);
-            }
-        })
-        .await?;
-        let (context, claim) = self.owner()?;
-        self.drop_shadows(&context, &*claim, &given_up).await
+    /// Gives these tables their states. Says whether any differs.
+    pub(super) async fn detach_all(&self, tables: Vec<(TableName, DetachedTable)>) -> Result<bool, Failure> {
+        let selection = self.settings.selection()?;
+        self.update(|record| selection.detach(record, tables)).await
     }
 
     /// Tells the metadata of the states and of new tables. It must know them before the checkpoint moves on, or the project would

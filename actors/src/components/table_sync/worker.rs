@@ -1,22 +1,26 @@
 //! Copies the tables of a batch beside the main stream, under a claim of its own.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use oms_apply::{ExistingPolicy, ImportConfig, ImportEnd, ImportReport, Importer};
+use oms_connector::RebuiltTable;
 use oms_core::{
-    Backoff, Claim, ClaimToken, Failure, Position, Record, SinkOptions, Source, TableName, TableNameMapping,
-    TablePair, codes,
+    Backoff, Claim, ClaimToken, DdlAnnouncement, DdlStatementKind, Failure, Position, Record, Source,
+    TableName, TableNameMapping, TablePair, codes,
 };
+use oms_transform::{MergedSource, MergedTables};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{
     TableStates,
     catch_up::CatchUp,
-    record::{CopyBatch, CopyMode, TablePhase, TableStateRecord, rebuilt_table},
+    copy_component,
+    record::{CopyBatch, CopyMode, DetachedTable, TablePhase, TableStateRecord, rebuilt_table},
 };
 use crate::{
     Context,
@@ -28,6 +32,10 @@ use crate::{
     },
 };
 
+/// Attempts in a row that may end with an expired snapshot and no progress.
+const EXPIRIES: u32 = 3;
+/// A batch's transactions are numbered from its own number shifted by this, so that consumers can tell them from the main stream's.
+const NUMBER_BITS: u32 = 40;
 /// The list of the worker's one record, which names the last batch that was prepared.
 const LIST: &str = "prepared";
 /// Pauses after transient errors.
@@ -53,6 +61,28 @@ pub(super) struct TableWorker {
     /// The main stream's durable position. It has judged all DDL up to there.
     pub(super) main: watch::Receiver<Position>,
     pub(super) progress: Arc<Mutex<WorkerProgress>>,
+    /// The tables that this worker has repaired.
+    pub(super) repaired: BTreeSet<TableName>,
+}
+
+/// The number and the tables of a batch. A worker is replaced when they change.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct BatchMembers {
+    number: u64,
+    pub(super) tables: Vec<TableName>,
+    /// How many of them wait for their next copy.
+    deferred: usize,
+}
+
+impl BatchMembers {
+    pub(super) fn of(record: &TableStateRecord) -> Option<Self> {
+        let members = || record.in_phase(TablePhase::Copying);
+        Some(Self {
+            number: record.batch.as_ref()?.number,
+            tables: members().map(|(name, _)| name.clone()).collect(),
+            deferred: members().filter(|(_, table)| table.next_copy.is_some()).count(),
+        })
+    }
 }
 
 /// Whether the copy must begin again: the log that it needs is gone or has a change that it cannot replay, or a polled source
@@ -66,62 +96,96 @@ pub(super) fn is_outdated(failure: &Failure) -> bool {
     .contains(&failure.code())
 }
 
+/// Whether the batch imports all rows of a table.
+fn is_imported(table: &DetachedTable) -> bool {
+    table.mode != CopyMode::Repair && table.next_copy.is_none()
+}
+
 impl TableWorker {
     /// Returns when the copies are close to the main stream and out of safe mode.
     pub(super) async fn run(mut self) -> Result<CatchUp, Failure> {
-        let mut errors = 0;
+        let (mut errors, mut as_of) = (0, self.batch.from.clone());
+        let (mut expiries, mut done, mut last) = (0, (0, 0), None);
+        let publishes = self.states.settings.publishes();
         loop {
-            let source = (self.states.settings.source)(Some(&self.batch.from))?;
-            match Box::pin(self.attempt(source.clone())).await {
-                Err(failure) if failure.is_fenced() || is_outdated(&failure) => return Err(failure),
-                Err(failure) if failure.is_transient() => {
-                    self.context
-                        .log
-                        .warn(format!("the copy of single tables is tried again: {failure}"));
-                    tokio::time::sleep(BACKOFF.pause(errors)).await;
-                    errors = errors.saturating_add(1);
-                }
-                Err(failure) => {
-                    // The cause may be DDL that the main stream has yet to see. It then ends this worker.
-                    if let Ok(now) = source.current_position().await {
-                        drop(self.main.wait_for(|main| *main >= now).await);
-                    }
+            let source = self.source(&as_of)?;
+            let failure = match Box::pin(self.attempt(source)).await {
+                Ok(caught_up) => return Ok(caught_up),
+                Err(failure) => failure,
+            };
+            // A queue takes rows of any columns, and beginning again would skip changes.
+            let goes_on = publishes && failure.code() == codes::src::COLUMNS_CHANGED;
+            if failure.is_fenced() || is_outdated(&failure) && !goes_on {
+                return Err(failure);
+            }
+            if failure.is_transient() {
+                self.context
+                    .log
+                    .warn(format!("the copy of single tables is tried again: {failure}"));
+                tokio::time::sleep(BACKOFF.pause(errors)).await;
+                errors = errors.saturating_add(1);
+                continue;
+            }
+            // The cause may be DDL that the main stream has yet to see. It then ends this worker.
+            if let Ok(now) = (self.states.settings.source)(None)?.current_position().await {
+                drop(self.main.wait_for(|main| *main >= now).await);
+            }
+            if failure.code() == codes::src::LOG_PURGED {
+                let now = (self.progress.lock().rows, self.repaired.len());
+                expiries = if std::mem::replace(&mut done, now) == now {
+                    expiries + 1
+                } else {
+                    0
+                };
+                if expiries >= EXPIRIES {
                     return Err(failure);
                 }
-                caught_up => return caught_up,
+                // Changes are right over the rows of any position of the main stream.
+                as_of = self.main.borrow().clone();
+                self.context
+                    .log
+                    .warn(format!("the copy goes on as of {as_of}: {failure}"));
+            } else if !publishes || last.replace(failure.to_string()) == Some(failure.to_string()) {
+                return Err(failure);
             }
         }
     }
 
+    /// The source with the batch's merged tables as one.
+    fn source(&self, as_of: &Position) -> Result<Arc<dyn Source>, Failure> {
+        let source = (self.states.settings.source)(Some(as_of))?;
+        if self.batch.hidden.is_empty() {
+            return Ok(source);
+        }
+        let members = self.record.in_phase(TablePhase::Copying);
+        let present = members.filter(|(name, _)| !self.batch.dropped.contains(name));
+        let merged = MergedTables::of(present.map(|(name, table)| (name, &table.destination)));
+        Ok(Arc::new(MergedSource::new(source, merged)))
+    }
+
     fn token(&self) -> Result<ClaimToken, Failure> {
         Ok(ClaimToken {
-            component: self.states.settings.copy_component()?,
+            component: copy_component(&self.states.settings.project)?,
             epoch: self.context.epoch,
         })
     }
 
     async fn claim(&self, tables: Arc<Vec<TablePair>>) -> Result<Arc<dyn Claim>, Failure> {
-        let options = SinkOptions {
-            tables,
-            lanes: 1,
-            conflicts: None,
-        };
-        self.states.settings.sink.claim(self.token()?, options).await
+        self.states.claim_copies(self.context.epoch, tables, 1).await
     }
 
-    /// The tables in these modes, each with the table that gets its rows.
-    fn targets(&self, modes: &[CopyMode]) -> Vec<TableNameMapping> {
-        let copied = self.record.in_phase(TablePhase::Copying);
-        let copied =
-            copied.filter(|(name, table)| modes.contains(&table.mode) && !self.batch.dropped.contains(name));
+    /// Some of the tables that the source has, each with the table that gets its rows.
+    fn targets(&self, is_wanted: impl Fn(&DetachedTable) -> bool) -> Vec<TableNameMapping> {
+        let copied = self.record.copied();
+        let copied = copied.filter(|(name, table)| is_wanted(table) && !self.batch.dropped.contains(name));
         let target = |(name, table)| {
             let rebuilt = rebuilt_table(name, table, false);
             match table.mode {
-                CopyMode::Rebuild => TableNameMapping {
+                CopyMode::Rebuild if !self.states.settings.publishes() => TableNameMapping {
                     destination: rebuilt.shadow(),
                     ..rebuilt.names
                 },
-                CopyMode::Repair | CopyMode::Recopy => rebuilt.names,
+                _ => rebuilt.names,
             }
         };
         copied.map(target).collect()
@@ -132,23 +196,20 @@ impl TableWorker {
         let settings = &states.settings;
         states.is_catching_up.store(false, Ordering::Relaxed);
         let claim = self.claim(Arc::default()).await?;
-        let prepared = match settings.sink.records(&self.token()?.component) {
+        let prepared = match settings.copy_sink.records(&self.token()?.component) {
             Some(records) => records.read(LIST, 0, 1).await?,
             None => Vec::new(),
         };
         if !prepared.contains(&self.prepared_record()) {
             Box::pin(self.prepare(&source, &*claim)).await?;
         }
-        let all = self.targets(&[CopyMode::Repair, CopyMode::Recopy, CopyMode::Rebuild]);
-        let pairs = load_pairs(&*source, &*settings.sink, &all).await?;
+        // A queue's producers must not outlive their claim.
+        drop(claim);
+        let pairs = load_pairs(&*source, &*settings.sink, &self.targets(|_| true)).await?;
         let pairs = with_reproduced_keys(pairs, &*source, Some(&settings.cascades)).await?;
-        let is_repaired = |pair: &&TablePair| {
-            self.record
-                .tables
-                .get(&pair.source.name)
-                .is_some_and(|table| table.mode == CopyMode::Repair)
-        };
-        let imported = pairs.iter().filter(|pair| !is_repaired(pair)).cloned().collect();
+        let is_copied =
+            |pair: &&TablePair| self.record.tables.get(&pair.source.name).is_some_and(is_imported);
+        let imported = pairs.iter().filter(is_copied).cloned().collect();
         let report = self.import(source.clone(), Arc::new(imported)).await?;
         let summary = verdict(&report)?;
         // After the definitions, too: the main stream sees any DDL before them before the tables join.
@@ -164,7 +225,6 @@ impl TableWorker {
         let catch_up = CatchUp {
             states: self.states.clone(),
             context: self.context.clone(),
-            token: self.token()?,
             source,
             pairs,
             snapshots: snapshots.collect(),
@@ -183,13 +243,19 @@ impl TableWorker {
     }
 
     /// Creates, empties or repairs the tables, and moves the checkpoint to the batch's start. Repeated whole after an interruption.
-    async fn prepare(&self, source: &Arc<dyn Source>, claim: &dyn Claim) -> Result<(), Failure> {
+    async fn prepare(&mut self, source: &Arc<dyn Source>, claim: &dyn Claim) -> Result<(), Failure> {
         let (settings, log) = (&self.states.settings, &self.context.log);
         // A transaction may be logged before the batch's start and not be visible yet.
         source.start_position().await?;
-        let state = move_checkpoint(claim, &self.batch.from).await?;
+        let floor = self
+            .batch
+            .number
+            .saturating_mul(u64::from(settings.publishes()) << NUMBER_BITS);
+        let state = move_checkpoint(claim, &self.batch.from, floor).await?;
         let rebuilt = self.record.rebuilt();
-        if !rebuilt.is_empty() {
+        if settings.publishes() {
+            self.announce(claim, &rebuilt).await?;
+        } else if !rebuilt.is_empty() {
             let project = settings.with_project(Clone::clone)?;
             let mut session = self.states.ddl_session(claim, &rebuilt, true).await?;
             let created = settings
@@ -199,10 +265,13 @@ impl TableWorker {
             session.close().await;
             created?.into_iter().for_each(|warning| log.warn(warning));
         }
-        for table in self.targets(&[CopyMode::Repair]) {
+        for table in self.targets(|table| table.mode == CopyMode::Repair) {
+            if self.repaired.contains(&table.source) {
+                continue;
+            }
             let repair = TableRepair {
                 source: source.clone(),
-                sink: settings.sink.clone(),
+                sink: settings.copy_sink.clone(),
                 token: self.token()?,
                 keeps_rows: settings.import.existing == ExistingPolicy::Ignore,
             };
@@ -215,13 +284,9 @@ impl TableWorker {
                 table.destination,
                 counted(changes, "change")
             ));
+            self.repaired.insert(table.source);
         }
-        let emptied = load_pairs(
-            &**source,
-            &*settings.sink,
-            &self.targets(&[CopyMode::Recopy, CopyMode::Rebuild]),
-        )
-        .await?;
+        let emptied = load_pairs(&**source, &*settings.sink, &self.targets(is_imported)).await?;
         let claim = self.claim(emptied.clone()).await?;
         for (number, pair) in (0..).zip(emptied.iter()) {
             claim
@@ -230,6 +295,30 @@ impl TableWorker {
                 .map_err(|f| f.of_table(&pair.source.name))?;
         }
         claim.record_writer()?.put(&[self.prepared_record()]).await
+    }
+
+    /// Tells a queue's consumers to forget the rows of these tables.
+    async fn announce(&self, claim: &dyn Claim, tables: &[RebuiltTable]) -> Result<(), Failure> {
+        claim.forget_announcements().await?;
+        for (part, RebuiltTable { names, is_dropped }) in (0..).zip(tables) {
+            let (kind, verb) = match is_dropped {
+                true => (DdlStatementKind::DropTable, "DROP"),
+                false => (DdlStatementKind::TruncateTable, "TRUNCATE"),
+            };
+            let announcement = DdlAnnouncement {
+                number: (self.batch.number, part),
+                kind,
+                statement: format!("{verb} TABLE {}", names.destination),
+                tables: vec![(names.source.clone(), names.destination.clone())],
+                position: self.batch.from.clone(),
+                source_time_us: self.states.settings.metadata.now_ms().saturating_mul(1_000),
+            };
+            claim
+                .announce(&announcement)
+                .await
+                .map_err(|f| f.of_table(&names.source))?;
+        }
+        Ok(())
     }
 
     async fn import(
@@ -243,7 +332,7 @@ impl TableWorker {
             optional_snapshots: settings.cascades.accepted,
             ..settings.import.clone()
         };
-        let importer = Importer::new(source, settings.sink.clone(), self.token()?, pairs, config);
+        let importer = Importer::new(source, settings.copy_sink.clone(), self.token()?, pairs, config);
         let mut importing = std::pin::pin!(importer.run(&self.context.cancel));
         loop {
             tokio::select! {
@@ -257,11 +346,5 @@ impl TableWorker {
             importer.tune(settings.tuning.now());
             self.progress.lock().rows = importer.progress().read().iter().map(|table| table.rows).sum();
         }
-    }
-
-    /// The number and the tables of the batch. A worker is replaced when they change.
-    pub(super) fn members(record: &TableStateRecord) -> Option<(u64, Vec<TableName>)> {
-        let names = record.in_phase(TablePhase::Copying).map(|(name, _)| name.clone());
-        Some((record.batch.as_ref()?.number, names.collect()))
     }
 }

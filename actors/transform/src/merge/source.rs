@@ -8,10 +8,16 @@ use std::{
 
 use async_trait::async_trait;
 use oms_core::{
-    Capture, Failure, LogDecoder, Position, SnapshotReader, Source, TableMap, TableName, TableSchema, codes,
+    Capture, Column, Failure, LogDecoder, Position, Row, RowBuilder, SnapshotReader, Source, TableMap,
+    TableName, TableSchema, Value, codes,
 };
 
-use super::{MergedTables, decoder::MergedDecoder, merge_problems, reader::MergedReader};
+use super::{
+    MergedTables,
+    decoder::{MergedDecoder, MergedMember},
+    merge_problems,
+    reader::MergedReader,
+};
 
 /// A source that presents each group of merged tables as its first table, with the rows and changes of the whole group.
 ///
@@ -42,6 +48,8 @@ pub(super) struct MergeGroupRegistry {
     tables: MergedTables,
     /// The members' own, the first first.
     known: Mutex<BTreeMap<TableName, Definitions>>,
+    /// Those given to [`MergedSource::follow`], with the defaults of their columns. Decoders prefer them.
+    followed: Mutex<BTreeMap<TableName, (Definitions, Row)>>,
 }
 
 impl fmt::Debug for MergedSource {
@@ -61,14 +69,90 @@ impl MergedSource {
             known: Arc::new(MergeGroupRegistry {
                 tables,
                 known: Mutex::default(),
+                followed: Mutex::default(),
             }),
         }
+    }
+
+    /// Has later decoders take tables of these definitions as one, whatever the source has now. Gives that table: the first, with
+    /// the columns that only others have at its end. A row gets the `default`, a row of one value, of a column that its own table lacks.
+    ///
+    /// # Errors
+    /// `OMS-SCHEMA-0005` if a column has different types or no default, or the keys differ.
+    pub fn follow(
+        &self,
+        members: Vec<TableSchema>,
+        default: &dyn Fn(&TableName, &Column) -> Option<Row>,
+    ) -> Result<Option<TableSchema>, Failure> {
+        let Some(mut union) = members.first().cloned() else {
+            return Ok(None);
+        };
+        let key = |table: &TableSchema| -> Vec<String> {
+            let columns = table.row_key_columns().unwrap_or_default().into_iter();
+            columns
+                .filter_map(|at| Some(table.columns.get(at)?.name.clone()))
+                .collect()
+        };
+        for member in members.iter().skip(1) {
+            let mut fits = key(member) == key(&union);
+            for column in &member.columns {
+                match union.columns.iter().find(|known| known.name == column.name) {
+                    Some(known) => fits &= known.ty == column.ty,
+                    None => union.columns.push(column.clone()),
+                }
+            }
+            if !fits {
+                let words = format!(
+                    "{} is merged with {}, which has other types or another key",
+                    member.name, union.name
+                );
+                return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, words).of_table(&member.name));
+            }
+        }
+        let differs = |why: &str| {
+            let words = format!(
+                "the tables that are merged with {} have different columns{why}",
+                union.name
+            );
+            Failure::new(codes::schema::DEFINITION_DIFFERS, words).of_table(&union.name)
+        };
+        let mut defaults = RowBuilder::new();
+        defaults.begin(
+            union
+                .columns
+                .len()
+                .try_into()
+                .map_err(|_| differs(", too many"))?,
+        );
+        for column in &union.columns {
+            let mut owners = members
+                .iter()
+                .filter(|member| member.column_index(&column.name).is_some());
+            if owners.clone().count() == members.len() {
+                defaults.push(Value::Absent);
+                continue;
+            }
+            let value = owners.find_map(|owner| default(&owner.name, column));
+            let value =
+                value.ok_or_else(|| differs(&format!(", and `{}` has no constant default", column.name)))?;
+            defaults.push(value.get(0));
+        }
+        let defaults = defaults.finish().map_err(|_| differs(", with large defaults"))?;
+        let members = Arc::new(members.into_iter().map(Arc::new).collect());
+        self.known
+            .followed()
+            .insert(union.name.clone(), (members, defaults));
+        Ok(Some(union))
     }
 }
 
 impl MergeGroupRegistry {
     fn known(&self) -> MutexGuard<'_, BTreeMap<TableName, Definitions>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn followed(&self) -> MutexGuard<'_, BTreeMap<TableName, (Definitions, Row)>> {
+        self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What of the inner source the table stands for; `None`: only for itself.
@@ -208,29 +292,33 @@ impl Source for MergedSource {
     }
 
     fn decoder(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
-        let mut all: Vec<Arc<TableSchema>> = Vec::with_capacity(tables.len());
-        let mut hidden = Vec::new();
-        let mut stands_for = Vec::new();
+        // The first table of each group keeps the group's number; the others follow.
+        let (mut all, mut hidden) = (Vec::with_capacity(tables.len()), Vec::new());
         for (number, table) in (0u32..).zip(tables.iter()) {
-            match self.known.find(table)? {
-                None => all.push(table.clone()),
-                Some(MergeGroupSchemas { own, .. }) => {
-                    all.extend(own.first().cloned());
-                    for member in own.iter().skip(1) {
-                        hidden.push(member.clone());
-                        stands_for.push(number);
-                    }
-                }
-            }
+            let (followed, defaults) = self.known.followed().get(&table.name).cloned().unzip();
+            let members = match followed {
+                Some(members) => members,
+                None => self
+                    .known
+                    .find(table)?
+                    .map_or_else(|| Arc::new(vec![table.clone()]), |group| group.own),
+            };
+            let mut members = members.iter().map(|member| {
+                (
+                    member.clone(),
+                    MergedMember::of(member, (number, table), defaults.as_ref()),
+                )
+            });
+            all.extend(members.next());
+            hidden.extend(members);
         }
-        let seen = all.len();
-        all.extend(hidden);
+        let (all, members): (Vec<_>, Vec<_>) = all.into_iter().chain(hidden).unzip();
         let mut map = TableMap::new(all);
         if tables.follows_definitions() {
             map = map.following_definitions();
         }
         let inner = self.inner.decoder(Arc::new(map), from)?;
-        Ok(Box::new(MergedDecoder::new(inner, seen, stands_for)))
+        Ok(Box::new(MergedDecoder::new(inner, members)))
     }
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {

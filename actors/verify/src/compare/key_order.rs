@@ -31,7 +31,8 @@ pub(super) fn common(rule: &ColumnRule) -> Option<KeyColumnOrder> {
             (x == y && same_charset_family(a.charset()?, b.charset()?)).then_some(x)
         }
         ColumnType::Uuid | ColumnType::Inet4 | ColumnType::Inet6 => None,
-        ColumnType::Float | ColumnType::Double | ColumnType::Json | ColumnType::Geometry { .. } => None,
+        ColumnType::Json | ColumnType::Geometry { .. } => None,
+        ColumnType::Float | ColumnType::Double => (a == b).then_some(KeyColumnOrder::Natural),
         _ if matches!(b, ColumnType::Double) => None,
         _ => Some(KeyColumnOrder::Natural),
     }
@@ -76,6 +77,9 @@ pub(super) fn compare(order: KeyColumnOrder, a: Value<'_>, b: Value<'_>) -> Opti
         (Value::DateTime(_), Value::Date(_)) => compare(order, b, a).map(Ordering::reverse),
         (Value::Timestamp(x), Value::Timestamp(y)) => Some(x.cmp(&y)),
         (Value::Time(x), Value::Time(y)) => Some(x.cmp(&y)),
+        // The two zeros are one key, as they are to the servers.
+        (Value::Float(x), Value::Float(y)) => x.partial_cmp(&y),
+        (Value::Double(x), Value::Double(y)) => x.partial_cmp(&y),
         (Value::Decimal(x), Value::Decimal(y)) => Some(decimals(x, y)),
         (Value::Decimal(x), y) => Some(decimals(x, &integer(y)?.to_string())),
         (x, Value::Decimal(y)) => Some(decimals(&integer(x)?.to_string(), y)),
@@ -152,6 +156,24 @@ mod tests {
             let full = |t: &str| format!("{t:<9}");
             prop_assert_eq!(padded(a.as_bytes(), b.as_bytes()), full(&a).as_bytes().cmp(full(&b).as_bytes()));
         }
+    }
+
+    #[test]
+    fn floats_are_ordered_as_numbers_with_one_zero() {
+        let order = |a, b| compare(KeyColumnOrder::Natural, a, b);
+        assert_eq!(
+            order(Value::Float(-1.1), Value::Float(-0.1)),
+            Some(Ordering::Less)
+        );
+        assert_eq!(
+            order(Value::Double(1e-30), Value::Double(0.0)),
+            Some(Ordering::Greater)
+        );
+        assert_eq!(
+            order(Value::Double(-0.0), Value::Double(0.0)),
+            Some(Ordering::Equal)
+        );
+        assert_eq!(order(Value::Float(1.0), Value::Double(1.0)), None);
     }
 
     #[test]

@@ -33,21 +33,22 @@ fn slot(side: Side) -> usize {
 }
 
 impl KeyRule {
-    /// `None`: the key cannot bound a chunk (floats, JSON, geometries), so that the table is
-    /// compared as if it had none.
+    /// `None`: the key cannot bound a chunk (JSON, geometries, floats of another type at the other side), so that
+    /// the table is compared as if it had none.
     pub(crate) fn new(
         pair: &TablePair,
         columns: Vec<ColumnRule>,
         both_ways: bool,
     ) -> Result<Option<Self>, VerifyError> {
-        let unreliable = |ty: &ColumnType| {
-            matches!(
-                ty,
-                ColumnType::Float | ColumnType::Double | ColumnType::Json | ColumnType::Geometry { .. }
-            )
+        let unusable = |rule: &ColumnRule| {
+            [&rule.source_type, &rule.destination_type]
+                .into_iter()
+                .any(|ty| match ty {
+                    ColumnType::Json | ColumnType::Geometry { .. } => true,
+                    ColumnType::Float | ColumnType::Double => rule.form != ComparisonForm::Same,
+                    _ => false,
+                })
         };
-        let unusable =
-            |rule: &ColumnRule| unreliable(&rule.source_type) || unreliable(&rule.destination_type);
         if columns.is_empty() || columns.iter().any(unusable) {
             return Ok(None);
         }

@@ -1,7 +1,9 @@
 //! `omsnode project recopy`, `repair`, `rebuild`, `restart-capture`, `failed-change` and `skipped-changes`: recovery from inconsistent rows.
 
 use clap::Args;
-use oms_proto::v1::{ObjectName, ProjectRequest, RecopyMode, RecopyTablesRequest, RecopyTablesResponse};
+use oms_proto::v1::{
+    ObjectName, ProjectRequest, ProjectSpec, RecopyMode, RecopyTablesRequest, RecopyTablesResponse,
+};
 
 use super::{WatchArgs, changes::source_tables, lifecycle::show_or_follow};
 use crate::{
@@ -136,6 +138,19 @@ async fn run(
 }
 
 fn consequences(plan: &RecopyTablesResponse) -> String {
+    let spec = plan.project.as_ref().and_then(|project| project.spec.as_ref());
+    if spec.is_some_and(ProjectSpec::publishes) {
+        return match plan.rebuilt.is_empty() {
+            true => format!(
+                "All rows of {} will be sent again; no change is skipped",
+                listed(&plan.emptied)
+            ),
+            false => format!(
+                "Changes of {} that were not sent yet will be skipped. A TRUNCATE message, if the format has one, and all rows will be sent instead",
+                listed(&plan.rebuilt)
+            ),
+        };
+    }
     let parts = [
         (
             &plan.emptied,

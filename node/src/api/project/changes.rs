@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use oms_core::{Failure, codes};
 use oms_meta::MetaCommand;
-use oms_plan::{TableOperation, table_obstacle};
-use oms_plan::{check_expression_level, check_spec};
+use oms_plan::{Operation, check_expression_level, check_spec, copies_added_tables};
 use oms_proto::{
+    Feature,
     meta::{AddObjects, DecideObjectChange, ProjectRecord, QualifiedName, RemoveObjects},
     v1::{
         AddObjectsRequest, DatabaseSelection, DecideObjectChangeRequest, Project, ProjectSpec,
@@ -18,7 +18,7 @@ use oms_types::ProjectId;
 use super::{
     ProjectApi,
     create::{ResolvedSelection, capabilities, check_transforms},
-    find, public,
+    find, obstacle, public, refuse_unsupported,
 };
 
 /// Characters of a project's name.
@@ -30,10 +30,7 @@ impl ProjectApi {
         let record = find(&state, &request.project)?;
         let project = public(record)?;
         let mut spec = project.spec.clone().unwrap_or_default();
-        let source = capabilities(&state, &record.source_id);
-        if let Some(obstacle) = table_obstacle(TableOperation::Add, &spec, &source) {
-            return Err(Failure::new(codes::api::WRONG_STATE, obstacle));
-        }
+        refuse_unsupported(&state, record, Operation::AddObjects)?;
         let number = project.changes.last().map_or(0, |c| c.number).saturating_add(1);
         spec.name = sub_name(&spec.name, number);
         spec.labels.clear();
@@ -45,7 +42,7 @@ impl ProjectApi {
         spec.databases = beside(&spec, request.databases)?;
         check_spec(&spec, &capabilities(&state, &record.source_id))?;
         check_expression_level(&spec.databases, state.feature_level())?;
-        let (names, ids) = (spec.clone(), record);
+        let (mut names, ids) = (spec.clone(), record);
         // By their ids: data sources may have got other names since.
         spec.source.clone_from(&ids.source_id);
         spec.destination.clone_from(&ids.destination_id);
@@ -62,6 +59,17 @@ impl ProjectApi {
         selection
             .retain(|o| key(&o.source).is_some_and(|(d, t)| !(whole.contains(d) && moved.contains(&(d, t)))));
         check_transforms(&spec, &source, &selection).await?;
+        // The schema history of a running project has the definitions of its own databases only.
+        let known: BTreeSet<&str> = moved.iter().map(|(database, _)| *database).collect();
+        let mut added = selection.iter().filter_map(|o| key(&o.source));
+        let extends_history = spec.replicates_ddl()
+            && added.any(|(database, _)| !known.contains(database))
+            && state.supports(Feature::TableStates)
+            && obstacle(&state, record, Operation::CopyTable).is_none();
+        let copied_by_parent = extends_history || copies_added_tables(&spec, source.capabilities());
+        if let Some(schema) = names.schema.as_mut().filter(|_| copied_by_parent) {
+            schema.postpone_indexes = false;
+        }
         let random = uuid::Uuid::now_v7().simple().to_string();
         let id =
             ProjectId::from_suffix(&random).map_err(|e| Failure::new(codes::api::INTERNAL, e.to_string()))?;
@@ -75,6 +83,7 @@ impl ProjectApi {
             destination_id: record.destination_id.clone(),
             selection,
             verify_run: 1,
+            copied_by_parent,
             ..Default::default()
         };
         self.refuse_cycle(&sub_project).await?;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use oms_core::{Capabilities, Failure, TableName, TableSchema, codes};
 use oms_meta::{MetaCommand, MetaState, combined_recopy, takes_table_requests};
 use oms_plan::{
-    NewTables, TableOperation, all_mappings, mappings, qualified_name, spec_of, steps_include, table_name,
-    table_obstacle, transformed,
+    NewTables, Operation, all_mappings, filtered, mappings, qualified_name, spec_of, steps_include,
+    table_name, transformed,
 };
 use oms_proto::{
     Feature,
@@ -99,8 +99,8 @@ impl ProjectApi {
         mode: RecopyMode,
     ) -> Result<Option<TableRequest>, Failure> {
         let operation = match mode {
-            RecopyMode::Tables | RecopyMode::Repair => TableOperation::Copy,
-            RecopyMode::Rebuild => TableOperation::Rebuild,
+            RecopyMode::Tables | RecopyMode::Repair => Operation::CopyTable,
+            RecopyMode::Rebuild => Operation::RebuildTable,
             _ => return Ok(None),
         };
         let (source, spec, project) = (
@@ -116,16 +116,20 @@ impl ProjectApi {
         } else if !takes_table_requests(record) {
             Some("incremental synchronization has not begun".to_owned())
         } else {
-            table_obstacle(operation, &spec, source.capabilities())
+            super::obstacle(state, record, operation)
         };
         match obstacle {
             Some(obstacle) if mode == RecopyMode::Rebuild => {
                 return Err(Failure::new(codes::api::WRONG_STATE, obstacle));
             }
             Some(_) => return Ok(None),
-            None => refuse_partial_copy(record, source.capabilities())?,
+            None => refuse_partial_copy(
+                record,
+                source.capabilities(),
+                mode == RecopyMode::Rebuild || spec.publishes(),
+            )?,
         }
-        let listed: Tables = mappings(record).into_iter().map(|m| m.source).collect();
+        let listed: Tables = all_mappings(record).into_iter().map(|m| m.source).collect();
         let states = project
             .table_states
             .iter()
@@ -166,19 +170,28 @@ impl ProjectApi {
         {
             return Err(Failure::new(codes::src::TABLE_MISSING, missing.to_string()));
         }
-        let (source, _) = transformed(source.reader()?, record);
+        let recorded = |tables: &Tables| tables.iter().map(qualified_name).collect();
+        let mut request = TableRequest::default();
+        if spec.publishes() {
+            // Only a table that the stream can go on with stays in it until its rows are sent.
+            match mode == RecopyMode::Rebuild || project.error.is_some() || !named.is_disjoint(&detached) {
+                true => request.rebuilt = recorded(named),
+                false => request.emptied = recorded(named),
+            }
+            return Ok(Some(request));
+        }
+        let (source, _) = filtered(source.reader()?, record);
         let schemas = source
             .load_tables(&Vec::from_iter(listed.intersection(&present).cloned()))
             .await?;
+        let named = &(named | &with_merged(record, &(named & &listed))?);
         let mut tied = named.clone();
         if !source.logs_cascades().await? {
             add_cascading(&mut tied, &schemas);
             tied.retain(|table| listed.contains(table) || named.contains(table));
         }
-        let recorded = |tables: &Tables| tables.iter().map(qualified_name).collect();
         let acts = |t: &TableSchema| t.cascades.iter().any(|key| tied.contains(&key.parent));
         let has_ties = schemas.iter().any(acts) && !source.logs_cascades().await?;
-        let mut request = TableRequest::default();
         match mode {
             RecopyMode::Rebuild => request.rebuilt = recorded(&tied),
             // Only the steps can repair one end of a cascade and leave the other alone.
@@ -208,6 +221,7 @@ impl ProjectApi {
             let command = RequestTableCopy {
                 project: id.clone(),
                 request: Some(request.clone()),
+                import_epoch: 0,
             };
             self.0
                 .metadata
@@ -234,8 +248,8 @@ impl ProjectApi {
     ) -> Result<Recopy, Failure> {
         let source = self.0.data_source(state, &record.source_id)?;
         let synchronizes = steps_include(record, StepKind::IncrTransfer);
-        refuse_partial_copy(record, source.capabilities())?;
-        let wrong = |words: String| Err(needs_all(&words));
+        refuse_partial_copy(record, source.capabilities(), false)?;
+        let wrong = |words: String| Err(needs_all(record, &words));
         if synchronizes && source.capabilities().net_changes {
             return wrong(format!(
                 "single tables of {} cannot be copied while it is polled for changes",
@@ -248,7 +262,7 @@ impl ProjectApi {
                 source.capabilities().product
             ));
         }
-        if synchronizes && !repair && source.capabilities().cells {
+        if synchronizes && !repair && source.capabilities().awaits_apply {
             return wrong(format!(
                 "single tables of {} cannot be copied while it replicates, only repaired",
                 source.capabilities().product
@@ -287,13 +301,16 @@ fn not_a_table(name: &TableName) -> Failure {
     Failure::new(codes::api::NOT_FOUND, words)
 }
 
-fn needs_all(why: &str) -> Failure {
-    let words = format!("{why}; `omsnode project recopy PROJECT --all` copies all");
+fn needs_all(record: &ProjectRecord, why: &str) -> Failure {
+    let words = match spec_of(record).publishes() {
+        true => format!("{why}; `omsnode project restart-capture PROJECT --resend` sends all rows again"),
+        false => format!("{why}; `omsnode project recopy PROJECT --all` copies all"),
+    };
     Failure::new(codes::api::WRONG_STATE, words)
 }
 
 /// Refuses to copy some tables after an error that this cannot fix.
-fn refuse_partial_copy(record: &ProjectRecord, source: &Capabilities) -> Result<(), Failure> {
+fn refuse_partial_copy(record: &ProjectRecord, source: &Capabilities, rebuilds: bool) -> Result<(), Failure> {
     let error = public(record)?.error.map(|e| e.code).unwrap_or_default();
     let lost = [
         codes::src::LOG_PURGED,
@@ -306,15 +323,20 @@ fn refuse_partial_copy(record: &ProjectRecord, source: &Capabilities) -> Result<
         codes::apply::DESTINATION_REWOUND,
     ];
     if lost.iter().any(|code| code.as_str() == error) {
-        return Err(needs_all(&format!(
-            "after {error} changes of every table may be missing"
-        )));
+        return Err(needs_all(
+            record,
+            &format!("after {error} changes of every table may be missing"),
+        ));
     }
     if source.needs_slot
+        && !rebuilds
         && !spec_of(record).replicates_ddl()
         && error == codes::apply::DDL_NOT_FOLLOWED.as_str()
     {
-        return Err(needs_all("the replication slot holds the former definition"));
+        return Err(needs_all(
+            record,
+            "the replication slot holds the former definition, which only `project rebuild` replaces",
+        ));
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use oms_actors::{SwitchoverDatabases, reverse_missing, sub_step, untracked_plan};
 use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, planned_switchover, switchover_missing};
-use oms_plan::{can_be_prepared, deferred, spec_of};
+use oms_plan::{Operation, can_be_prepared, deferred, spec_of};
 use oms_proto::{
     Feature,
     meta::{DecideSwitchover, ProjectRecord, StartSwitchover, WantedWayBack},
@@ -13,7 +13,7 @@ use oms_proto::{
     },
 };
 
-use super::{ProjectApi, find, public};
+use super::{ProjectApi, find, public, refuse_unsupported};
 
 /// What a restart of incremental synchronization takes.
 const RESTART_MS: u64 = 1_000;
@@ -29,13 +29,9 @@ impl ProjectApi {
         let record = find(&state, &request.project)?;
         let project = public(record)?;
         let id = project.id.clone();
-        let source = *self.0.data_source(&state, &record.source_id)?.capabilities();
-        if source.cells {
-            let words = format!(
-                "projects from {} have no switchover: stop the writers, wait until the project has caught up, verify, and release it",
-                source.product
-            );
-            return Err(Failure::new(codes::api::WRONG_STATE, words));
+        // A queue is among what the plan lists as missing.
+        if !spec_of(record).publishes() {
+            refuse_unsupported(&state, record, Operation::Switchover)?;
         }
         if request.ask_before_stop && !request.set_read_only {
             let words = "`ask_before_stop` needs `set_read_only`: without it the switchover asks in any case";

@@ -20,6 +20,8 @@ const EVERY: Duration = Duration::from_secs(1);
 const IDENTIFY_EVERY: u64 = 5;
 /// How often a caller that waits to catch up is checked.
 const CHECK: Duration = Duration::from_millis(200);
+/// For the Store to compare the catalog of a source that logs no DDL.
+const AWAIT_CATALOG: Duration = Duration::from_secs(10);
 
 impl ProjectApi {
     pub(super) async fn watch(&self, name: &str) -> Result<Streaming<ProjectSnapshot>, Failure> {
@@ -147,6 +149,11 @@ impl ProjectApi {
             ));
         }
         let data_source = self.0.data_source(&state, &record.source_id)?;
+        let catalog = data_source.as_source()?.column_changes(record);
+        if let Some(catalog) = catalog.filter(|_| oms_plan::spec_of(record).replicates_ddl()) {
+            // The log tells of a schema change only once the Store has seen it. One that is down delays the target, too.
+            drop(tokio::time::timeout(AWAIT_CATALOG, catalog.captured_tables()).await);
+        }
         let target = data_source.reader()?.current_position().await?;
         // A polled source proves its continuity by the rows of the captured tables.
         let source = data_source.as_source()?.source(SourceOptions {

@@ -2,7 +2,7 @@
 
 use oms_proto::{
     Feature,
-    meta::{ComponentRecord, JoinObjects, ProjectRecord, SnapshotPosition, command::Body},
+    meta::{ComponentRecord, JoinObjects, ProjectRecord, SnapshotPosition, TableRequest, command::Body},
     v1::{JoinPhase, ObjectChangeState, Project, ProjectState, StepKind},
 };
 use oms_types::{ComponentKind, codes};
@@ -13,6 +13,7 @@ use crate::{
     project::{bump, release, running_state},
     state::{CommandResult, MetaState, refuse},
     steps::is_passed,
+    table_states::add_request,
 };
 
 /// The next move.
@@ -151,6 +152,20 @@ pub(super) fn take_in(record: &mut ProjectRecord, sub: &ProjectRecord, position:
     }
 }
 
+/// Has the project capture and copy the tables that a sub-project has only created.
+fn request_copy(record: &mut ProjectRecord, sub: &ProjectRecord, now: i64) {
+    let tables = sub.selection.iter().filter(|o| !o.view);
+    let request = TableRequest {
+        added: tables.filter_map(|o| o.source.clone()).collect(),
+        ..Default::default()
+    };
+    add_request(record, request, now);
+    let is_store = |c: &&mut ComponentRecord| c.kind == ComponentKind::Store.as_str();
+    for store in record.components.iter_mut().filter(is_store) {
+        restart_component(store, now);
+    }
+}
+
 impl MetaState {
     pub(crate) fn join_objects(&mut self, now: i64, c: &JoinObjects) -> CommandResult {
         let Some(parent) = self.projects.get(&c.project).cloned() else {
@@ -187,7 +202,10 @@ impl MetaState {
             Move::Drain(_) => {}
             Move::Join(position) => {
                 take_in(record, &sub, position, keeps_whole);
-                if !position.is_empty() {
+                if sub.copied_by_parent {
+                    request_copy(record, &sub, now);
+                }
+                if !position.is_empty() || sub.copied_by_parent {
                     restart(record, now, false, "");
                 }
             }
@@ -208,6 +226,10 @@ impl MetaState {
             }
             project.set_state(running_state(project));
         }
-        bump(record, now)
+        let version = bump(record, now);
+        if sub.copied_by_parent {
+            self.expire_verification(now, &c.project, "tables were added");
+        }
+        version
     }
 }

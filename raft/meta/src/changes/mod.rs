@@ -10,12 +10,13 @@ use oms_proto::{
     meta::{AddObjects, ComponentRecord, DecideObjectChange, ProjectChange, ProjectRecord, RemoveObjects},
     v1::{
         ChangedObject, ComponentState, DdlSynchronization, JoinPhase, ObjectChange, ObjectChangeDecision,
-        ObjectChangeKind, ObjectChangeState, Project, ProjectState,
+        ObjectChangeKind, ObjectChangeState, Project, ProjectState, StepKind,
     },
 };
 use oms_types::{ComponentKind, codes};
 
 use crate::{
+    capabilities_of,
     component::is_live,
     project::{bump, release, resume, running_state, suspend, touch},
     state::{CommandResult, MetaState, refuse},
@@ -222,7 +223,7 @@ impl MetaState {
                 format!("the project moves {} already", listed(&selected)),
             );
         }
-        if follows_ddl(project) && project.state() != S::Init {
+        if follows_ddl(project) && project.state() != S::Init && !sub.copied_by_parent {
             let is_known = |name: &String| {
                 let mut known = parent.selection.iter().filter_map(|o| o.source.as_ref());
                 let mut databases = project.spec.iter().flat_map(|spec| &spec.databases);
@@ -280,10 +281,14 @@ impl MetaState {
         }
         change.sub_project.clone_from(&id);
         change.set_state(ObjectChangeState::Pending);
+        let mut steps = steps_of(&spec);
+        if sub.copied_by_parent {
+            steps.retain(|step| matches!(step.kind(), StepKind::TransferPrecheck | StepKind::StructTransfer));
+        }
         if let Some(p) = sub.public.as_mut() {
             *p = Project {
                 id: id.clone(),
-                steps: steps_of(&spec),
+                steps,
                 spec: Some(spec),
                 state: S::Init as i32,
                 version: 1,
@@ -306,6 +311,13 @@ impl MetaState {
 
     pub(crate) fn remove_objects(&mut self, now: i64, c: &RemoveObjects) -> CommandResult {
         let level = self.feature_level();
+        let source = self
+            .projects
+            .get(&c.project)
+            .and_then(|r| self.data_source(&r.source_id));
+        // A log goes on holding everything, while polling reads the selected tables.
+        let restarts_store =
+            self.supports(Feature::TableStates) && source.is_some_and(|s| capabilities_of(s).net_changes);
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(
                 codes::api::NOT_FOUND,
@@ -386,8 +398,7 @@ impl MetaState {
         record.objects.retain(|o| !wanted(&o.database, &o.table));
         record.verified_tables.retain(|t| !wanted(&t.database, &t.table));
         for component in &mut record.components {
-            // The log goes on holding everything; all others work on the selection.
-            if component.kind != ComponentKind::Store.as_str() {
+            if restarts_store || component.kind != ComponentKind::Store.as_str() {
                 restart_component(component, now);
             }
         }

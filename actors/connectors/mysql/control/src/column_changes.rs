@@ -1,9 +1,9 @@
-//! Plans the DDL that replicates columns added to or dropped from a source outside the MySQL family.
+//! Plans the DDL that replicates added, dropped and widened columns of a source outside the MySQL family.
 
 use std::collections::BTreeMap;
 
 use mysql_async::prelude::Queryable as _;
-use oms_connector::{ColumnChange, ColumnPlan};
+use oms_connector::{ColumnChange, ColumnChangeKind, ColumnPlan};
 use oms_core::{Failure, ObjectKind, TableName, codes};
 use oms_mysql::{
     catalog::{TableOutline, outline},
@@ -11,18 +11,22 @@ use oms_mysql::{
 };
 use oms_plan::options::schema::convert_options;
 use oms_proto::{meta::SelectedObject, v1::ProjectSpec};
-use oms_schema::{DefaultValue, DestinationTraits, PlannedObject, UNFINISHED_COLUMN, add_column};
+use oms_schema::{
+    DefaultValue, DestinationTraits, PlannedObject, UNFINISHED_COLUMN, add_column, modify_column,
+};
 use oms_sql::quote_identifier;
 
 use crate::{ForeignSource, MysqlFamilyDestination, server::ServerSession, traits::destination_traits};
 
-/// The columns added to and dropped from a source table since the project began.
+/// The changes of a source table's columns since the project began.
 #[derive(Clone, Debug, Default)]
 pub struct ColumnHistory {
     /// The added columns, each with what the rows got that were there; `None`: no literal of MySQL says it.
     pub added: Vec<(String, Option<DefaultValue>)>,
-    /// The dropped columns, each with its number for [`ColumnChange::dropped`].
+    /// The dropped columns, each with its number for [`ColumnChange::number`].
     pub dropped: Vec<(String, u64)>,
+    /// The widened columns, likewise.
+    pub widened: Vec<(String, u64)>,
 }
 
 impl MysqlFamilyDestination {
@@ -60,7 +64,8 @@ impl MysqlFamilyDestination {
                 source: name.clone(),
                 table: table.clone(),
                 column: choice.name(column).to_owned(),
-                dropped: None,
+                kind: ColumnChangeKind::Add,
+                number: None,
                 statements: Vec::new(),
                 losses: Vec::new(),
             };
@@ -72,7 +77,8 @@ impl MysqlFamilyDestination {
                 .filter(|(column, _)| choice.takes(column))
             {
                 let mut change = ColumnChange {
-                    dropped: Some(*number),
+                    kind: ColumnChangeKind::Drop,
+                    number: Some(*number),
                     ..change(column)
                 };
                 change.statements = dropping(&mut server, &change, &present).await?;
@@ -91,6 +97,18 @@ impl MysqlFamilyDestination {
                         .drain(..usize::from(is_begun).min(change.statements.len()));
                     changes.push(change);
                 }
+            }
+            for (column, number) in history.widened.iter().filter(|(column, _)| choice.takes(column)) {
+                let change = ColumnChange {
+                    kind: ColumnChangeKind::Widen,
+                    number: Some(*number),
+                    ..change(column)
+                };
+                changes.push(
+                    widening(&mut server, change, object, &traits)
+                        .await
+                        .map_err(|f| f.of_table(&name))?,
+                );
             }
         }
         Ok(ColumnPlan {
@@ -156,6 +174,28 @@ fn adding(
         change.losses.push("NOT NULL".to_owned());
     }
     change.statements = add_column(&change.table, &column, existing, traits);
+    Ok(change)
+}
+
+async fn widening(
+    server: &mut ServerSession,
+    mut change: ColumnChange,
+    table: &PlannedObject,
+    traits: &DestinationTraits,
+) -> Result<ColumnChange, Failure> {
+    let definition = table.definition.as_ref().ok_or_else(|| {
+        let words = format!(
+            "{} cannot be widened: its definition cannot be converted",
+            change.table
+        );
+        Failure::new(codes::dst::COLUMN_MISSING, words)
+    })?;
+    if let Some(mut column) = definition.column(&change.column).cloned() {
+        // The source may have got NOT NULL after changes that are still to come.
+        let query = "SELECT column_name FROM information_schema.columns WHERE table_schema = ? AND table_name = ? AND is_nullable = ?";
+        column.nullable |= contains(&names(server, query, &change.table, "YES").await?, &change.column);
+        change.statements = vec![modify_column(&change.table, &column, traits)];
+    }
     Ok(change)
 }
 

@@ -103,7 +103,7 @@ pub(super) async fn source(
 
 fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: &mut PrecheckCollector) {
     let side = PrecheckSide::Source;
-    let mut float = Vec::new();
+    let mut float = 0usize;
     let mut generated = Vec::new();
     let mut keyless = Vec::new();
     let mut functional = Vec::new();
@@ -114,13 +114,10 @@ fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: 
             keyless.push(table.name.to_string());
         }
         let problems = key_problems(table);
-        for (list, wanted) in [
-            (&mut float, KeyProblem::Float),
-            (&mut generated, KeyProblem::Generated),
-        ] {
-            if problems.iter().any(|(_, problem)| *problem == wanted) {
-                list.push(table.name.to_string());
-            }
+        let has = |wanted: KeyProblem| problems.iter().any(|(_, problem)| *problem == wanted);
+        float += usize::from(has(KeyProblem::Float));
+        if has(KeyProblem::Generated) {
+            generated.push(table.name.to_string());
         }
         if table
             .keys
@@ -140,14 +137,10 @@ fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: 
         };
         large += table.columns.iter().filter(|c| lob(&c.ty)).count();
     }
-    let code = codes::import::KEY_NOT_USABLE;
-    ledger.none_of(
+    ledger.passed(
         "DB_DATA_TYPE_INDEX",
         side,
-        code,
-        &float,
-        "tables whose key is on FLOAT or DOUBLE",
-        code.action(),
+        format!("{float} tables have a key on FLOAT or DOUBLE; such keys are compared exactly"),
     );
     if !generated.is_empty() && (plan.steps.full || plan.steps.incr) {
         ledger.failed_skippable(

@@ -71,12 +71,9 @@ fn key(table: &TableSchema) -> Result<KeyColumns<'_>, Failure> {
         .iter()
         .filter_map(|part| part.column.and_then(|i| table.columns.get(i)))
         .collect();
-    let bad = columns.iter().find(|c| {
-        matches!(
-            c.ty,
-            ColumnType::Float | ColumnType::Double | ColumnType::Json | ColumnType::Geometry { .. }
-        )
-    });
+    let bad = columns
+        .iter()
+        .find(|c| matches!(c.ty, ColumnType::Json | ColumnType::Geometry { .. }));
     match bad {
         Some(column) => Err(unusable(&format!(
             "key {} has column {} whose order is not reliable",
@@ -142,7 +139,7 @@ fn beyond(key: &KeyColumns<'_>, bound: &Row, operator: char, last_equal: bool) -
     for (column, value) in key.columns.iter().zip(bound.iter()) {
         let mut text = String::new();
         literal::push(&mut text, column, value)?;
-        literals.push((quoted(&column.name), text));
+        literals.push((literal::operand(column, value), text));
     }
     let mut condition = String::new();
     for (name, value) in literals.iter().rev() {
@@ -473,7 +470,8 @@ pub(super) fn keys_with(
     let mut statements = Vec::new();
     let mut conditions: Vec<String> = Vec::new();
     let mut bytes = 0;
-    let single = key.columns.len() == 1;
+    // A list has one operand for all values, and that of a FLOAT depends on the value.
+    let single = matches!(key.columns.as_slice(), [only] if only.ty != ColumnType::Float);
     let mut flush = |conditions: &mut Vec<String>| {
         if conditions.is_empty() {
             return;
@@ -505,7 +503,7 @@ pub(super) fn keys_with(
                 continue;
             }
             condition.push_str(if condition.is_empty() { "(" } else { " AND " });
-            condition.push_str(&quoted(&column.name));
+            condition.push_str(&literal::operand(column, value));
             condition.push_str(" = ");
             literal::push(&mut condition, column, value)?;
         }

@@ -120,7 +120,8 @@ impl Marker {
     }
 }
 
-async fn in_time<T>(reading: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+/// Limits a read of the log that ends at a marker at the latest.
+pub(super) async fn in_time<T>(reading: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     tokio::time::timeout(PATIENCE, reading).await.unwrap_or_else(|_| {
         let words = format!(
             "a marker has not come out of the log for {} s",

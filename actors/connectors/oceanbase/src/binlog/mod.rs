@@ -3,10 +3,11 @@
 mod capture;
 mod decoder;
 mod marker;
+mod named_position;
 pub(crate) mod service;
 mod stream;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use capture::ServiceCapture;
@@ -62,6 +63,10 @@ impl Source for BinlogSource {
         Box::pin(marker::present(&self.endpoint)).await
     }
 
+    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
+        Box::pin(named_position::position_named(&self.endpoint, text)).await
+    }
+
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
         let (mut conn, info) = open(&self.endpoint).await?;
         service::has(&mut conn, &info, position).await?;
@@ -101,6 +106,7 @@ impl Source for BinlogSource {
             inner,
             Box::new(self.clone()),
             None,
+            BTreeSet::new(),
         )))
     }
 }

@@ -76,21 +76,28 @@ pub(super) async fn has(conn: &mut Conn, info: &ServerInfo, position: &Position)
     };
     let mut listed = Vec::new();
     for _ in 0..LOOKS {
-        let found = files(conn, "SHOW BINARY LOGS").await;
-        listed = found.map_err(|e| explained(failure(e, Side::Source).context("SHOW BINARY LOGS")))?;
+        listed = logs(conn).await?;
         let ends_here = listed.last().is_some_and(|(name, _)| *name == at.file);
         match listed.iter().find(|(name, _)| *name == at.file) {
             Some((_, size)) if *size >= at.offset || !ends_here => return Ok(()),
             _ => tokio::time::sleep(PAUSE).await,
         }
     }
+    let words = lacking(&listed, &at.file, at.offset);
+    Err(Failure::new(codes::src::LOG_PURGED, words))
+}
+
+/// The names and sizes of the service's files, oldest first.
+pub(super) async fn logs(conn: &mut Conn) -> Result<Vec<(String, u64)>, Failure> {
+    let found = files(conn, "SHOW BINARY LOGS").await;
+    found.map_err(|e| explained(failure(e, Side::Source).context("SHOW BINARY LOGS")))
+}
+
+/// Says that these files do not hold an offset.
+pub(super) fn lacking(listed: &[(String, u64)], file: &str, offset: u64) -> String {
     let there = match (listed.first(), listed.last()) {
         (Some((first, _)), Some((last, size))) => format!("only {first} to {last}:{size}"),
         _ => "no files".to_owned(),
     };
-    let words = format!(
-        "{}:{} is wanted, but the Binlog Service has {there}",
-        at.file, at.offset
-    );
-    Err(Failure::new(codes::src::LOG_PURGED, words))
+    format!("{file}:{offset} is wanted, but the Binlog Service has {there}")
 }

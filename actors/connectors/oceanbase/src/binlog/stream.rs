@@ -20,6 +20,8 @@ use uuid::Uuid;
 use super::service;
 
 const HEADER: usize = 19;
+/// Where an event's header has its size.
+const SIZE: usize = 9;
 const ROTATE: u8 = 4;
 const FORMAT_DESCRIPTION: u8 = 15;
 const HEARTBEAT: u8 = 27;
@@ -37,6 +39,8 @@ pub(super) struct GtidTransaction {
     number: u64,
     /// Seconds and microseconds of its commit SCN, where MySQL has its logical clock.
     pub(super) commit_time: [u8; 16],
+    /// The size of the event in its file.
+    size: u32,
 }
 
 impl GtidTransaction {
@@ -47,7 +51,18 @@ impl GtidTransaction {
             tenant: Uuid::from_bytes(*tenant),
             number: u64::from_le_bytes(*number),
             commit_time: *rest.get(1..)?.first_chunk()?,
+            size: u32::from_le_bytes(*event.get(SIZE..)?.first_chunk()?),
         })
+    }
+
+    /// The offset at which it begins, given the place after its GTID event.
+    pub(super) fn start(&self, place: &BinlogPosition) -> u64 {
+        place.offset.saturating_sub(u64::from(self.size))
+    }
+
+    /// The GTIDs of all transactions before it.
+    pub(super) fn preceding(&self) -> GtidState {
+        gtids_below(self.tenant, self.number)
     }
 }
 
@@ -77,16 +92,16 @@ pub(super) struct DumpStream {
 impl DumpStream {
     /// Starts behind a position that a stream has given.
     pub(super) async fn after(endpoint: &Endpoint, position: &Position) -> Result<Self, Failure> {
-        let known = match position {
-            Position::Binlog(at) => last_of(&at.gtid).map(|last| (at, last)),
-            _ => None,
-        };
-        let Some((at, last)) = known else {
-            let words = format!("{position} is no position of the Binlog Service");
-            return Err(Failure::new(codes::src::SERVER_CHANGED, words));
+        let at = match position {
+            Position::Binlog(at) if matches!(at.gtid, GtidState::Mysql(_)) => at,
+            _ => {
+                let words = format!("{position} is no position of the Binlog Service");
+                return Err(Failure::new(codes::src::SERVER_CHANGED, words));
+            }
         };
         let mut stream = Self::near(endpoint, at).await?;
-        stream.ended = Some(last);
+        // The set is empty before the log's first transaction.
+        stream.ended = last_of(&at.gtid);
         Ok(stream)
     }
 
@@ -114,6 +129,11 @@ impl DumpStream {
     /// The transaction of the last record.
     pub(super) fn transaction(&self) -> Option<GtidTransaction> {
         self.begun
+    }
+
+    /// The file and offset after the last record.
+    pub(super) fn place(&self) -> &BinlogPosition {
+        self.follower.place()
     }
 
     /// Waits for what comes next. Cancel safe.
@@ -162,9 +182,7 @@ impl DumpStream {
         }
         if let (Some(Position::Binlog(at)), Some(last)) = (&mut record.position, self.begun) {
             self.ended = Some((last.tenant, last.number));
-            let mut set = MysqlGtidSet::default();
-            set.insert_interval(&last.tenant.to_string(), "", 1, last.number.saturating_add(1));
-            std::sync::Arc::make_mut(at).gtid = GtidState::Mysql(set);
+            std::sync::Arc::make_mut(at).gtid = gtids_below(last.tenant, last.number.saturating_add(1));
         }
         Ok(record)
     }
@@ -180,6 +198,12 @@ impl DumpStream {
         );
         Failure::new(codes::src::SERVER_CHANGED, words)
     }
+}
+
+fn gtids_below(tenant: Uuid, number: u64) -> GtidState {
+    let mut set = MysqlGtidSet::default();
+    set.insert_interval(&tenant.to_string(), "", 1, number);
+    GtidState::Mysql(set)
 }
 
 fn last_of(state: &GtidState) -> Option<(Uuid, u64)> {

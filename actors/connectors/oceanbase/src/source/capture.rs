@@ -14,6 +14,7 @@ use tokio::{
 use super::{
     round::PollAbort,
     rounds::{PollOutcome, SnapshotPoller},
+    selection::SelectionHistory,
 };
 
 /// Records that may wait to be taken; each has about 256 KiB.
@@ -38,11 +39,12 @@ impl PollingCapture {
     pub(super) fn start(
         endpoint: Endpoint,
         (tables, own): (CapturedTables, Option<ProjectId>),
+        history: SelectionHistory,
         from: ScnPosition,
     ) -> Self {
         let (sender, records) = mpsc::channel(WAITING);
         let running = tokio::spawn(async move {
-            let Err(end) = follow(&endpoint, (&tables, own.as_ref()), from, &sender).await;
+            let Err(end) = follow(&endpoint, (&tables, own.as_ref()), &history, from, &sender).await;
             if let PollAbort::Failed(failure) = end {
                 // Whoever no longer takes records does not want to know why they end.
                 let _ = sender.send(Err(failure)).await;
@@ -76,10 +78,11 @@ impl Capture for PollingCapture {
 async fn follow(
     endpoint: &Endpoint,
     followed: (&CapturedTables, Option<&ProjectId>),
+    history: &SelectionHistory,
     from: ScnPosition,
     records: &mpsc::Sender<Result<CapturedRecord, Failure>>,
 ) -> Result<Infallible, PollAbort> {
-    let mut rounds = SnapshotPoller::open(endpoint, followed, from, records).await?;
+    let mut rounds = SnapshotPoller::open(endpoint, followed, history, from, records).await?;
     let mut last = Instant::now();
     loop {
         let begun = Instant::now();

@@ -7,7 +7,7 @@ use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::{CapturedTables, Failure, ScnPosition, ScnProof, TableName, codes};
 use oms_mysql::connection::{Side, failure};
 
-use super::{scn, shape};
+use super::{scn, selection::SelectionHistory, shape};
 
 /// The age in nanoseconds at which the snapshot of a proof is replaced: far below what a tenant keeps.
 pub(super) const RENEWAL: u64 = 60_000_000_000;
@@ -64,10 +64,15 @@ pub(super) async fn newest_row(conn: &mut Conn, tables: &[TableName], scn: u64) 
 }
 
 /// As [`oms_core::Source::check_continuity`].
-pub(super) async fn check(conn: &mut Conn, tables: &CapturedTables, at: &ScnPosition) -> Result<(), Failure> {
+pub(super) async fn check(
+    conn: &mut Conn,
+    tables: &CapturedTables,
+    history: &SelectionHistory,
+    at: &ScnPosition,
+) -> Result<(), Failure> {
     use codes::src::{LOG_PURGED, REDEFINED, TABLE_MISSING};
     await_scn(conn, at.scn).await?;
-    match difference(conn, tables, at).await {
+    match difference(conn, tables, history, at).await {
         Ok(None) => Ok(()),
         Ok(Some(words)) => Err(Failure::new(
             codes::src::LOG_DIVERGED,
@@ -75,6 +80,8 @@ pub(super) async fn check(conn: &mut Conn, tables: &CapturedTables, at: &ScnPosi
         )),
         // The past cannot be read, which polling deals with.
         Err(failure) if [LOG_PURGED, REDEFINED, TABLE_MISSING].contains(&failure.code()) => Ok(()),
+        // The proof counts the rows of a removed table, which need not be readable any more.
+        Err(failure) if !failure.is_transient() && history.has_removed_since(at) => Ok(()),
         Err(failure) => Err(failure),
     }
 }
@@ -82,6 +89,7 @@ pub(super) async fn check(conn: &mut Conn, tables: &CapturedTables, at: &ScnPosi
 async fn difference(
     conn: &mut Conn,
     tables: &CapturedTables,
+    history: &SelectionHistory,
     at: &ScnPosition,
 ) -> Result<Option<String>, Failure> {
     let Some(proof) = at.proof.0 else { return Ok(None) };
@@ -89,12 +97,9 @@ async fn difference(
         return Ok(None);
     }
     let now = shape::read(conn, tables).await?;
-    let mut counted = now.clone();
-    if tables.has_ddl() {
-        let then = shape::storage(conn, tables, Some(at.scn)).await?;
-        counted = counted.only(|name| then.contains_key(name));
-    }
-    counted.must_be(at)?;
+    let Some(counted) = history.covered(conn, tables, &now, at).await? else {
+        return Ok(None);
+    };
     let names: Vec<TableName> = counted.names().cloned().collect();
     let mut found = None;
     if let Some(rows) = proof.rows {
@@ -116,7 +121,10 @@ async fn difference(
     }
     if found.is_some() {
         // A partition that was dropped meanwhile takes its rows from the past, too.
-        shape::read(conn, tables).await?.must_equal(&now)?;
+        let now = shape::read(conn, tables).await?;
+        if history.covered(conn, tables, &now, at).await?.is_none() {
+            return Ok(None);
+        }
     }
     Ok(found)
 }

@@ -11,10 +11,12 @@ mod emitter;
 mod operations;
 mod own_writes;
 mod past;
+mod probe;
 mod record_encoder;
 mod rewind;
 mod round;
 mod rounds;
+mod selection;
 mod shape;
 mod statement;
 
@@ -24,6 +26,7 @@ use async_trait::async_trait;
 use capture::PollingCapture;
 use decoder::PollingDecoder;
 use mysql_async::Conn;
+use oms_connector::SelectionChange;
 use oms_core::{
     Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, Position, ProjectId, ScnPosition,
     SnapshotReader, Source, TableMap, TableName, TableSchema, codes,
@@ -33,6 +36,7 @@ use oms_mysql::{
     connection::{Endpoint, ServerInfo, Side},
     snapshot::MysqlSnapshotReader,
 };
+use selection::SelectionHistory;
 
 use crate::{
     reader::{OceanBaseReader, SnapshotProvider},
@@ -51,6 +55,7 @@ use crate::{
 pub struct OceanBaseSource {
     endpoint: Endpoint,
     tables: CapturedTables,
+    history: SelectionHistory,
     as_of: Option<ScnPosition>,
     own: Option<ProjectId>,
 }
@@ -61,9 +66,18 @@ impl OceanBaseSource {
         Self {
             endpoint,
             tables,
+            history: SelectionHistory::default(),
             as_of: None,
             own: None,
         }
+    }
+
+    /// The same source, which also accepts positions from before these changes of its tables (oldest first). The first
+    /// cycle after such a position leaves out the added tables, and readers as of it refuse them (`OMS-SRC-0019`).
+    #[must_use]
+    pub fn with_selection_changes(mut self, changes: Vec<SelectionChange>) -> Self {
+        self.history = SelectionHistory::new(changes);
+        self
     }
 
     /// The same source, whose readers see all rows as they were at a position: what follows it is exactly what they
@@ -99,9 +113,11 @@ impl OceanBaseSource {
             // What became of them since is found on the way. Whether their rows of then are kept, these tell for all.
             shape::storage(&mut conn, &self.tables, Some(from.scn)).await?;
         } else {
-            shape.must_be(from)?;
+            let added = self.history.resume(&mut conn, &self.tables, &shape, from).await?;
             for table in shape.names() {
-                scn::is_kept(&mut conn, table, from.scn).await?;
+                if !added.contains(table) {
+                    scn::is_kept(&mut conn, table, from.scn).await?;
+                }
             }
         }
         close(conn).await;
@@ -113,12 +129,9 @@ impl OceanBaseSource {
     /// Refuses a moment of which rows cannot be read by the definitions of now.
     async fn shows(&self, conn: &mut Conn, as_of: &ScnPosition) -> Result<(), Failure> {
         let shape = shape::read(conn, &self.tables).await?;
-        if !self.tables.has_ddl() {
-            return shape.must_be(as_of);
-        }
-        // Tables that came since are none of its.
-        let then = shape::storage(conn, &self.tables, Some(as_of.scn)).await?;
-        shape.only(|name| then.contains_key(name)).must_be(as_of)
+        self.history
+            .check_readable(conn, &self.tables, &shape, as_of)
+            .await
     }
 }
 
@@ -174,7 +187,7 @@ impl Source for OceanBaseSource {
         Ok(Position::from(ScnPosition {
             server: info.server,
             scn,
-            shape: shape.digest().to_owned(),
+            shape: self.history.shape(shape.digest()),
             defined: None,
             proof: ContinuityProof::default(),
         }))
@@ -232,7 +245,7 @@ impl Source for OceanBaseSource {
         if let Position::Scn(at) = position
             && at.server == info.server
         {
-            continuity::check(&mut conn, &self.tables, at).await?;
+            continuity::check(&mut conn, &self.tables, &self.history, at).await?;
         }
         close(conn).await;
         Ok(())
@@ -254,6 +267,7 @@ impl Source for OceanBaseSource {
         let capture = PollingCapture::start(
             self.endpoint.clone(),
             (self.tables.clone(), self.own.clone()),
+            self.history.clone(),
             from,
         );
         Ok(Box::new(capture))
@@ -271,10 +285,12 @@ impl Source for OceanBaseSource {
             close(conn).await;
         }
         let inner = MysqlSnapshotReader::open(self.endpoint.clone(), Side::Source, None).await?;
+        let added = self.as_of.as_ref().map(|at| self.history.added_since(at));
         Ok(Box::new(OceanBaseReader::new(
             inner,
             Box::new(self.clone()),
             self.as_of.clone(),
+            added.unwrap_or_default(),
         )))
     }
 }

@@ -26,6 +26,8 @@ pub(super) struct RecordEncoder<'s> {
     begun: bool,
     /// Rows that were inserted or updated.
     pub(super) written: u64,
+    /// All changes, including deletes.
+    pub(super) changes: u64,
     batch: Option<(Arc<TableSchema>, BatchWriter)>,
 }
 
@@ -37,6 +39,7 @@ impl<'s> RecordEncoder<'s> {
             time_us: i64::try_from(scn / 1_000).unwrap_or(i64::MAX),
             begun: false,
             written: 0,
+            changes: 0,
             batch: None,
         }
     }
@@ -68,6 +71,7 @@ impl<'s> RecordEncoder<'s> {
             .batch
             .get_or_insert_with(|| (table.clone(), BatchWriter::new(table)));
         batch.push(change);
+        self.changes += 1;
         self.written += u64::from(!matches!(change, DiffChange::Delete(_)));
         Ok(())
     }

@@ -1,6 +1,9 @@
 //! Runs successive polling cycles: chooses the SCNs to compare and handles the DDL between them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::{
@@ -20,12 +23,14 @@ use super::{
     operations::{self, DdlOperation, DdlWatermark},
     own_writes::ReplicatedWrites,
     past::{RetainedRows, past},
+    probe::{self, PolledScope},
     record_encoder::RecordEncoder,
     rewind::rewound,
     round::{PollAbort, PollConnections, compare},
     scn,
+    selection::{self, SelectionHistory},
     shape::{self, CapturedLayout, DictionaryColumns},
-    statement::{DiffMethod, DiffScope, ScnInterval, delta_probe, scopes, scopes_behind},
+    statement::{DiffMethod, ScnInterval, delta_probe, scopes, scopes_behind},
 };
 
 /// With a delta scan rows are counted in the second round and in each that is so many rounds behind: on a table that was written
@@ -37,12 +42,13 @@ const COUNTED: u64 = 64;
 const TRIED: &str = "OceanBase 4.3.5.3 seekdb";
 
 type Records = mpsc::Sender<Result<CapturedRecord, Failure>>;
-/// What is compared, each with its number of rows where that is known.
-type Compared = Vec<(DiffScope, Option<u64>)>;
 
 /// Polls a source for changes, starting at a position.
 pub(super) struct SnapshotPoller<'s> {
     tables: &'s CapturedTables,
+    history: &'s SelectionHistory,
+    /// Tables that were added to the project after `from`. They are captured from the end of the next cycle on.
+    added: BTreeSet<TableName>,
     /// The project, if what its family writes there is left out.
     own: Option<&'s ProjectId>,
     records: &'s Records,
@@ -51,7 +57,7 @@ pub(super) struct SnapshotPoller<'s> {
     /// Behind what was given last.
     from: ScnPosition,
     /// What the tables were like at that moment. `None`: only the source knows, and has others now.
-    known: Option<(CapturedLayout, Compared)>,
+    known: Option<(CapturedLayout, Vec<PolledScope>)>,
     reading: DiffMethod,
     rounds: u64,
     /// Up to this moment all DDL statements are known.
@@ -73,6 +79,7 @@ impl<'s> SnapshotPoller<'s> {
     pub(super) async fn open(
         endpoint: &Endpoint,
         (tables, own): (&'s CapturedTables, Option<&'s ProjectId>),
+        history: &'s SelectionHistory,
         from: ScnPosition,
         records: &'s Records,
     ) -> Result<Self, Failure> {
@@ -87,12 +94,14 @@ impl<'s> SnapshotPoller<'s> {
         };
         let info = ServerInfo::probe(&mut connections.other, Side::Source).await?;
         let shape = shape::read(&mut connections.other, tables).await?;
-        if !tables.has_ddl() {
-            shape.must_be(&from)?;
-        }
+        let added = history
+            .resume(&mut connections.other, tables, &shape, &from)
+            .await?;
         let reading = find_reading(&mut connections.other, shape.names().next()).await?;
         let mut rounds = Self {
             tables,
+            history,
+            added,
             own,
             records,
             connections,
@@ -104,7 +113,7 @@ impl<'s> SnapshotPoller<'s> {
             looked: None,
             from,
         };
-        if shape.must_be(&rounds.from).is_ok()
+        if (!tables.has_ddl() || shape.is_of(&rounds.from))
             && let Some(schemas) = rounds.schemas(&shape).await?
             // Both are of the same moment.
             && rounds.look().await? == shape
@@ -149,7 +158,7 @@ impl<'s> SnapshotPoller<'s> {
         let mut all = Vec::new();
         for schema in schemas {
             for scope in scopes(schema, &shape.partitions(&schema.name), self.reading)? {
-                all.push((scope, None));
+                all.push(PolledScope::from(scope));
             }
         }
         self.known = Some((shape, all));
@@ -230,7 +239,7 @@ impl<'s> SnapshotPoller<'s> {
         if self.tables.has_ddl() {
             if self.was_defined(&known, failed.as_ref()).await? {
                 record_encoder.void().await?;
-                let fresh = compared.into_iter().map(|(scope, _)| (scope, None));
+                let fresh = compared.into_iter().map(|polled| PolledScope::from(polled.scope));
                 self.known = Some((known, fresh.collect()));
                 return Ok(PollOutcome::Nothing);
             }
@@ -244,9 +253,9 @@ impl<'s> SnapshotPoller<'s> {
         {
             tracing::warn!("the delta scan fails; rows are compared from now on: {failure}");
             self.reading = DiffMethod::Difference;
-            for (scope, count) in &mut compared {
-                scope.read_by(self.reading);
-                *count = None;
+            for polled in &mut compared {
+                polled.scope.read_by(self.reading);
+                polled.rows = None;
             }
             self.known = Some((known, compared));
             return Ok(PollOutcome::Nothing);
@@ -254,13 +263,24 @@ impl<'s> SnapshotPoller<'s> {
         if let Some(failure) = failed {
             return Err(failure.into());
         }
-        let rows = compared.iter().map(|(_, count)| *count).sum();
+        if !known.is_of(&self.from) {
+            // It may count rows of removed tables.
+            self.from.proof = ContinuityProof::default();
+        }
+        self.adopt(&known);
+        let rows = compared.iter().map(|polled| polled.rows).sum();
         let proof = self.next_proof(&record_encoder, &known, to).await?;
         self.from.proof = ContinuityProof(Some(ScnProof { rows, ..proof }));
         self.known = Some((known, compared));
         self.finish(record_encoder, to).await?;
         self.rounds += 1;
         Ok(PollOutcome::Round)
+    }
+
+    /// Makes the next position one of the present selection, which has this layout.
+    fn adopt(&mut self, layout: &CapturedLayout) {
+        self.from.shape = self.history.shape(layout.digest());
+        self.added.clear();
     }
 
     /// The proof after a round, but for its number of rows.
@@ -292,7 +312,7 @@ impl<'s> SnapshotPoller<'s> {
 
     async fn compare_all(
         &mut self,
-        all: &mut [(DiffScope, Option<u64>)],
+        all: &mut [PolledScope],
         between: ScnInterval,
         counts: bool,
         record_encoder: &mut RecordEncoder<'_>,
@@ -301,20 +321,45 @@ impl<'s> SnapshotPoller<'s> {
             Some(own) => ReplicatedWrites::read(&mut self.connections.other, own, between).await?,
             None => ReplicatedWrites::default(),
         };
-        for (scope, count) in all {
-            scope.leave_out(echoes.commits());
-            *count = compare(
-                &mut self.connections,
-                scope,
-                between,
-                *count,
-                counts,
-                &echoes,
-                record_encoder,
-            )
-            .await?;
+        // The groups are fixed, so that the server keeps the plans of those in which nothing changes.
+        for group in all.chunks_mut(probe::GROUP) {
+            let probed: Vec<(usize, &PolledScope)> = group
+                .iter()
+                .enumerate()
+                .filter(|(_, polled)| self.is_probed(polled, &echoes))
+                .collect();
+            let idle = probe::idle_scopes(&mut self.connections.other, &probed, between, counts).await?;
+            for (number, polled) in group.iter_mut().enumerate() {
+                if let Some(rows) = idle.get(&number) {
+                    polled.rows = *rows;
+                } else if !self.added.contains(&polled.scope.table.name) {
+                    let changes = record_encoder.changes;
+                    polled.scope.leave_out(echoes.commits());
+                    polled.rows = compare(
+                        &mut self.connections,
+                        &polled.scope,
+                        between,
+                        polled.rows,
+                        counts,
+                        &echoes,
+                        record_encoder,
+                    )
+                    .await?;
+                    polled.is_busy = record_encoder.changes > changes;
+                }
+            }
         }
         Ok(())
+    }
+
+    /// Whether a probe may spare a scope its comparison. Not where the other direction wrote: a row that it inserted and
+    /// somebody deleted is at neither SCN, and needs a delete.
+    fn is_probed(&self, polled: &PolledScope, echoes: &ReplicatedWrites) -> bool {
+        let name = &polled.scope.table.name;
+        !polled.is_busy
+            && polled.scope.can_be_probed()
+            && echoes.of(name).is_none()
+            && !self.added.contains(name)
     }
 
     async fn finish(&mut self, record_encoder: RecordEncoder<'_>, to: u64) -> Result<(), PollAbort> {
@@ -354,7 +399,9 @@ impl<'s> SnapshotPoller<'s> {
         let since: Vec<DdlOperation> = all.iter().filter(since).cloned().collect();
         let mut pasts: BTreeMap<TableName, RetainedRows> = BTreeMap::new();
         for schema in &tables {
-            if let Some(storage) = now.storage(&schema.name) {
+            if let Some(storage) = now.storage(&schema.name)
+                && !self.added.contains(&schema.name)
+            {
                 let past = past(&schema.name, then.get(&schema.name), storage, &since);
                 pasts.insert(schema.name.clone(), past);
             }
@@ -373,6 +420,10 @@ impl<'s> SnapshotPoller<'s> {
             place: 0,
         };
         let mut at = since.last().map_or(first, |last| last.at);
+        if self.history.has_removed_since(&self.from) {
+            // The places that were emitted may be those of removed tables. Truncating again does no harm.
+            at = at.max(self.from.defined.unwrap_or(at));
+        }
         for (name, _) in pasts.iter().filter(|(_, past)| **past == RetainedRows::Lost) {
             at.place += 1;
             tracing::warn!(table = %name, "its earlier rows cannot be compared any more: all of its rows are copied again");
@@ -406,7 +457,8 @@ impl<'s> SnapshotPoller<'s> {
             if before <= self.from.scn || self.from.defined.is_some_and(|last| last.scn > before) {
                 continue;
             }
-            let storage = shape::storage(conn, self.tables, Some(before)).await?;
+            let mut storage = shape::storage(conn, self.tables, Some(before)).await?;
+            storage.retain(|name, _| !self.added.contains(name));
             if !storage.iter().all(|(name, then)| now.storage(name) == Some(then)) {
                 continue;
             }
@@ -446,11 +498,11 @@ impl<'s> SnapshotPoller<'s> {
         pasts: &BTreeMap<TableName, RetainedRows>,
         mut record_encoder: RecordEncoder<'_>,
     ) -> Result<PollOutcome, PollAbort> {
-        let mut compared: Compared = Vec::new();
+        let mut compared = Vec::new();
         for schema in tables {
             let past = pasts.get(&schema.name).unwrap_or(&RetainedRows::Lost);
             for scope in scopes_behind(schema, &now.partitions(&schema.name), past)? {
-                compared.push((scope, None));
+                compared.push(PolledScope::from(scope));
             }
         }
         let between = ScnInterval {
@@ -471,11 +523,15 @@ impl<'s> SnapshotPoller<'s> {
         // Its rows may be gone with their table.
         self.from.proof = ContinuityProof::default();
         if schemas == tables {
-            now.digest().clone_into(&mut self.from.shape);
+            self.adopt(&now);
             self.know(now, schemas)?;
         } else {
             // What they looked like then has no digest; the source is asked again.
-            self.from.shape.clear();
+            self.from.shape = match self.added.is_empty() {
+                true => self.history.shape(""),
+                // Added tables may not have existed yet, so the next cycle leaves them out, too.
+                false => selection::without_digest(&self.from),
+            };
             self.known = None;
         }
         self.finish(record_encoder, to).await?;

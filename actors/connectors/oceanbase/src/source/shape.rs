@@ -9,7 +9,7 @@ use oms_mysql::{
     connection::{Side, failure},
 };
 
-use super::scn;
+use super::{scn, selection};
 
 /// Storage of tables and of their partitions. A table that is truncated, rebuilt or made again under its name, and a
 /// partition that comes, goes or is truncated, has other numbers here.
@@ -187,6 +187,17 @@ impl CapturedLayout {
         }
     }
 
+    /// Of tables that differ only in their names.
+    #[cfg(test)]
+    pub(super) fn of_names(names: Vec<TableName>) -> Self {
+        Self::of(
+            names
+                .into_iter()
+                .map(|name| (name, TableShape::default()))
+                .collect(),
+        )
+    }
+
     /// Stands for all of it in positions.
     pub(super) fn digest(&self) -> &str {
         &self.digest
@@ -214,20 +225,19 @@ impl CapturedLayout {
         self.storage(table).map_or_else(Vec::new, partitions)
     }
 
-    /// Refuses to go on from a moment at which the tables were otherwise.
-    ///
-    /// # Errors
-    /// `OMS-SRC-0019`.
-    pub(super) fn must_be(&self, then: &ScnPosition) -> Result<(), Failure> {
-        if self.digest == then.shape {
-            return Ok(());
-        }
+    /// Whether a position was taken with exactly these tables and definitions.
+    pub(super) fn is_of(&self, then: &ScnPosition) -> bool {
+        self.digest == selection::digest_of(then)
+    }
+
+    /// The refusal of a position at which the tables were otherwise: `OMS-SRC-0019`.
+    pub(super) fn redefined_since(&self, then: &ScnPosition) -> Failure {
         let names: Vec<String> = self.tables.keys().take(20).map(TableName::to_string).collect();
         let words = format!(
             "since {then} at least one of the captured tables was redefined: {}",
             names.join(", ")
         );
-        Err(Failure::new(codes::src::REDEFINED, words))
+        Failure::new(codes::src::REDEFINED, words)
     }
 
     /// Refuses what lies between two looks at the tables unless nothing changed.
@@ -332,8 +342,8 @@ mod tests {
                 defined: None,
                 proof: oms_core::ContinuityProof::default(),
             };
-            assert_eq!(other.must_be(&then).unwrap_err().code(), codes::src::REDEFINED);
-            same.must_be(&then).unwrap();
+            assert!(same.is_of(&then) && !other.is_of(&then));
+            assert_eq!(other.redefined_since(&then).code(), codes::src::REDEFINED);
         }
     }
 

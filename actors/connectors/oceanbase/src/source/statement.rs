@@ -37,6 +37,19 @@ pub(super) fn delta_probe(table: &TableName, scn: u64) -> String {
     )
 }
 
+/// What one query of a probe for changes tells about a scope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ProbeFact {
+    /// Gives a row if one was written since the beginning; with a delta scan, also if one was deleted.
+    Changed = 0,
+    /// The number of rows at the beginning.
+    RowsBefore = 1,
+    /// The number of rows at the end.
+    RowsAfter = 2,
+    /// Fails if the beginning is no longer retained, so that a delta scan might lack deleted rows.
+    Retained = 3,
+}
+
 /// A table, or one partition of a table without a key: its hidden key identifies rows only within a partition.
 #[derive(Clone, Debug)]
 pub(super) struct DiffScope {
@@ -198,6 +211,38 @@ impl DiffScope {
     /// Whether no row of the beginning is looked at: all that are there at the end are given as new.
     pub(super) fn is_new(&self) -> bool {
         self.earlier == Earlier::None
+    }
+
+    /// Whether the same partitions are read at both SCNs, as [`DiffScope::probe`] needs.
+    pub(super) fn can_be_probed(&self) -> bool {
+        self.earlier == Earlier::All
+    }
+
+    /// One operand of a `UNION ALL`. It gives at most one row: `number`, the fact, its value, and a column that only a
+    /// delta scan needs. Rows that are left out count as changes.
+    pub(super) fn probe(&self, number: usize, fact: ProbeFact, b: ScnInterval) -> String {
+        let (hint, rest) = match (fact, self.reading) {
+            (ProbeFact::Changed, DiffMethod::Difference) => (
+                WHOLE,
+                format!(
+                    "1, '' FROM {} WHERE n.ora_rowscn > {} LIMIT 1",
+                    self.at(b.to, "n"),
+                    b.from
+                ),
+            ),
+            (ProbeFact::Changed, DiffMethod::Delta) => (
+                WHOLE_BY_DELTA,
+                format!(
+                    "1, {FATE} FROM {} WHERE d.ora_rowscn > {} LIMIT 1",
+                    self.at(b.to, "d"),
+                    b.from
+                ),
+            ),
+            (ProbeFact::RowsBefore, _) => (WHOLE, format!("COUNT(*), '' FROM {}", self.at(b.from, "o"))),
+            (ProbeFact::RowsAfter, _) => (WHOLE, format!("COUNT(*), '' FROM {}", self.at(b.to, "n"))),
+            (ProbeFact::Retained, _) => (WHOLE, format!("1, '' FROM {} LIMIT 1", self.at(b.from, "o"))),
+        };
+        format!("(SELECT {hint}{number}, {}, {rest})", fact as u8)
     }
 
     /// Whether rows that stay may pass values of unique keys among each other.

@@ -52,6 +52,8 @@ pub fn decode_any(frames: &[u8]) -> Result<Vec<LogEvent>, Failure> {
         let name = format!("c{at}");
         relation.extend([&[u8::from(at == 0)], name.as_bytes(), &[0; 9]].concat());
         columns.push(DecodedColumn {
+            is_key: false,
+            former_names: Vec::new(),
             name,
             ty: (0, 0),
             kind,
@@ -78,6 +80,7 @@ pub fn decode_any(frames: &[u8]) -> Result<Vec<LogEvent>, Failure> {
         payload: Bytes::from(payload),
     };
     let table = DecodedTable {
+        redefined_at: 0,
         name: TableName::new("s", "t"),
         columns,
         read_at: 1,

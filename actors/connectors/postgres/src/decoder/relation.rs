@@ -71,7 +71,7 @@ fn logged(frame: &[u8]) -> Option<(&str, Vec<Logged<'_>>)> {
 }
 
 impl Relation {
-    /// Matches columns by name: renamed and retyped ones are found by the watch, which stops the table.
+    /// Matches columns by name: renamed and retyped ones are found by the watch.
     ///
     /// # Errors
     /// `OMS-SRC-0026` when the transaction at `lsn` is younger than the definition and has other columns.
@@ -108,6 +108,7 @@ impl Relation {
         if differs && lsn >= table.read_at {
             return Err(Failure::new(codes::src::COLUMNS_CHANGED, table.name.to_string()));
         }
+        let is_former = differs && lsn < table.redefined_at;
         let origins = table.columns.iter().map(|column| {
             let stop = |how: &str| {
                 Failure::new(
@@ -116,12 +117,17 @@ impl Relation {
                 )
                 .of_table(&table.name)
             };
-            match place(&column.name) {
-                Some(at) if logged.get(at).is_some_and(|logged| logged.ty == column.ty) => {
-                    Ok(Origin::Logged(at))
-                }
+            let mut former_names = column.former_names.iter().filter(|_| is_former);
+            let at = former_names
+                .find_map(|name| place(name))
+                .or_else(|| place(&column.name));
+            match at.and_then(|at| Some((at, logged.get(at)?.ty))) {
+                Some((at, ty)) if ty == column.ty || types::widens(ty, column.ty) => Ok(Origin::Logged(at)),
+                Some((at, ty)) if is_former && types::can_read_as(ty, column.ty) => Ok(Origin::Logged(at)),
+                _ if is_former && !column.is_key => Ok(Origin::NotLogged),
                 Some(_) => Err(stop("changed to another type")),
                 None if column.is_generated => Ok(Origin::NotLogged),
+                None if is_former => Err(stop("added to its key")),
                 None => column
                     .in_older_rows
                     .clone()

@@ -3,7 +3,7 @@
 use oms_core::{TableName, TableSchema};
 use serde::{Deserialize, Serialize};
 
-use crate::{catalog::Table, types::TypeKind};
+use crate::{catalog::Table, slot::FormerDefinition, types::TypeKind};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct DecodedTable {
@@ -11,6 +11,9 @@ pub(crate) struct DecodedTable {
     pub(super) columns: Vec<DecodedColumn>,
     /// The definition is that after all commits before this LSN.
     pub(super) read_at: u64,
+    /// Changes before this LSN may have other columns. They are decoded without the values that cannot be told.
+    #[serde(default)]
+    pub(super) redefined_at: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -20,6 +23,11 @@ pub(super) struct DecodedColumn {
     pub(super) ty: (u32, i32),
     pub(super) kind: TypeKind,
     pub(super) is_generated: bool,
+    #[serde(default)]
+    pub(super) is_key: bool,
+    /// Its names before [`DecodedTable::redefined_at`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) former_names: Vec<String>,
     /// As [`crate::catalog::Attribute::in_older_rows`].
     #[serde(
         default,
@@ -35,18 +43,25 @@ fn present<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(field: D) -> R
 }
 
 impl DecodedTable {
-    pub(crate) fn of(table: &Table, read_at: u64) -> Self {
+    pub(crate) fn of(table: &Table, read_at: u64, former: Option<&FormerDefinition>) -> Self {
+        let (key, names) = (table.row_key(), || former.iter().flat_map(|former| &former.names));
         let columns = table.columns.iter().map(|column| DecodedColumn {
             name: column.name.clone(),
             ty: (column.type_oid, column.modifier),
             kind: column.ty.kind.clone(),
             is_generated: column.generated.is_some(),
+            is_key: key.is_some_and(|key| key.parts.iter().any(|(number, _)| *number == column.number)),
+            former_names: names()
+                .filter(|(number, _)| *number == column.number)
+                .map(|(_, name)| name.clone())
+                .collect(),
             in_older_rows: column.in_older_rows().map(|text| text.map(str::to_owned)),
         });
         Self {
             name: table.name().clone(),
             columns: columns.collect(),
             read_at,
+            redefined_at: former.map_or(0, |former| former.until),
         }
     }
 

@@ -1,6 +1,9 @@
 //! Compares a table's columns with those recorded in the publication's comment.
 
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use oms_connector::CapturedTable;
 use oms_core::{Failure, LsnPosition, TableName, codes};
@@ -13,18 +16,28 @@ use super::{
 use crate::{
     catalog::{self, Attribute, Table},
     connection::Session,
-    wal,
+    types, wal,
 };
 
 /// Looks at whether the Store has seen the present catalogue, and the pause after each.
 const AWAIT_WATCH: (u32, Duration) = (150, Duration::from_millis(200));
 
-/// A table that has gained or lost columns, and has not changed otherwise.
+/// A table that has gained, lost or widened columns, and has not changed otherwise.
 pub(crate) struct AlteredTable {
     pub(crate) name: TableName,
     pub(crate) added: Vec<Attribute>,
     /// Each with the table's OID and its `attnum` in one number.
     pub(crate) dropped: Vec<(String, u64)>,
+    /// Each with a number above those, which changes with its type.
+    pub(crate) widened: Vec<(String, u64)>,
+}
+
+/// What is known of a table before its last redefinition.
+pub(crate) struct FormerDefinition {
+    /// Changes before this LSN may be of it.
+    pub(crate) until: u64,
+    /// Names that columns had, by `attnum`.
+    pub(crate) names: BTreeSet<(i16, String)>,
 }
 
 impl Slot {
@@ -65,13 +78,29 @@ impl Slot {
                 let tables = record.tables.into_iter().map(|table| CapturedTable {
                     name: table.name,
                     redefined_at: position(table.redefined_at),
+                    replaced_at: position(table.replaced_at),
                     how: table.how,
                     adjusted_at: position(table.adjusted_at),
                     columns_changed_at: position(table.columns_changed_at),
+                    is_view: false,
                     is_gone: table.is_gone,
                     obstacle: table.obstacle,
                 });
-                return Ok(tables.collect());
+                let views = record.views.into_iter().flatten().map(|view| CapturedTable {
+                    name: view.name,
+                    redefined_at: position(view.changed_at),
+                    replaced_at: None,
+                    how: view
+                        .checksum
+                        .map_or("was dropped", |_| "has a new definition")
+                        .to_owned(),
+                    adjusted_at: None,
+                    columns_changed_at: None,
+                    is_view: true,
+                    is_gone: view.checksum.is_none(),
+                    obstacle: None,
+                });
+                return Ok(tables.chain(views).collect());
             }
             tokio::time::sleep(AWAIT_WATCH.1).await;
         }
@@ -81,15 +110,33 @@ impl Slot {
         ))
     }
 
+    /// Of the tables that were redefined under `incremental.ddl: follow`, by OID.
+    pub(crate) async fn former_definitions(
+        &self,
+        session: &Session,
+    ) -> Result<BTreeMap<u32, FormerDefinition>, Failure> {
+        let record = PublicationRecord::read(session, self).await?.unwrap_or_default();
+        let former = |table: PublishedTable| {
+            let until = table.redefined_at.filter(|_| !table.is_gone)?;
+            let names = table.former_names;
+            Some((table.oid, FormerDefinition { until, names }))
+        };
+        Ok(record.tables.into_iter().filter_map(former).collect())
+    }
+
     /// The published tables that were changed otherwise than by added and dropped columns, and how.
     pub(crate) async fn redefined_tables(
         &self,
         session: &Session,
     ) -> Result<Vec<(TableName, String)>, Failure> {
         let (published, present) = self.recorded_and_present(session).await?;
+        let widens = published.takes_widening();
         let redefined = published.tables.into_iter().filter_map(|mut record| {
             let how = match present.iter().find(|table| table.relation.oid == record.oid) {
-                Some(table) => record.redefined.take().or_else(|| compare(&mut record, table))?,
+                Some(table) => record
+                    .redefined
+                    .take()
+                    .or_else(|| compare(&mut record, table, widens))?,
                 None => "was dropped".to_owned(),
             };
             Some((record.name, how))
@@ -100,9 +147,10 @@ impl Slot {
     /// The published tables whose columns are not those of the start, whether a watch has recorded that yet or not.
     pub(crate) async fn altered_tables(&self, session: &Session) -> Result<Vec<AlteredTable>, Failure> {
         let (published, present) = self.recorded_and_present(session).await?;
+        let widens = published.takes_widening();
         let altered = published.tables.into_iter().filter_map(|mut record| {
             let table = present.iter().find(|table| table.relation.oid == record.oid)?;
-            let is_followed = record.redefined.is_none() && compare(&mut record, table).is_none();
+            let is_followed = record.redefined.is_none() && compare(&mut record, table, widens).is_none();
             let added = table
                 .columns
                 .iter()
@@ -112,21 +160,40 @@ impl Slot {
                 .iter()
                 .filter(|(number, _)| record.dropped_columns.contains(number));
             let id = |number: i16| u64::from(record.oid) << 16 | u64::from(number.unsigned_abs());
+            let widened = table
+                .columns
+                .iter()
+                .filter(|column| record.widened_columns.contains(&column.number));
+            let version = |column: &Attribute| {
+                let text = format!(
+                    "{} {:?} {:?}",
+                    id(column.number),
+                    published::column(column),
+                    record.redefined_at
+                );
+                1 << 60
+                    | u64::from(oms_plan::server_id(&text)) << 16
+                    | u64::from(column.number.unsigned_abs())
+            };
             let altered = AlteredTable {
+                widened: widened
+                    .map(|column| (column.name.clone(), version(column)))
+                    .collect(),
                 name: record.name.clone(),
                 added: added.cloned().collect(),
                 dropped: dropped
                     .map(|(number, (name, ..))| (name.clone(), id(*number)))
                     .collect(),
             };
-            (is_followed && !(altered.added.is_empty() && altered.dropped.is_empty())).then_some(altered)
+            (is_followed && altered.added.len() + altered.dropped.len() + altered.widened.len() > 0)
+                .then_some(altered)
         });
         Ok(altered.collect())
     }
 }
 
-/// Records added and dropped columns, and says what else has changed.
-pub(super) fn compare(record: &mut PublishedTable, table: &Table) -> Option<String> {
+/// Records added and dropped columns, with `widens` also widened ones, and says what else has changed.
+pub(super) fn compare(record: &mut PublishedTable, table: &Table, widens: bool) -> Option<String> {
     if *table.name() != record.name {
         return Some(format!("was renamed to {}", table.name()));
     }
@@ -139,6 +206,14 @@ pub(super) fn compare(record: &mut PublishedTable, table: &Table) -> Option<Stri
             Some(before) if *before == now => {}
             Some((before, ..)) if before != name => {
                 return Some(format!("has its column `{before}` renamed to `{name}`"));
+            }
+            Some((_, oid, modifier))
+                if widens
+                    && types::widens((*oid, *modifier), (now.1, now.2))
+                    && !record.was_rewritten(table) =>
+            {
+                record.columns.insert(column.number, now);
+                record.widened_columns.insert(column.number);
             }
             Some(_) => return Some(format!("has its column `{name}` changed to {}", column.declared)),
             None if record.columns.values().any(|(before, ..)| before == name) => {

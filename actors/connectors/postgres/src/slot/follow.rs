@@ -7,13 +7,13 @@ use oms_core::{CapturedTables, Failure};
 
 use super::{
     Slot, columns, identity_statement,
-    published::{PublicationRecord, PublishedTable, members},
+    published::{self, PublicationRecord, PublishedTable, members},
     signature::{DefinitionSignature, SignatureChange},
-    unpublishable,
+    unpublishable, views,
     watch::partitions,
 };
 use crate::{
-    catalog::{self, Relation, RelationKind, Table},
+    catalog::{self, Relation, Table},
     connection::Session,
     sql, wal,
 };
@@ -76,63 +76,92 @@ pub(super) fn obstacle(table: &Table) -> Option<String> {
 
 /// Whether the table was rewritten and has a new column: that may have been filled by a default which is gone.
 pub(super) fn was_filled<'t>(record: &PublishedTable, table: &'t Table) -> Option<&'t catalog::Attribute> {
-    let is_rewritten = |leaf: &Relation| {
-        record
-            .leaves
-            .get(&leaf.oid)
-            .is_some_and(|file| *file != leaf.file)
-    };
     let mut added = table
         .columns
         .iter()
         .filter(|c| !record.columns.contains_key(&c.number));
     added
         .find(|column| column.generated.is_none() && column.missing.is_none())
-        .filter(|_| table.leaves.iter().any(is_rewritten))
+        .filter(|_| record.was_rewritten(table))
 }
 
-/// What happened to a table that its rows at the destination cannot follow. Records all else.
+/// A change of a table that its rows at the destination cannot follow.
+enum TableChange {
+    /// Its rows keep their keys.
+    Altered(String),
+    /// Rows may be gone, or have other keys.
+    Replaced(String),
+}
+
+/// What happened to a table. Records all that its rows can follow. Messages need no `signature`.
 async fn redefinition(
     session: &Session,
     (record, table): (&mut PublishedTable, &Table),
-    signature: DefinitionSignature,
+    signature: Option<DefinitionSignature>,
     (published, at): (&BTreeSet<u32>, u64),
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<TableChange>, Failure> {
     if let Some(how) = record.redefined.take() {
-        return Ok(Some(how));
+        return Ok(Some(TableChange::Replaced(how)));
     }
     if record.obstacle.is_some() {
-        return Ok(Some("can be published now".to_owned()));
+        return Ok(Some(TableChange::Replaced("can be published now".to_owned())));
     }
-    if let Some(column) = was_filled(record, table) {
-        return Ok(Some(format!(
-            "was rewritten with the new column `{}`",
-            column.name
-        )));
+    if let Some(how) = partitions(session, record, table, published).await? {
+        return Ok(Some(TableChange::Replaced(how)));
     }
-    let known = (record.added_columns.len(), record.dropped_columns.len());
-    let had_key = !record.key.is_empty();
-    let how = partitions(session, record, table, published).await?;
-    if let Some(how) = how.or_else(|| columns::compare(record, table)) {
-        return Ok(Some(how));
+    let is_unchanged = |number: &i16| {
+        let now = table.columns.iter().find(|column| column.number == *number);
+        record.columns.get(number) == now.map(published::column).as_ref()
+    };
+    let keeps_keys = published::key(table) == record.key && record.key.iter().all(is_unchanged);
+    let (known, had_key) = (record.column_state(), !record.key.is_empty());
+    let filled = was_filled(record, table)
+        .map(|column| format!("was rewritten with the new column `{}`", column.name));
+    let how = filled.or_else(|| columns::compare(record, table, true));
+    if let Some(how) =
+        how.or_else(|| (!had_key && table.row_key().is_some()).then(|| "has a key now".to_owned()))
+    {
+        return Ok(Some(match keeps_keys {
+            true => TableChange::Altered(how),
+            false => TableChange::Replaced(how),
+        }));
     }
-    if !had_key && table.row_key().is_some() {
-        return Ok(Some("has a key now".to_owned()));
-    }
-    if known != (record.added_columns.len(), record.dropped_columns.len()) {
+    if known != record.column_state() {
         record.columns_changed_at = Some(at);
     }
-    let before = record.signature.replace(signature.clone());
-    match before.and_then(|before| before.change_to(&signature)) {
+    let before = std::mem::replace(&mut record.signature, signature);
+    match before
+        .zip(record.signature.as_ref())
+        .and_then(|(before, now)| before.change_to(now))
+    {
         Some(SignatureChange::Relaxed) => {
-            return Ok(Some(
-                "has lost or changed a constraint, or has other enum labels".to_owned(),
-            ));
+            let how = "has lost or changed a constraint, or has other enum labels";
+            return Ok(Some(TableChange::Altered(how.to_owned())));
         }
         Some(SignatureChange::Other) => record.adjusted_at = Some(at),
         None => {}
     }
     Ok(None)
+}
+
+/// Gives a table's new entry what changes of its former definitions need, as long as they may be `pending`.
+fn inherit(new: &mut PublishedTable, old: PublishedTable, pending: bool) {
+    new.former_leaves = old
+        .former_leaves
+        .into_iter()
+        .filter(|_| pending)
+        .chain(old.leaves.into_keys())
+        .collect();
+    new.former_leaves.retain(|oid| !new.leaves.contains_key(oid));
+    let names = old.columns.into_iter().map(|(number, (name, ..))| (number, name));
+    new.former_names = old
+        .former_names
+        .into_iter()
+        .filter(|_| pending)
+        .chain(names)
+        .collect();
+    new.former_names
+        .retain(|(number, name)| new.columns.get(number).is_some_and(|(now, ..)| now != name));
 }
 
 /// Compares the catalogue with the record and updates that. Gives the statements that change the publication's members; they must
@@ -154,24 +183,32 @@ pub(super) async fn update(
     // A table that was attached as a partition is part of another now.
     relations.retain(|r| !r.is_partition || record.tables.iter().any(|t| t.oid == r.oid && t.is_partition));
     let tables = catalog::load_relations(session, relations).await?;
-    let mut signatures = DefinitionSignature::of(session, &tables).await?;
+    let (mut signatures, views) = match record.is_for_messages {
+        true => Default::default(),
+        false => (
+            DefinitionSignature::of(session, &tables).await?,
+            views::definitions(session, selected).await?,
+        ),
+    };
     // Saving the record writes WAL, so every definition that is read afterwards is beyond this.
     let at = wal::inserted(session).await?.position.lsn + 1;
 
     let applied = slot.state(session).await?.and_then(|state| state.confirmed);
+    views::update(record, views, (at, applied));
     record.tables.retain(|t| !t.is_gone || applied <= t.redefined_at);
     let mut present: BTreeMap<u32, &Table> = tables.iter().map(|t| (t.relation.oid, t)).collect();
     let mut new = Vec::new();
     let restart = |table: &Table, how: String, signature| PublishedTable {
         redefined_at: Some(at),
+        replaced_at: Some(at),
         how,
-        signature: Some(signature),
+        signature,
         obstacle: obstacle(table),
         ..PublishedTable::of(session, table)
     };
     for known in record.tables.iter_mut().filter(|t| !t.is_gone) {
         let table = present.remove(&known.oid);
-        let signature = signatures.remove(&known.oid).unwrap_or_default();
+        let signature = signatures.remove(&known.oid);
         let Some(table) = table.filter(|table| *table.name() == known.name) else {
             // Its leaves stay, for the changes that the server has yet to send.
             (known.is_gone, known.redefined_at, known.redefined) = (true, Some(at), None);
@@ -183,23 +220,27 @@ pub(super) async fn update(
         };
         let how = match obstacle(table) {
             obstacle @ Some(_) if obstacle == known.obstacle => None,
-            Some(_) => Some("cannot be published".to_owned()),
+            Some(_) => Some(TableChange::Replaced("cannot be published".to_owned())),
             None => redefinition(session, (known, table), signature.clone(), (published, at)).await?,
         };
         if let Some(how) = how {
-            let mut former: BTreeSet<u32> = std::mem::take(&mut known.former_leaves);
-            former.retain(|_| applied <= known.redefined_at);
-            former.extend(known.leaves.keys());
-            former.retain(|oid| table.leaves.iter().all(|leaf| leaf.oid != *oid));
-            *known = restart(table, how, signature);
-            known.former_leaves = former;
+            let entry = match how {
+                TableChange::Replaced(how) => restart(table, how, signature),
+                TableChange::Altered(how) => PublishedTable {
+                    replaced_at: known.replaced_at,
+                    ..restart(table, how, signature)
+                },
+            };
+            let old = std::mem::replace(known, entry);
+            let pending = applied <= old.redefined_at;
+            inherit(known, old, pending);
         }
         known
             .leaves
             .extend(table.leaves.iter().map(|leaf| (leaf.oid, leaf.file)));
     }
     for (oid, table) in present {
-        let signature = signatures.remove(&oid).unwrap_or_default();
+        let signature = signatures.remove(&oid);
         new.push(restart(table, "is new".to_owned(), signature));
     }
     record.tables.extend(new);
@@ -213,35 +254,16 @@ async fn membership(
     tables: &[Table],
     published: &BTreeSet<u32>,
 ) -> Result<Vec<String>, Failure> {
-    let (mut wanted, mut added) = (BTreeSet::new(), BTreeSet::new());
-    for table in tables.iter().filter(|table| obstacle(table).is_none()) {
-        let members: Vec<&Relation> = members(session, table).collect();
-        // The server publishes the partitions of a member by itself.
-        let is_covered = members
-            .iter()
-            .any(|m| m.kind == RelationKind::Partitioned && published.contains(&m.oid));
-        let lacking = members
-            .iter()
-            .filter(|m| !is_covered && !published.contains(&m.oid));
-        added.extend(lacking.map(|member| format!("ONLY {}", sql::table(&member.name))));
-        wanted.extend(members.iter().map(|member| member.oid));
-    }
-    let unwanted: Vec<u32> = published.difference(&wanted).copied().collect();
-    let mut dropped = catalog::relations_by_oid(session, &unwanted).await?;
+    let wanted = || tables.iter().filter(|table| obstacle(table).is_none());
+    let members: BTreeSet<u32> = wanted()
+        .flat_map(|table| members(session, table))
+        .map(|m| m.oid)
+        .collect();
+    let mut dropped = catalog::relations_by_oid(session, &Vec::from_iter(published - &members)).await?;
     dropped.retain(|relation| relation.name.database != oms_core::META_DATABASE);
-    let dropped = dropped.iter().map(|r| format!("ONLY {}", sql::table(&r.name)));
-    let statement = |verb: &str, names: Vec<String>| {
-        (!names.is_empty()).then(|| {
-            format!(
-                "ALTER PUBLICATION {} {verb} TABLE {}",
-                slot.name,
-                names.join(", ")
-            )
-        })
-    };
-    let statements = [
-        statement("DROP", dropped.collect()),
-        statement("ADD", Vec::from_iter(added)),
-    ];
-    Ok(statements.into_iter().flatten().collect())
+    let dropping = slot.unpublishing(&dropped);
+    Ok(dropping
+        .into_iter()
+        .chain(slot.publishing(session, wanted(), published))
+        .collect())
 }

@@ -3,18 +3,22 @@
 mod adoption;
 mod columns;
 mod follow;
+mod membership;
 mod published;
 mod requirements;
 mod signature;
+mod views;
 mod watch;
 
 use std::time::Duration;
 
+use oms_connector::SourceOptions;
 use oms_core::{CapturedTables, Failure, LsnPosition, ProjectId, codes};
 
 use self::published::PublicationRecord;
 pub(crate) use self::{
     adoption::{Adoption, ExistingSlot},
+    columns::FormerDefinition,
     follow::user_schemas,
     requirements::{identity_statement, server_problem, unidentified, unpublishable},
     watch::{Redefinition, RedefinitionKind, SchemaWatcher},
@@ -128,9 +132,10 @@ impl Slot {
 
     /// Creates the publication and then the slot, each unless it was created before. What is gone since is not created again: it
     /// would lack changes, and keep WAL for a project that cannot go on.
-    pub(crate) async fn create(&self, session: &Session, tables: &CapturedTables) -> Result<(), Failure> {
+    pub(crate) async fn create(&self, session: &Session, options: &SourceOptions) -> Result<(), Failure> {
+        let tables = &options.tables;
         let mut published = match PublicationRecord::read(session, self).await? {
-            Some(published) if published.has_slot => return Ok(()),
+            Some(published) if published.has_slot => return self.adjust(session, &published, options).await,
             Some(published) => published,
             None if self.state(session).await?.is_some() => return Err(self.publication_lost()),
             None => {
@@ -160,7 +165,8 @@ impl Slot {
                 )
                 .await?;
         }
-        published.has_slot = true;
+        (published.has_slot, published.is_for_messages) = (true, options.for_messages);
+        published.last_change = options.selection_changes.last().map_or(0, |change| change.number);
         session.execute(&published.saving(self)).await
     }
 

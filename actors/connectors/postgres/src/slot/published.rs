@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use oms_core::{Failure, TableName, codes, listed};
 use serde::{Deserialize, Serialize};
 
-use super::{Adoption, Slot, identity_statement, signature::DefinitionSignature, unpublishable};
+use super::{
+    Adoption, Slot, identity_statement, signature::DefinitionSignature, unpublishable, views::WatchedView,
+};
 use crate::{
     catalog::{Attribute, Relation, RelationKind, Table},
     connection::Session,
@@ -24,6 +26,15 @@ pub(super) struct PublicationRecord {
     /// Set if the slot began as a copy of another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) adoption: Option<Adoption>,
+    /// The project's destination is a queue.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) is_for_messages: bool,
+    /// The number of the last change of the project's tables that it has taken in.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) last_change: u32,
+    /// The selected views, once they were compared under `incremental.ddl: follow`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) views: Option<Vec<WatchedView>>,
 }
 
 /// The last comparison of the record with the catalogue.
@@ -56,7 +67,10 @@ pub(super) struct PublishedTable {
     /// Of `columns`, those that were dropped.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) dropped_columns: BTreeSet<i16>,
-    /// Definitions that were read before this LSN may lack the last change of these two.
+    /// Of `columns`, those whose type was widened.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) widened_columns: BTreeSet<i16>,
+    /// Definitions that were read before this LSN may lack the last change of these three.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) columns_changed_at: Option<u64>,
     pub(super) key: Vec<i16>,
@@ -70,6 +84,8 @@ pub(super) struct PublishedTable {
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) redefined_at: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) replaced_at: Option<u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) how: String,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) adjusted_at: Option<u64>,
@@ -82,6 +98,9 @@ pub(super) struct PublishedTable {
     /// Partitions that it has lost, whose changes the server may still send.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) former_leaves: BTreeSet<u32>,
+    /// By `attnum`, the names that changes before `redefined_at` may have for a column.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) former_names: BTreeSet<(i16, String)>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -116,18 +135,33 @@ impl PublishedTable {
             columns: table.columns.iter().map(|c| (c.number, column(c))).collect(),
             added_columns: BTreeSet::new(),
             dropped_columns: BTreeSet::new(),
+            widened_columns: BTreeSet::new(),
             columns_changed_at: None,
             key: key(table),
             redefined: None,
             is_partition: table.relation.is_partition,
             redefined_at: None,
+            replaced_at: None,
             how: String::new(),
             adjusted_at: None,
             is_gone: false,
             obstacle: None,
             signature: None,
             former_leaves: BTreeSet::new(),
+            former_names: BTreeSet::new(),
         }
+    }
+
+    /// Whether some of its rows have a new file, so that their values may have changed without being logged.
+    pub(super) fn was_rewritten(&self, table: &Table) -> bool {
+        let is_rewritten =
+            |leaf: &Relation| self.leaves.get(&leaf.oid).is_some_and(|file| *file != leaf.file);
+        table.leaves.iter().any(is_rewritten)
+    }
+
+    /// Its columns, to tell afterwards whether a comparison has recorded a change of them.
+    pub(super) fn column_state(&self) -> (BTreeMap<i16, PublishedColumn>, usize) {
+        (self.columns.clone(), self.dropped_columns.len())
     }
 }
 
@@ -145,6 +179,24 @@ pub(super) fn key(table: &Table) -> Vec<i16> {
         .flat_map(|index| &index.parts)
         .map(|(number, _)| *number)
         .collect()
+}
+
+/// # Errors
+/// If publishing these tables would make the application's writes fail.
+pub(super) fn refuse_unpublishable(tables: &[Table]) -> Result<(), Failure> {
+    let refused: Vec<String> = tables.iter().filter_map(unpublishable).collect();
+    if !refused.is_empty() {
+        return Err(Failure::new(codes::src::NO_LOGICAL_DECODING, listed(&refused)));
+    }
+    let statements: Vec<String> = tables
+        .iter()
+        .flat_map(|table| table.leaves.iter().filter(|leaf| !table.is_identified(leaf)))
+        .map(identity_statement)
+        .collect();
+    match statements.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::new(codes::src::REPLICA_IDENTITY, statements.join(" "))),
+    }
 }
 
 impl PublicationRecord {
@@ -166,20 +218,14 @@ impl PublicationRecord {
         }
     }
 
+    /// Whether a widened column is replicated like an added one.
+    pub(super) fn takes_widening(&self) -> bool {
+        self.compared.is_some() || self.is_for_messages
+    }
+
     /// Publishes the tables, unless that would make the application's writes fail.
     pub(super) async fn create(session: &Session, slot: &Slot, tables: &[Table]) -> Result<Self, Failure> {
-        let refused: Vec<String> = tables.iter().filter_map(unpublishable).collect();
-        if !refused.is_empty() {
-            return Err(Failure::new(codes::src::NO_LOGICAL_DECODING, listed(&refused)));
-        }
-        let statements: Vec<String> = tables
-            .iter()
-            .flat_map(|table| table.leaves.iter().filter(|leaf| !table.is_identified(leaf)))
-            .map(identity_statement)
-            .collect();
-        if !statements.is_empty() {
-            return Err(Failure::new(codes::src::REPLICA_IDENTITY, statements.join(" ")));
-        }
+        refuse_unpublishable(tables)?;
         let members = tables.iter().flat_map(|table| members(session, table));
         let members: Vec<String> = members.map(|m| format!("ONLY {}", sql::table(&m.name))).collect();
         let published = Self {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     catalog::{self, Constraint, Table},
     connection::Session,
+    types,
 };
 
 /// A checksum, with the `attnum` of its column or 0.
@@ -52,7 +53,9 @@ impl DefinitionSignature {
     fn new(table: &Table, constraints: &[Constraint]) -> Self {
         let mut signature = Self::default();
         for column in &table.columns {
-            let kind = serde_json::to_string(&column.ty.kind).unwrap_or_default();
+            // Their width is compared with the columns.
+            let kind = (!types::has_width(column.type_oid)).then_some(&column.ty.kind);
+            let kind = serde_json::to_string(&kind).unwrap_or_default();
             signature.rules.insert((column.number, checksum(&kind)));
             signature
                 .rules

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Slot, columns, follow,
+    membership::BEGIN_CHANGE,
     published::{Comparison, PublicationRecord, PublishedTable},
 };
 use crate::{
@@ -27,7 +28,7 @@ pub(crate) struct Redefinition {
 pub(crate) enum RedefinitionKind {
     /// So that its rows at the destination cannot follow; words that continue its name.
     Incompatibly(String),
-    /// Columns were added or dropped, which a definition that was read before this LSN may not show.
+    /// Columns were added, dropped or widened, which a definition that was read before this LSN may not show.
     Columns(u64),
     /// Under `incremental.ddl: follow`: the publication's record has a change that a reader before this LSN may not have seen.
     Recorded(u64),
@@ -42,7 +43,10 @@ pub(super) async fn fingerprint(session: &Session, record: &PublicationRecord) -
  UNION ALL SELECT xmin FROM pg_inherits UNION ALL SELECT xmin FROM pg_namespace WHERE nspname !~ '^pg_' \
  UNION ALL SELECT xmin FROM pg_publication UNION ALL SELECT xmin FROM pg_publication_rel \
  UNION ALL SELECT c.xmin FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
- WHERE c.relkind IN ('r', 'p') AND n.nspname::text = ANY ($2::text[]) \
+ WHERE c.relkind IN ('r', 'p', 'v') AND n.nspname::text = ANY ($2::text[]) \
+ UNION ALL SELECT r.xmin FROM pg_rewrite r JOIN pg_class c ON c.oid = r.ev_class JOIN pg_namespace n ON n.oid = c.relnamespace \
+ WHERE $3 AND n.nspname::text = ANY ($2::text[]) \
+ UNION ALL SELECT d.xmin FROM pg_description d JOIN pg_publication p ON p.oid = d.objoid WHERE NOT $3 \
  UNION ALL SELECT xmin FROM pg_enum WHERE $3 UNION ALL SELECT xmin FROM pg_auth_members WHERE $3 \
  UNION ALL SELECT xmin FROM pg_attrdef WHERE $3 AND adrelid = ANY ($1::oid[]) \
  UNION ALL SELECT xmin FROM pg_constraint WHERE $3 AND conrelid = ANY ($1::oid[])) AS versions";
@@ -143,21 +147,28 @@ impl SchemaWatcher {
             self.compare(session, &fingerprint).await?;
             self.fingerprint = fingerprint;
         }
-        let mut new = Vec::new();
-        for table in &self.published.tables {
+        let tables = self.published.tables.iter().map(|table| {
             let recorded = table.redefined_at.max(table.adjusted_at);
             let latest = recorded.map(|at| table.columns_changed_at.unwrap_or(at).max(at));
             let how = table.redefined.clone().map(RedefinitionKind::Incompatibly);
             let how = how.or(latest.map(RedefinitionKind::Recorded));
-            if let Some(how) = how.or(table.columns_changed_at.map(RedefinitionKind::Columns))
-                && self
-                    .told
-                    .insert((table.oid, table.name.clone()), how.clone())
-                    .as_ref()
-                    != Some(&how)
-            {
+            (
+                table.oid,
+                &table.name,
+                how.or(table.columns_changed_at.map(RedefinitionKind::Columns)),
+            )
+        });
+        let views = self.published.views.iter().flatten();
+        let views = views.map(|view| (0, &view.name, view.changed_at.map(RedefinitionKind::Recorded)));
+        let mut new = Vec::new();
+        for (oid, name, how) in tables.chain(views) {
+            let Some(how) = how else {
+                self.told.remove(&(oid, name.clone()));
+                continue;
+            };
+            if self.told.insert((oid, name.clone()), how.clone()).as_ref() != Some(&how) {
                 new.push(Redefinition {
-                    table: table.name.clone(),
+                    table: name.clone(),
                     how,
                 });
             }
@@ -171,15 +182,7 @@ impl SchemaWatcher {
         let recorded = PublicationRecord::read(session, &self.slot)
             .await?
             .ok_or_else(|| self.slot.publication_lost())?;
-        let query = format!(
-            "SELECT r.prrelid FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname::text = $1 {}",
-            session.since(150_000, "AND r.prqual IS NULL AND r.prattrs IS NULL", "")
-        );
-        let members = session.rows(&query, &[&self.slot.name]).await?;
-        let members: BTreeSet<u32> = members
-            .iter()
-            .map(|row| session.get(row, 0))
-            .collect::<Result<_, _>>()?;
+        let members = self.slot.published_relations(session).await?;
         self.published = match &self.followed {
             Some(tables) => Box::pin(self.follow(session, (recorded, &members), tables, fingerprint)).await?,
             None if recorded.compared.is_some() => recorded,
@@ -212,8 +215,7 @@ impl SchemaWatcher {
             lsn: wal::inserted(session).await?.position.lsn,
         });
         let updating = async {
-            let mut statements =
-                vec!["SET TRANSACTION READ WRITE; SET LOCAL lock_timeout = '10s'".to_owned()];
+            let mut statements = vec![BEGIN_CHANGE.to_owned()];
             statements.extend(follow::update(session, (&self.slot, tables), &mut record, members).await?);
             statements.push(record.saving(&self.slot));
             session.execute(&statements.join("; ")).await
@@ -246,11 +248,11 @@ impl SchemaWatcher {
                 record.redefined.get_or_insert_with(|| "was dropped".to_owned());
                 continue;
             };
-            let known = (record.added_columns.len(), record.dropped_columns.len());
+            let known = record.column_state();
             let filled = follow::was_filled(record, table).filter(|column| column.not_null);
             let how = partitions(session, record, table, members)
                 .await?
-                .or_else(|| columns::compare(record, table))
+                .or_else(|| columns::compare(record, table, recorded.takes_widening()))
                 .or_else(|| {
                     filled.map(|c| {
                         format!(
@@ -262,7 +264,7 @@ impl SchemaWatcher {
             record
                 .leaves
                 .extend(table.leaves.iter().map(|leaf| (leaf.oid, leaf.file)));
-            if known != (record.added_columns.len(), record.dropped_columns.len()) {
+            if known != record.column_state() {
                 // Saving the record writes WAL, so every definition that is read afterwards is beyond this.
                 record.columns_changed_at = Some(wal::inserted(session).await?.position.lsn + 1);
             }
@@ -292,14 +294,10 @@ impl SchemaWatcher {
             .iter()
             .chain([&table.relation])
             .filter(|member| members.contains(&member.oid));
-        let names: BTreeSet<String> = all
-            .map(|member| format!("ONLY {}", sql::table(&member.name)))
-            .collect();
-        if names.is_empty() {
-            return Ok(());
+        match self.slot.unpublishing(all) {
+            Some(statement) => session.execute(&format!("{BEGIN_CHANGE}; {statement}")).await,
+            None => Ok(()),
         }
-        let names = Vec::from_iter(names).join(", ");
-        session.execute(&format!("SET TRANSACTION READ WRITE; SET LOCAL lock_timeout = '10s'; ALTER PUBLICATION {} DROP TABLE {names}", self.slot.name)).await
     }
 }
 

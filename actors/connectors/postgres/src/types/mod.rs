@@ -6,12 +6,14 @@ mod array;
 mod geometry;
 mod parse;
 mod print;
+mod widening;
 
 use oms_core::ColumnType;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use parse::push;
 pub(crate) use print::to_text;
+pub(crate) use widening::{can_read_as, has_width, widens};
 
 pub(crate) const CHARSET: &str = "utf8mb4";
 /// Equality by bytes, trailing spaces included, as in every deterministic collation of PostgreSQL.

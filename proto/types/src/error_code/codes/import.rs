@@ -8,7 +8,7 @@ area! {
         "A table without a key must be read in one snapshot whose log position is known, and this source offers none without locking.",
         "Enable GTID mode at the source, pause the table's writers for some seconds, add a key to the table, or take it out with `omsnode project objects remove PROJECT --table DB.TABLE`. Then resume.";
     KEY_NOT_USABLE = "OMS-IMPORT-0003", StopAndAsk, "the key cannot be used to read in chunks",
-        "The only key of the table consists of columns whose order is not reliable, such as FLOAT.",
+        "The only key of the table consists of columns whose order is not reliable, such as a geometry.",
         "Add another key, or take the table out with `omsnode project objects remove PROJECT --table DB.TABLE`. Then resume.";
     TOO_MANY_CONFLICTS = "OMS-IMPORT-0004", StopAndAsk, "too many rows conflict with existing rows",
         "The list of conflicting rows reached its limit.",

@@ -379,7 +379,8 @@ impl TableRebuilder for MysqlTableRebuilder {
         project: &ProjectRecord,
         views: &[RebuiltTable],
         session: &mut dyn DdlExecutor,
-    ) -> Result<(), Failure> {
+    ) -> Result<Vec<String>, Failure> {
+        let mut warnings = Vec::new();
         let view_of = |name: &TableName| views.iter().find(|view| view.names.source == *name);
         let mut selection = project.selection.clone();
         selection.retain(|o| {
@@ -397,6 +398,13 @@ impl TableRebuilder for MysqlTableRebuilder {
             else {
                 continue;
             };
+            if object.state() == ObjectState::Skipped {
+                warnings.push(format!(
+                    "{} cannot be translated; create it at the destination by hand",
+                    label(&object)
+                ));
+                continue;
+            }
             let refused = refusal(&object);
             let is_gone = view.is_dropped
                 && refused
@@ -413,6 +421,6 @@ impl TableRebuilder for MysqlTableRebuilder {
                 create(&object, session).await?;
             }
         }
-        Ok(())
+        Ok(warnings)
     }
 }

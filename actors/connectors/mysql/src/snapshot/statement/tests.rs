@@ -189,9 +189,42 @@ fn keys_are_batched() {
 }
 
 #[test]
-fn a_key_on_float_is_refused() {
+fn floating_point_bounds_are_exact() {
     let mut t = table();
     t.columns[0].ty = ColumnType::Float;
+    t.columns[1].ty = ColumnType::Double;
+    let behind = |a, b| {
+        let bound = RowBuilder::build([Value::Float(a), Value::Double(b)].into_iter()).unwrap();
+        beyond(&key(&t).unwrap(), &bound, '>', false)
+    };
+    assert_eq!(
+        behind(1.1, 1e-30).unwrap(),
+        "`a` >= 1.100000023841858e0 AND (`a` > 1.100000023841858e0 OR (`a` = 1.100000023841858e0 AND (`b` > 1e-30)))"
+    );
+    assert_eq!(
+        behind(-1e8, 1e8).unwrap(),
+        "`a` + 0e0 >= -1e8 AND (`a` + 0e0 > -1e8 OR (`a` + 0e0 = -1e8 AND (`b` > 1e8)))"
+    );
+    assert!(behind(f32::NAN, 0.0).is_err() && behind(0.0, f64::INFINITY).is_err());
+}
+
+#[test]
+fn each_float_key_has_its_own_operand() {
+    let mut t = table();
+    t.columns[0].ty = ColumnType::Float;
+    t.keys[0].parts.truncate(1);
+    let wanted = [-0.0, 15.0, 100.0].map(|n| RowBuilder::build([Value::Float(n)].into_iter()).unwrap());
+    let statements = keys(&t, &wanted, Flavor::Mysql.into()).unwrap();
+    assert_eq!(
+        statements[0].split_once(" WHERE ").unwrap().1,
+        "(`a` = -0e0) OR (`a` = 1.5e1) OR (`a` + 0e0 = 1e2)"
+    );
+}
+
+#[test]
+fn a_key_without_an_order_is_refused() {
+    let mut t = table();
+    t.columns[0].ty = ColumnType::Json;
     let e = keys_behind(&t, None, 5, Flavor::Mysql).unwrap_err();
     assert_eq!(e.code(), codes::import::KEY_NOT_USABLE);
     t.keys.clear();

@@ -208,3 +208,47 @@ fn tables_without_a_key_are_read_by_partition() {
     );
     assert_eq!(scopes(&table(&[]), &[], DiffMethod::Difference).unwrap().len(), 1);
 }
+
+#[test]
+fn a_probe_gives_rows_of_one_form() {
+    let mut scope = scopes(&table(&[]), &["p".into()], DiffMethod::Difference)
+        .unwrap()
+        .remove(0);
+    let (select, table_at) = (
+        "(SELECT /*+ FULL(n) FULL(o) */ 7",
+        "FROM `d`.`t` PARTITION (`p`) AS OF SNAPSHOT",
+    );
+    assert_eq!(
+        scope.probe(7, ProbeFact::Changed, B),
+        format!("{select}, 0, 1, '' {table_at} 9 n WHERE n.ora_rowscn > 3 LIMIT 1)")
+    );
+    assert_eq!(
+        scope.probe(7, ProbeFact::RowsBefore, B),
+        format!("{select}, 1, COUNT(*), '' {table_at} 3 o)")
+    );
+    assert_eq!(
+        scope.probe(7, ProbeFact::RowsAfter, B),
+        format!("{select}, 2, COUNT(*), '' {table_at} 9 n)")
+    );
+    scope.read_by(DiffMethod::Delta);
+    assert_eq!(
+        scope.probe(7, ProbeFact::Changed, B),
+        format!(
+            "(SELECT {WHOLE_BY_DELTA}7, 0, 1, d.OLD_NEW$$ {table_at} 9 d WHERE d.ora_rowscn > 3 LIMIT 1)"
+        )
+    );
+    assert_eq!(
+        scope.probe(7, ProbeFact::Retained, B),
+        format!("{select}, 3, 1, '' {table_at} 3 o LIMIT 1)")
+    );
+}
+
+#[test]
+fn a_table_that_lost_rows_by_ddl_is_not_probed() {
+    let keyed = table(&[("PRIMARY", &[Some(0)])]);
+    let parts = ["p0".to_owned(), "p1".to_owned()];
+    let can_be_probed = |past: RetainedRows| scopes_behind(&keyed, &parts, &past).unwrap()[0].can_be_probed();
+    assert!(can_be_probed(RetainedRows::Whole));
+    assert!(!can_be_probed(RetainedRows::Nothing));
+    assert!(!can_be_probed(RetainedRows::Partitions(parts[..1].to_vec())));
+}

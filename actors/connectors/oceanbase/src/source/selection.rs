@@ -1,0 +1,343 @@
+//! Relates a position to the tables that a project had then, after tables were added to it or removed from it.
+//!
+//! A position's `shape` is the digest of its tables. From the first change on, `@` and the number of the last change
+//! follow it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use mysql_async::Conn;
+use oms_connector::SelectionChange;
+use oms_core::{CapturedTables, Failure, ScnPosition, TableName, codes};
+
+use super::{
+    scn,
+    shape::{self, CapturedLayout},
+};
+
+const SEPARATOR: char = '@';
+
+/// The digest in a position's `shape`.
+pub(super) fn digest_of(at: &ScnPosition) -> &str {
+    at.shape
+        .split_once(SEPARATOR)
+        .map_or(at.shape.as_str(), |(digest, _)| digest)
+}
+
+/// A position's `shape` without the digest.
+pub(super) fn without_digest(at: &ScnPosition) -> String {
+    shape_text("", last_change(at))
+}
+
+fn last_change(at: &ScnPosition) -> Option<u32> {
+    at.shape.split_once(SEPARATOR)?.1.parse().ok()
+}
+
+fn shape_text(digest: &str, change: Option<u32>) -> String {
+    match change {
+        Some(number) => format!("{digest}{SEPARATOR}{number}"),
+        None => digest.to_owned(),
+    }
+}
+
+/// The changes of a project's tables, oldest first.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SelectionHistory(Vec<SelectionChange>);
+
+impl SelectionHistory {
+    pub(super) fn new(changes: Vec<SelectionChange>) -> Self {
+        Self(changes)
+    }
+
+    /// The `shape` of a position of the present tables, which have this digest.
+    pub(super) fn shape(&self, digest: &str) -> String {
+        shape_text(digest, self.0.last().map(|change| change.number))
+    }
+
+    /// The changes that were not known where a position was taken.
+    fn since(&self, at: &ScnPosition) -> &[SelectionChange] {
+        let last = last_change(at);
+        let known = self.0.partition_point(|change| Some(change.number) <= last);
+        self.0.get(known..).unwrap_or_default()
+    }
+
+    fn tables_since(&self, at: &ScnPosition, adds: bool) -> BTreeSet<TableName> {
+        let changes = self.since(at).iter().filter(|change| change.adds == adds);
+        changes.flat_map(|change| &change.tables).cloned().collect()
+    }
+
+    /// The tables that were added after a position, including those that it had and that were removed in between.
+    pub(super) fn added_since(&self, at: &ScnPosition) -> BTreeSet<TableName> {
+        self.tables_since(at, true)
+    }
+
+    /// Whether a table was removed after a position.
+    pub(super) fn has_removed_since(&self, at: &ScnPosition) -> bool {
+        self.since(at).iter().any(|change| !change.adds)
+    }
+
+    /// Finds the tables of a position, removed ones included. `now` is the layout of `tables`. `None`: one of them was
+    /// redefined or dropped since.
+    pub(super) async fn covered(
+        &self,
+        conn: &mut Conn,
+        tables: &CapturedTables,
+        now: &CapturedLayout,
+        at: &ScnPosition,
+    ) -> Result<Option<CapturedLayout>, Failure> {
+        let wider = with_tables(tables, self.tables_since(at, false));
+        let mut all = match self.has_removed_since(at) {
+            true => shape::read(conn, &wider).await?,
+            false => now.clone(),
+        };
+        if tables.has_ddl() {
+            // Tables that were created since are not the position's.
+            let then = shape::storage(conn, &wider, Some(at.scn)).await?;
+            all = all.only(|name| then.contains_key(name));
+        }
+        Ok(self.matching(&all, tables, at))
+    }
+
+    /// Undoes the changes, newest first, until the selected tables of `all` have the position's digest.
+    fn matching(
+        &self,
+        all: &CapturedLayout,
+        tables: &CapturedTables,
+        at: &ScnPosition,
+    ) -> Option<CapturedLayout> {
+        let mut was_selected: BTreeMap<&TableName, bool> = BTreeMap::new();
+        let mut changes = self.since(at).iter().rev();
+        loop {
+            let layout = all.clone().only(|name| {
+                was_selected
+                    .get(name)
+                    .copied()
+                    .unwrap_or_else(|| tables.has(name))
+            });
+            if layout.is_of(at) {
+                return Some(layout);
+            }
+            let change = changes.next()?;
+            was_selected.extend(change.tables.iter().map(|name| (name, !change.adds)));
+        }
+    }
+
+    /// Checks that a capture can continue from a position, and returns the tables that its first cycle leaves out because
+    /// they were added since.
+    ///
+    /// # Errors
+    /// `OMS-SRC-0019` where DDL is not replicated and another table was redefined.
+    pub(super) async fn resume(
+        &self,
+        conn: &mut Conn,
+        tables: &CapturedTables,
+        now: &CapturedLayout,
+        at: &ScnPosition,
+    ) -> Result<BTreeSet<TableName>, Failure> {
+        let mut added = self.added_since(at);
+        if now.is_of(at) || tables.has_ddl() && added.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        match self.covered(conn, tables, now, at).await? {
+            Some(covered) => added.retain(|name| covered.storage(name).is_none()),
+            None if tables.has_ddl() => {}
+            None => self.check_remaining(conn, tables, now, at).await?,
+        }
+        Ok(added)
+    }
+
+    /// Checks that the tables which a position had, and the project still has, are defined as they were then.
+    ///
+    /// # Errors
+    /// `OMS-SRC-0019`.
+    pub(super) async fn check_readable(
+        &self,
+        conn: &mut Conn,
+        tables: &CapturedTables,
+        now: &CapturedLayout,
+        at: &ScnPosition,
+    ) -> Result<(), Failure> {
+        match self.covered(conn, tables, now, at).await? {
+            Some(_) => Ok(()),
+            None => self.check_remaining(conn, tables, now, at).await,
+        }
+    }
+
+    /// For a digest that cannot be reproduced. If a removed table may be the cause, the dictionary of the position's SCN
+    /// decides about the others.
+    async fn check_remaining(
+        &self,
+        conn: &mut Conn,
+        tables: &CapturedTables,
+        now: &CapturedLayout,
+        at: &ScnPosition,
+    ) -> Result<(), Failure> {
+        if !self.has_removed_since(at) {
+            return Err(now.redefined_since(at));
+        }
+        let mut redefined = match redefined_after(conn, tables, at.scn).await {
+            Ok(redefined) => redefined,
+            Err(failure) if failure.is_transient() || failure.code() == codes::src::LOG_PURGED => {
+                return Err(failure);
+            }
+            Err(failure) => {
+                tracing::warn!("the definitions at {at} cannot be read: {failure}");
+                return Err(now.redefined_since(at));
+            }
+        };
+        let added = self.added_since(at);
+        redefined.retain(|name| !added.contains(name));
+        if redefined.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<String> = redefined.iter().map(TableName::to_string).collect();
+        Err(Failure::new(codes::src::REDEFINED, names.join(", ")))
+    }
+}
+
+/// These tables and some more, none of which has to exist.
+fn with_tables(tables: &CapturedTables, more: BTreeSet<TableName>) -> CapturedTables {
+    let mut databases: Vec<String> = tables.databases().into_iter().map(str::to_owned).collect();
+    databases.extend(more.iter().map(|name| name.database.clone()));
+    let present = tables.clone();
+    let selects = move |name: &TableName| more.contains(name) || present.has(name);
+    CapturedTables::selected(databases, Arc::new(selects)).with_other_databases(tables.has_other_databases())
+}
+
+/// The tables that existed at an SCN and have other storage or columns now.
+async fn redefined_after(
+    conn: &mut Conn,
+    tables: &CapturedTables,
+    then: u64,
+) -> Result<Vec<TableName>, Failure> {
+    let now = scn::current(conn).await?;
+    let before = definitions(conn, tables, then).await?;
+    let after = definitions(conn, tables, now).await?;
+    let differing = before
+        .into_iter()
+        .filter(|(name, definition)| after.get(name) != Some(definition));
+    Ok(differing.map(|(name, _)| name).collect())
+}
+
+/// A table's storage, and its columns in the order of their names.
+type Definition = (shape::TableStorage, Vec<shape::DictionaryColumn>);
+
+async fn definitions(
+    conn: &mut Conn,
+    tables: &CapturedTables,
+    scn: u64,
+) -> Result<BTreeMap<TableName, Definition>, Failure> {
+    let stored = shape::storage(conn, tables, Some(scn)).await?;
+    let mut all_columns = shape::columns(conn, tables, scn).await?;
+    let mut found = BTreeMap::new();
+    for (name, storage) in stored {
+        let mut columns = all_columns.remove(&name).unwrap_or_default();
+        columns.sort_by(|a, b| a.name.cmp(&b.name));
+        found.insert(name, (storage, columns));
+    }
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(tables: &str) -> Vec<TableName> {
+        tables
+            .split_whitespace()
+            .map(|t| TableName::new("d", t))
+            .collect()
+    }
+
+    /// The changes are numbered from 1.
+    fn history(changes: &[(bool, &str)]) -> SelectionHistory {
+        let each = (1..)
+            .zip(changes)
+            .map(|(number, (adds, tables))| SelectionChange {
+                number,
+                adds: *adds,
+                tables: names(tables),
+            });
+        SelectionHistory::new(each.collect())
+    }
+
+    fn layout(tables: &str) -> CapturedLayout {
+        CapturedLayout::of_names(names(tables))
+    }
+
+    fn position(tables: &str, change: Option<u32>) -> ScnPosition {
+        ScnPosition {
+            server: "s".into(),
+            scn: 1,
+            shape: shape_text(layout(tables).digest(), change),
+            defined: None,
+            proof: oms_core::ContinuityProof::default(),
+        }
+    }
+
+    #[test]
+    fn positions_name_the_last_change() {
+        assert_eq!(SelectionHistory::default().shape("abc"), "abc");
+        assert_eq!(history(&[(true, "b"), (false, "a")]).shape("abc"), "abc@2");
+        let (plain, numbered) = (position("a", None), position("a", Some(2)));
+        assert!(layout("a").is_of(&plain) && layout("a").is_of(&numbered));
+        assert!(!layout("a b").is_of(&numbered));
+        assert_eq!(without_digest(&plain), "");
+        assert_eq!(without_digest(&numbered), "@2");
+    }
+
+    #[test]
+    fn only_later_changes_count() {
+        let history = history(&[(true, "b"), (false, "a"), (true, "a c")]);
+        let added = |change| Vec::from_iter(history.added_since(&position("", change)));
+        assert_eq!(added(None), names("a b c"));
+        assert_eq!(added(Some(1)), names("a c"));
+        assert!(added(Some(3)).is_empty() && added(Some(4)).is_empty());
+        assert!(history.has_removed_since(&position("", Some(1))));
+        assert!(!history.has_removed_since(&position("", Some(2))));
+    }
+
+    #[test]
+    fn former_lists_are_found_by_their_digests() {
+        let history = history(&[(true, "c"), (false, "a"), (true, "d")]);
+        let present = CapturedTables::these(names("b c d"));
+        let found = |existing: &str, at: &ScnPosition| history.matching(&layout(existing), &present, at);
+        for (tables, change) in [
+            ("a b", None),
+            ("a b c", Some(1)),
+            ("b c", Some(2)),
+            ("b c d", Some(3)),
+        ] {
+            assert_eq!(found("a b c d", &position(tables, change)), Some(layout(tables)));
+        }
+        // The project never had this list.
+        assert_eq!(found("a b c d", &position("b d", None)), None);
+        // A change that the position knows is not undone.
+        assert_eq!(found("a b c d", &position("b c", Some(3))), None);
+        // The removed table was dropped.
+        assert_eq!(found("b c d", &position("a b", None)), None);
+        assert_eq!(found("b c d", &position("b c", Some(2))), Some(layout("b c")));
+    }
+
+    #[test]
+    fn a_predicate_is_undone_like_a_list() {
+        let history = history(&[(true, "b")]);
+        let present = CapturedTables::selected(["d".to_owned()], Arc::new(|_: &TableName| true));
+        let found = history.matching(&layout("a b"), &present, &position("a", None));
+        assert_eq!(found, Some(layout("a")));
+    }
+
+    #[test]
+    fn removed_tables_are_looked_for_in_their_databases() {
+        let removed = TableName::new("e", "t");
+        let wider = with_tables(
+            &CapturedTables::these(names("a")),
+            BTreeSet::from([removed.clone()]),
+        );
+        assert_eq!(wider.databases(), ["d", "e"]);
+        assert!(wider.has(&removed) && wider.has(&TableName::new("d", "a")));
+        assert!(!wider.has(&TableName::new("d", "b")));
+    }
+}

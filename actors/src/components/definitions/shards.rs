@@ -1,0 +1,252 @@
+//! Decides about DDL on a table that is merged with others. An added column is replicated at once; what changes rows, or how they are
+//! stored, has the destination's table rebuilt once all shards are equal.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use oms_core::{ColumnType, Row, RowBuilder, TableName, TableSchema, Value, codes};
+use oms_schema::{AlterClause, ColumnDefinition, DdlStatement, DefaultValue, SchemaTracker};
+use oms_transform::merge_problems;
+
+use super::{
+    followed::HistoryState,
+    verdict::{DdlAction, DdlPlanner, refuse},
+};
+
+/// The value that adding this column gives all rows, as a row of its own. `None` unless that is a plain constant.
+pub(super) fn constant_default(definition: &ColumnDefinition, ty: &ColumnType) -> Option<Row> {
+    use ColumnType as T;
+    if definition.generated.is_some() || definition.auto_increment || definition.on_update_now.is_some() {
+        return None;
+    }
+    let decimal;
+    let value = match (&definition.default, ty) {
+        (None | Some(DefaultValue::Null), _) if definition.nullable => Value::Null,
+        (Some(DefaultValue::Number(text) | DefaultValue::Text(text)), T::Integer { unsigned, .. }) => {
+            match unsigned {
+                true => Value::UInt(text.parse().ok()?),
+                false => Value::Int(text.parse().ok()?),
+            }
+        }
+        (Some(DefaultValue::Number(text) | DefaultValue::Text(text)), T::Decimal { scale, .. }) => {
+            decimal = with_scale(text, usize::from(*scale))?;
+            Value::Decimal(&decimal)
+        }
+        (Some(DefaultValue::Text(text)), T::Char { charset, .. } | T::VarChar { charset, .. })
+            if !text.ends_with(' ')
+                && (charset.starts_with("utf8") || charset == "latin1" && text.is_ascii()) =>
+        {
+            Value::Text(text.as_bytes())
+        }
+        (Some(DefaultValue::Text(text)), T::Enum { members, .. }) => {
+            Value::Enum((1..).zip(members).find(|(_, member)| *member == text)?.0)
+        }
+        _ => return None,
+    };
+    let mut row = RowBuilder::new();
+    row.begin(1);
+    row.push(value);
+    row.finish().ok()
+}
+
+/// A plain number that is not negative, with exactly so many digits after its point.
+fn with_scale(text: &str, scale: usize) -> Option<String> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let whole: u128 = whole.parse().ok()?;
+    let fits = fraction.len() <= scale && fraction.bytes().all(|digit| digit.is_ascii_digit());
+    fits.then(|| match scale {
+        0 => whole.to_string(),
+        _ => format!("{whole}.{fraction:0<scale$}"),
+    })
+}
+
+/// Whether a clause changes no row, provided that it leaves the types and unique keys as they are.
+fn keeps_rows(clause: &AlterClause) -> bool {
+    use AlterClause as C;
+    matches!(
+        clause,
+        C::AddIndex { .. }
+            | C::DropIndex { .. }
+            | C::RenameIndex { .. }
+            | C::IndexVisibility { .. }
+            | C::SetDefault { .. }
+            | C::ModifyColumn { .. }
+            | C::Option(_)
+            | C::Force
+    )
+}
+
+/// The statement is done without a step at the destination.
+fn nothing(why: &str) -> DdlAction {
+    DdlAction::Execute {
+        steps: Vec::new(),
+        notes: vec![why.to_owned()],
+    }
+}
+
+/// One of the tables that are merged, around a statement.
+struct Shard<'a> {
+    name: &'a TableName,
+    others: Vec<TableName>,
+    before: &'a SchemaTracker,
+    after: &'a SchemaTracker,
+    collation: &'a dyn Fn(&str) -> String,
+}
+
+impl Shard<'_> {
+    fn schema(&self, tracker: &SchemaTracker, name: &TableName) -> Option<TableSchema> {
+        tracker.table(name)?.to_schema(name.clone(), self.collation).ok()
+    }
+
+    /// Whether all shards have the same columns and unique keys after the statement.
+    fn are_equal(&self) -> bool {
+        let all = self
+            .others
+            .iter()
+            .chain([self.name])
+            .map(|name| self.schema(self.after, name));
+        all.collect::<Option<Vec<_>>>()
+            .is_some_and(|all| merge_problems(&all).is_empty())
+    }
+
+    /// `None`: the destination's table cannot follow in place.
+    fn verdict(&self, statement: &DdlStatement, converted: DdlAction) -> Option<DdlAction> {
+        let Some(before) = self.schema(self.before, self.name) else {
+            let is_empty = match statement {
+                DdlStatement::CreateTable(create) => create.query.is_none(),
+                other => matches!(other, DdlStatement::CreateTableLike(_)),
+            };
+            return (is_empty && self.are_equal())
+                .then(|| nothing("it is merged into the table of its shards"));
+        };
+        let after = self.schema(self.after, self.name)?;
+        let keys = |table: &TableSchema| -> BTreeSet<Vec<Option<String>>> {
+            let column = |at: Option<usize>| Some(table.columns.get(at?)?.name.clone());
+            let parts = |key: &oms_core::Key| key.parts.iter().map(|part| column(part.column)).collect();
+            table.keys.iter().map(parts).collect()
+        };
+        if keys(&before) != keys(&after) || before.columns.iter().any(|c| !after.columns.contains(c)) {
+            return None;
+        }
+        let clauses = match statement {
+            DdlStatement::AlterTable(alter) => alter.clauses.as_slice(),
+            DdlStatement::CreateIndex { .. } | DdlStatement::DropIndex { .. } => &[],
+            _ => return matches!(converted, DdlAction::Pass(_)).then_some(converted),
+        };
+        if before.columns.len() < after.columns.len() {
+            let only_adds = clauses.iter().all(|c| matches!(c, AlterClause::AddColumn { .. }));
+            return only_adds.then(|| self.added_columns(&after, converted)).flatten();
+        }
+        // Shards that lack a column rely on its default.
+        let redefines = self.before.table(self.name)?.columns != self.after.table(self.name)?.columns;
+        if !clauses.iter().all(keeps_rows) || redefines && !self.are_equal() {
+            return None;
+        }
+        Some(match self.others.iter().all(|other| other < self.name) {
+            true => converted,
+            false => nothing("it is executed for the last of the merged tables"),
+        })
+    }
+
+    fn added_columns(&self, after: &TableSchema, converted: DdlAction) -> Option<DdlAction> {
+        let before = self.before.table(self.name)?;
+        let added = self
+            .after
+            .table(self.name)?
+            .columns
+            .iter()
+            .filter(|c| before.column(&c.name).is_none());
+        let mut are_known = BTreeSet::new();
+        for column in added {
+            let theirs = self
+                .others
+                .iter()
+                .filter_map(|other| self.before.table(other)?.column(&column.name));
+            let theirs: Vec<&ColumnDefinition> = theirs.collect();
+            let ty = &after.columns.get(after.column_index(&column.name)?)?.ty;
+            if constant_default(column, ty).is_none() || theirs.iter().any(|other| *other != column) {
+                return None;
+            }
+            are_known.insert(!theirs.is_empty());
+        }
+        match Vec::from_iter(are_known).as_slice() {
+            [false] => Some(converted),
+            [true] => Some(nothing("another of the merged tables has added these columns")),
+            _ => None,
+        }
+    }
+}
+
+impl DdlPlanner {
+    /// The action for a statement, which is `converted` unless it is about a table that is merged with others.
+    pub(super) fn merged_verdict(
+        &self,
+        statement: &DdlStatement,
+        (before, after): (&HistoryState, &SchemaTracker),
+        concerned: &BTreeSet<TableName>,
+        converted: DdlAction,
+    ) -> DdlAction {
+        if !self.selection.merges {
+            return converted;
+        }
+        let selection = &self.selection;
+        let destination = |name: &TableName| {
+            selection
+                .named
+                .get(name)
+                .cloned()
+                .or_else(|| (selection.new_tables)(name))
+        };
+        let mut tables: BTreeMap<TableName, TableName> = before.tables(selection);
+        tables.extend(
+            before
+                .detached
+                .iter()
+                .filter_map(|name| Some((name.clone(), destination(name)?))),
+        );
+        let collation = |charset: &str| self.facts.traits.default_collation(charset);
+        // CREATE TABLE … LIKE does not change its model.
+        let changed = match statement {
+            DdlStatement::CreateTableLike(create) => concerned & &BTreeSet::from([create.table.clone()]),
+            _ => concerned.clone(),
+        };
+        let shard = changed.iter().find_map(|name| {
+            let to = destination(name)?;
+            let others = tables
+                .iter()
+                .filter(|(other, theirs)| *other != name && **theirs == to);
+            let shard = Shard {
+                name,
+                others: others.map(|(other, _)| other.clone()).collect(),
+                before: before.tracker(),
+                after,
+                collation: &collation,
+            };
+            (!shard.others.is_empty()).then_some(shard)
+        });
+        let Some(shard) = shard else { return converted };
+        let is_streaming = shard.others.iter().all(|other| !before.detached.contains(other));
+        let in_place = (is_streaming && changed.len() == 1).then(|| shard.verdict(statement, converted));
+        in_place.flatten().unwrap_or_else(|| {
+            let reason = format!(
+                "{} is merged with other tables, whose rows this does not change",
+                shard.name
+            );
+            refuse(codes::schema::CONSTRUCT_NOT_SUPPORTED.as_str(), reason)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_decimal_default_gets_the_scale_of_its_column() {
+        let scaled = [("0", 2), ("01.5", 2), ("7", 0), ("1.234", 2), ("1e3", 2)]
+            .map(|(text, scale)| with_scale(text, scale));
+        assert_eq!(
+            scaled.each_ref().map(Option::as_deref),
+            [Some("0.00"), Some("1.50"), Some("7"), None, None]
+        );
+    }
+}

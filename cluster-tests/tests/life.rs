@@ -1,21 +1,22 @@
 //! A few lives of a project; `deploy/differential --life` runs more.
 
-use oms_cluster_tests::differential::life::{DdlMode, Operation, Plan, run};
+use oms_cluster_tests::differential::life::{
+    DdlMode, DestinationKind, Operation, Plan, Route, SourceKind, run,
+};
 use oms_testbed::ServerKind;
 
-/// Runs the plans from MariaDB, and returns the codes of all their stops.
-async fn end_equal(destination: ServerKind, plans: Vec<Plan>) -> Vec<String> {
+/// Runs the plans, and returns the codes of all their stops.
+async fn end_equal(route: Route, plans: Vec<Plan>) -> Vec<String> {
     let count = plans.len();
     let mut reports = Vec::new();
-    let kinds = (ServerKind::MariaDb, destination);
-    Box::pin(run(kinds, plans.into_iter(), 2, |report| reports.push(report)))
+    Box::pin(run(route, plans.into_iter(), 2, |report| reports.push(report)))
         .await
         .unwrap();
     assert_eq!(reports.len(), count);
     for report in &reports {
         assert!(
             report.failure.is_none(),
-            "{report}\n{}\n{}",
+            "{report}\n{route} {}\n{}",
             report.plan,
             report.trace
         );
@@ -25,7 +26,7 @@ async fn end_equal(destination: ServerKind, plans: Vec<Plan>) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn seeded_lives_end_equal() {
-    end_equal(ServerKind::MariaDb, [0, 1, 2, 3].map(Plan::random).to_vec()).await;
+    end_equal(Route::MARIADB, [0, 1, 2, 3].map(Plan::random).to_vec()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -34,6 +35,7 @@ async fn a_reset_during_the_import_and_a_restore_before_manual_ddl_are_named() {
     let plan = |operations: &[Operation]| Plan {
         seed: 0,
         ddl: DdlMode::Stop,
+        no_restores: false,
         operations: operations.to_vec(),
     };
     let plans = vec![
@@ -50,7 +52,7 @@ async fn a_reset_during_the_import_and_a_restore_before_manual_ddl_are_named() {
             RestoreDestination,
         ]),
     ];
-    let stops = end_equal(ServerKind::MariaDb, plans).await;
+    let stops = end_equal(Route::MARIADB, plans).await;
     assert!(stops.iter().any(|stop| stop == "OMS-APPLY-0016"), "{stops:?}");
 }
 
@@ -77,10 +79,38 @@ async fn a_migration_to_oceanbase_survives_a_backlog_and_every_restore() {
     let plan = Plan {
         seed: 0,
         ddl: DdlMode::Stop,
+        no_restores: false,
         operations: events.concat(),
     };
-    let stops = end_equal(ServerKind::SeekDb, vec![plan]).await;
+    let route = Route {
+        destination: DestinationKind::Database(ServerKind::SeekDb),
+        ..Route::MARIADB
+    };
+    let stops = end_equal(route, vec![plan]).await;
     for code in ["OMS-APPLY-0003", "OMS-SRC-0035", "OMS-APPLY-0017"] {
         assert!(stops.iter().any(|stop| stop == code), "no {code} in {stops:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lives_from_postgres_and_to_kafka_end_equal() {
+    use Operation::*;
+    for (source, destination) in [
+        (SourceKind::Postgres, Route::MARIADB.destination),
+        (SourceKind::Postgres, DestinationKind::Kafka),
+        (Route::MARIADB.source, DestinationKind::Kafka),
+    ] {
+        let route = Route { source, destination };
+        // The first seed that has these, so that the test keeps them when the episodes change.
+        let plan = (0..1_000)
+            .map(|seed| Plan::for_route(seed, route, false))
+            .find(|plan| {
+                [Alter, KillNode, Recopy]
+                    .iter()
+                    .all(|o| plan.operations.contains(o))
+            })
+            .unwrap();
+        let stops = end_equal(route, vec![plan]).await;
+        assert!(stops.is_empty(), "{route}: {stops:?}");
     }
 }

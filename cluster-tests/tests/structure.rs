@@ -221,8 +221,10 @@ fn others_ask_for_capabilities_and_never_for_kinds() {
 fn some_libraries_have_one_owner() {
     for (name, uses) in dependencies() {
         for (library, owner) in OWNERS {
+            // The whole-life test reads topics without the product's code.
+            let is_judge = (name.as_str(), *library) == ("oms-cluster-tests", "rdkafka");
             assert!(
-                name == *owner || !uses.contains(*library),
+                name == *owner || is_judge || !uses.contains(*library),
                 "{name} names {library}; only {owner} may"
             );
         }

@@ -6,9 +6,8 @@ use std::process::ExitCode;
 use clap::Parser;
 use oms_cluster_tests::differential::{
     self, Outcome, Tally,
-    life::{self, DdlMode, Operation, Plan},
+    life::{self, DdlMode, DestinationKind, Operation, Plan, Route, SourceKind},
 };
-use oms_testbed::ServerKind;
 
 /// Runs random schemas, DDL and DML under random session settings, and compares both sides.
 #[derive(Parser)]
@@ -20,14 +19,14 @@ struct Arguments {
     /// The first seed
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Sources
-    #[arg(long, value_delimiter = ',', value_parser = kind, default_value = "mariadb,mysql57,mysql97")]
+    /// Sources; with --life also postgres
+    #[arg(long, value_delimiter = ',', default_value = "mariadb,mysql57,mysql97")]
     #[arg(default_value_if("life", "true", "mariadb"))]
-    source: Vec<ServerKind>,
-    /// Destinations
-    #[arg(long, value_delimiter = ',', value_parser = kind, default_value = "mariadb,mysql97,seekdb")]
+    source: Vec<SourceKind>,
+    /// Destinations; with --life also kafka
+    #[arg(long, value_delimiter = ',', default_value = "mariadb,mysql97,seekdb")]
     #[arg(default_value_if("life", "true", "mariadb"))]
-    destination: Vec<ServerKind>,
+    destination: Vec<DestinationKind>,
     /// Histories that run at the same time
     #[arg(long, default_value_t = 3)]
     jobs: usize,
@@ -37,6 +36,9 @@ struct Arguments {
     /// Run whole lives of a project, with pauses, kills and restores; between MariaDBs by default
     #[arg(long)]
     life: bool,
+    /// Restore nothing, follow DDL, and count the lives that stop
+    #[arg(long, requires = "life")]
+    no_restores: bool,
     /// This `incremental.ddl` instead of the seed's
     #[arg(long, requires = "life")]
     ddl: Option<DdlMode>,
@@ -45,37 +47,26 @@ struct Arguments {
     operations: Option<Vec<Operation>>,
 }
 
-async fn run_lives(
-    a: &Arguments,
-    pair: (ServerKind, ServerKind),
-    seeds: Vec<u64>,
-    tally: &mut Tally,
-) -> anyhow::Result<()> {
-    let plans = seeds.into_iter().map(Plan::random).map(|plan| Plan {
-        seed: plan.seed,
-        ddl: a.ddl.unwrap_or(plan.ddl),
-        operations: a.operations.clone().unwrap_or(plan.operations),
+async fn run_lives(a: &Arguments, route: Route, seeds: Vec<u64>, tally: &mut Tally) -> anyhow::Result<()> {
+    let plans = seeds.into_iter().map(|seed| {
+        let mut plan = Plan::for_route(seed, route, a.no_restores);
+        plan.ddl = a.ddl.unwrap_or(plan.ddl);
+        plan.operations = a.operations.clone().unwrap_or(plan.operations);
+        plan
     });
     let print = |report: life::Report| {
         println!("{report}");
-        if a.verbose || report.failure.is_some() {
-            let (source, destination) = pair;
-            println!(
-                "deploy/differential --life --source {source} --destination {destination} {}",
-                report.plan
-            );
+        if a.verbose || report.failure.is_some() || report.is_stopped() {
+            println!("deploy/differential --life {route} {}", report.plan);
             println!("{}", report.trace);
         }
         match report.failure {
-            None => tally.equal += 1,
             Some(_) => tally.wrong.push(report.plan.seed),
+            None if report.is_stopped() => tally.stopped += 1,
+            None => tally.equal += 1,
         }
     };
-    life::run(pair, plans, a.jobs, print).await
-}
-
-fn kind(name: &str) -> Result<ServerKind, String> {
-    ServerKind::from_name(name).ok_or_else(|| format!("unknown server {name:?}"))
+    Box::pin(life::run(route, plans, a.jobs, print)).await
 }
 
 #[tokio::main]
@@ -85,7 +76,7 @@ async fn main() -> anyhow::Result<ExitCode> {
         .source
         .iter()
         .flat_map(|s| a.destination.iter().map(move |d| (*s, *d)));
-    let pairs: Vec<(ServerKind, ServerKind)> = pairs.collect();
+    let pairs: Vec<(SourceKind, DestinationKind)> = pairs.collect();
     let mut all = Tally::default();
     for (number, &(source, destination)) in pairs.iter().enumerate() {
         let seeds: Vec<u64> = (a.from..a.from.saturating_add(a.seeds))
@@ -96,9 +87,13 @@ async fn main() -> anyhow::Result<ExitCode> {
             continue;
         }
         if a.life {
-            run_lives(&a, (source, destination), seeds, &mut all).await?;
+            run_lives(&a, Route { source, destination }, seeds, &mut all).await?;
             continue;
         }
+        let (SourceKind::Mysql(source), DestinationKind::Database(destination)) = (source, destination)
+        else {
+            anyhow::bail!("postgres and kafka need --life");
+        };
         let tell = |seed: u64, outcome: &Outcome| {
             let again = format!("--source {source} --destination {destination} --from {seed} --seeds 1");
             match outcome {
@@ -121,6 +116,11 @@ async fn main() -> anyhow::Result<ExitCode> {
         all.stopped += tally.stopped;
         all.wrong.extend(tally.wrong);
     }
-    println!("{all}");
+    if a.no_restores {
+        let share = 100.0 * all.stopped as f64 / a.seeds.max(1) as f64;
+        println!("{all}; {share:.1} % of the lives stopped");
+    } else {
+        println!("{all}");
+    }
     Ok(ExitCode::from(u8::from(!all.wrong.is_empty())))
 }

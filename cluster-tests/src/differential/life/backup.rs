@@ -48,6 +48,16 @@ pub(super) async fn reset_log(server: &Server) -> anyhow::Result<()> {
     Ok(server.client().await?.query_drop(statement).await?)
 }
 
+/// Removes the databases and the binary log of the last life.
+pub(super) async fn clear(server: &Server) -> anyhow::Result<()> {
+    let drops = [NAME, HIDDEN].map(|database| format!("DROP DATABASE IF EXISTS {database}"));
+    server.client().await?.run_all(&drops).await?;
+    if !server.kind().is_oceanbase() {
+        reset_log(server).await?;
+    }
+    Ok(())
+}
+
 fn literal(value: &RawValue) -> String {
     let Some(bytes) = value else {
         return "NULL".to_owned();
@@ -124,7 +134,7 @@ impl Life<'_> {
     }
 
     pub(super) async fn snapshot_destination(&mut self) -> anyhow::Result<()> {
-        let snapshot = DiskSnapshot::take(self.destination).await?;
+        let snapshot = DiskSnapshot::take(self.destination.database()?).await?;
         self.keep(Image::Disk(snapshot));
         Ok(())
     }
@@ -132,7 +142,7 @@ impl Life<'_> {
     pub(super) async fn dump_destination(&mut self) -> anyhow::Result<()> {
         // A dump is not consistent across DDL.
         self.catch_up().await?;
-        let statements = dump(self.destination).await?;
+        let statements = dump(self.destination.database()?).await?;
         self.keep(Image::Dump(statements));
         Ok(())
     }
@@ -144,13 +154,18 @@ impl Life<'_> {
             .context("the destination has no backup")?;
         self.judge.check_log(self.destination).await?;
         match &backup.image {
-            Image::Disk(snapshot) => snapshot.restore(self.destination).await?,
+            Image::Disk(snapshot) => snapshot.restore(self.destination.database()?).await?,
             Image::Dump(statements) => {
                 // Changes that arrive while a dump is half loaded would meet old rows under a new checkpoint.
                 if self.node.pid().is_some() {
                     self.catch_up().await?;
                 }
-                self.destination.client().await?.run_all(statements).await?;
+                self.destination
+                    .database()?
+                    .client()
+                    .await?
+                    .run_all(statements)
+                    .await?;
             }
         }
         self.causes.insert(Cause::DestinationWentBack);

@@ -1,17 +1,28 @@
-//! The two rules. The judge reads the databases itself and shares no code with the product.
+//! The two rules. The judge reads the databases and the topic itself and shares no code with the product.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
 use oms_testbed::{Client, NamedRow, Server, ServerKind, binlog_rows};
 
-use super::NAME;
+use super::{
+    NAME,
+    destination::Destination,
+    fold::{FoldedTables, row_images},
+    session::Session,
+    workload::is_initial_value,
+};
 
 /// Sorted rows by table.
 pub(super) type Content = BTreeMap<String, Vec<NamedRow>>;
 
 /// Errors of a read that meets DDL: unknown database, unknown table, changed definition.
 const CONCURRENT_DDL: [u16; 3] = [1049, 1146, 1412];
+
+/// Whether a rebuild uses the table. Applications do not read it, and its rows count once it is swapped in.
+fn is_shadow(table: &str) -> bool {
+    table.starts_with("_omsnode_new_") || table.starts_with("_omsnode_old_")
+}
 
 /// The rows of the test's database as the session sees them.
 pub(super) async fn content(session: &mut Client) -> oms_testbed::Result<Content> {
@@ -21,6 +32,9 @@ pub(super) async fn content(session: &mut Client) -> oms_testbed::Result<Content
         .await?
         .concat()
     {
+        if is_shadow(&table) {
+            continue;
+        }
         let mut rows = session
             .query_named(&format!("SELECT * FROM {NAME}.{table}"))
             .await?;
@@ -39,6 +53,7 @@ pub(super) fn logs_column_names(kind: ServerKind) -> bool {
 #[derive(Default)]
 pub(super) struct Judge {
     committed: BTreeSet<(String, NamedRow)>,
+    allows_other_columns: bool,
 }
 
 fn rows(content: Content) -> impl Iterator<Item = (String, NamedRow)> {
@@ -47,16 +62,37 @@ fn rows(content: Content) -> impl Iterator<Item = (String, NamedRow)> {
         .flat_map(|(table, rows)| rows.into_iter().map(move |row| (table.clone(), row)))
 }
 
+/// Whether the rows agree in the columns that both have, and the further ones of `found` are as ADD COLUMN leaves them, or renamed.
+fn is_same_but_for_columns(found: &NamedRow, committed: &NamedRow) -> bool {
+    found.iter().all(|(column, value)| match committed.get(column) {
+        Some(committed_value) => committed_value == value,
+        None => {
+            is_initial_value(value)
+                || committed
+                    .iter()
+                    .any(|(other, old)| old == value && !found.contains_key(other))
+        }
+    })
+}
+
 impl Judge {
+    /// From now on, a row may have the columns of an earlier or later definition of its table.
+    pub(super) fn allow_other_columns(&mut self) {
+        self.allows_other_columns = true;
+    }
+
     /// Must be called after each statement of the application that is not rolled back.
-    pub(super) async fn record(&mut self, session: &mut Client) -> anyhow::Result<()> {
-        self.committed.extend(rows(content(session).await?));
+    pub(super) async fn record(&mut self, session: &mut Session) -> anyhow::Result<()> {
+        self.committed.extend(rows(session.content().await?));
         Ok(())
     }
 
-    /// Rule 1, for the rows that the destination has now.
-    pub(super) async fn check_rows(&self, destination: &Server) -> anyhow::Result<()> {
-        match content(&mut destination.client().await?).await {
+    /// Rule 1, for the rows that a database has now. A topic keeps every row until [`Self::check_log`].
+    pub(super) async fn check_rows(&self, destination: &Destination) -> anyhow::Result<()> {
+        let Destination::Database(server) = destination else {
+            return Ok(());
+        };
+        match content(&mut server.client().await?).await {
             Err(error)
                 if error
                     .server_code()
@@ -68,33 +104,60 @@ impl Judge {
         }
     }
 
-    /// Rule 1, for all rows in the destination's binary log: a later change or a recopy hides none. Returns their number.
-    pub(super) async fn check_log(&self, destination: &Server) -> anyhow::Result<usize> {
-        if !logs_column_names(destination.kind()) {
-            return Ok(0);
-        }
-        let written = Box::pin(binlog_rows(destination, NAME)).await?;
+    /// Rule 1, for all rows in the destination's binary log or topic: a later change or a recopy hides none. Returns their
+    /// number, unless the log cannot be read.
+    pub(super) async fn check_log(&self, destination: &Destination) -> anyhow::Result<Option<usize>> {
+        let mut written = match destination {
+            Destination::Database(server) if !logs_column_names(server.kind()) => return Ok(None),
+            Destination::Database(server) => Box::pin(binlog_rows(server, NAME)).await?,
+            Destination::Kafka(topic) => row_images(&topic.messages().await?)?,
+        };
+        written.retain(|(table, _)| !is_shadow(table));
         let count = written.len();
-        self.check(written.into_iter()).map(|()| count)
+        self.check(written.into_iter()).map(|()| Some(count))
     }
 
     fn check(&self, rows: impl Iterator<Item = (String, NamedRow)>) -> anyhow::Result<()> {
         for row in rows {
             ensure!(
-                self.committed.contains(&row),
+                self.was_committed(&row),
                 "rule 1: the destination got a row that the source never had: {row:?}"
             );
         }
         Ok(())
     }
+
+    fn was_committed(&self, found: &(String, NamedRow)) -> bool {
+        let is_similar =
+            |(table, row): &(String, NamedRow)| *table == found.0 && is_same_but_for_columns(&found.1, row);
+        self.committed.contains(found) || (self.allows_other_columns && self.committed.iter().any(is_similar))
+    }
 }
 
-/// Rule 2: omsnode has made the claim, so the server must have exactly the expected rows.
+/// Rule 2: omsnode has made the claim, so the destination must have exactly the expected rows.
+pub(super) async fn check_destination(
+    claim: &str,
+    expected: &Content,
+    destination: &Destination,
+) -> anyhow::Result<()> {
+    match destination {
+        Destination::Database(server) => check_claim(claim, expected, server).await,
+        Destination::Kafka(topic) => {
+            let folded = FoldedTables::fold(&topic.settled_messages().await?)?;
+            compare(claim, expected, &folded.with_columns_of(expected))
+        }
+    }
+}
+
+/// Rule 2, for a server of the MySQL family.
 pub(super) async fn check_claim(claim: &str, expected: &Content, server: &Server) -> anyhow::Result<()> {
-    let found = match content(&mut server.client().await?).await {
-        Ok(found) => found,
+    match content(&mut server.client().await?).await {
+        Ok(found) => compare(claim, expected, &found),
         Err(error) => anyhow::bail!("rule 2: omsnode said {claim}, but: {error}"),
-    };
+    }
+}
+
+fn compare(claim: &str, expected: &Content, found: &Content) -> anyhow::Result<()> {
     ensure!(
         found.keys().eq(expected.keys()),
         "rule 2: omsnode said {claim}, but the tables are {:?} instead of {:?}",

@@ -3,17 +3,27 @@
 //! A [`Plan`] lists operations on the databases, the node and the project. The judge checks two rules throughout: the destination
 //! never gets a row that the source never had, and whenever omsnode says caught up, equal or done, it is so.
 
+mod application;
 mod backup;
+mod destination;
+mod fold;
 mod judge;
 mod operation;
+mod postgres_ddl;
 mod project;
+mod route;
 mod run;
+mod server_options;
+mod session;
+mod source;
 mod stops;
 mod switchover;
+mod topic;
 mod trace;
 mod workload;
 
 pub use operation::{DdlMode, Operation, Plan};
+pub use route::{DestinationKind, Route, SourceKind};
 pub use run::{Report, run};
 
 /// The name of the database and of the project.

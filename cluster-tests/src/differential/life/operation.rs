@@ -4,11 +4,12 @@
 
 use std::fmt;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::{
+    Route,
     backup::{DiskSnapshot, reset_log},
     project::Life,
     stops::Cause,
@@ -31,7 +32,7 @@ pub enum Operation {
     Write,
     /// Alter or truncate a table
     Alter,
-    /// Move a column before another of the same type
+    /// Move a column before another of the same type; at PostgreSQL, alter a table
     MoveColumn,
     /// Create, rename or drop a table; under `stop`, alter one
     ChangeTables,
@@ -73,6 +74,24 @@ pub enum Operation {
     SwitchOver,
     /// The same with reverse replication
     SwitchOverWithReverse,
+}
+
+impl Operation {
+    /// Whether a life on the route can perform it.
+    fn is_possible(self, route: Route, no_restores: bool) -> bool {
+        use Operation::*;
+        match self {
+            BackUpSource | RestoreSource | ResetLog | BackUpDestination | DumpDestination
+            | RestoreDestination | BackUpMetadata | RestoreMetadata => {
+                route.is_mysql_family() && !no_restores
+            }
+            SwitchOverWithReverse => route.is_mysql_family(),
+            // The broker is shared, so it is never killed.
+            Verify | SwitchOver | CrashDestination => !route.is_to_kafka(),
+            Write | Alter | MoveColumn | ChangeTables | Pause | Resume | CatchUp | AwaitStop | Recopy
+            | KillNode | CrashSource => true,
+        }
+    }
 }
 
 impl fmt::Display for Operation {
@@ -123,20 +142,31 @@ pub struct Plan {
     pub seed: u64,
     /// The project's `incremental.ddl`.
     pub ddl: DdlMode,
+    /// Nothing is restored, DDL does not wait for a copy to a database, and any stop is counted instead of judged.
+    pub no_restores: bool,
     /// Performed in order, from the start of the full import on.
     pub operations: Vec<Operation>,
 }
 
 impl Plan {
-    /// The plan of a seed: even ones run under `stop`, odd ones under `follow`.
+    /// The plan of a seed within the MySQL family: even ones run under `stop`, odd ones under `follow`.
     pub fn random(seed: u64) -> Self {
+        Self::for_route(seed, Route::MARIADB, false)
+    }
+
+    /// The plan of a seed, made of the episodes that the route can perform. Only plans with restores run under `stop`.
+    pub fn for_route(seed: u64, route: Route, no_restores: bool) -> Self {
+        let is_possible = |operation: Operation| operation.is_possible(route, no_restores);
+        let has_restores = is_possible(Operation::RestoreMetadata);
+        let mut possible = EPISODES.to_vec();
+        possible.retain(|episode| episode.1.iter().copied().all(is_possible));
         let mut random = StdRng::seed_from_u64(seed);
         let count = random.random_range(3..6);
         let mut episodes: Vec<&[Operation]> = (0..count)
-            .filter_map(|_| Some(EPISODES.choose_weighted(&mut random, |e| e.0).ok()?.1))
+            .filter_map(|_| Some(possible.choose_weighted(&mut random, |e| e.0).ok()?.1))
             .collect();
-        let switches_over = random.random_bool(0.25);
-        if switches_over {
+        let switches_over = random.random_bool(0.25) && is_possible(Operation::SwitchOver);
+        if switches_over && has_restores {
             episodes.push(&[Operation::BackUpMetadata]);
         }
         let mut operations = vec![Operation::Write];
@@ -152,13 +182,15 @@ impl Plan {
             episodes.retain(|episode| !episode.is_empty());
         }
         if switches_over {
-            operations.push(match random.random_bool(0.5) {
-                true => Operation::SwitchOver,
-                false => Operation::SwitchOverWithReverse,
-            });
-            operations.push(Operation::RestoreMetadata);
+            operations.push(
+                match random.random_bool(0.5) || !is_possible(Operation::SwitchOverWithReverse) {
+                    true => Operation::SwitchOver,
+                    false => Operation::SwitchOverWithReverse,
+                },
+            );
+            operations.extend(has_restores.then_some(Operation::RestoreMetadata));
         }
-        let ddl = if seed.is_multiple_of(2) {
+        let ddl = if has_restores && seed.is_multiple_of(2) {
             DdlMode::Stop
         } else {
             DdlMode::Follow
@@ -166,8 +198,24 @@ impl Plan {
         Self {
             seed,
             ddl,
+            no_restores,
             operations,
         }
+    }
+
+    /// Fails if a life on the route cannot follow the plan.
+    pub(super) fn check(&self, route: Route) -> anyhow::Result<()> {
+        ensure!(
+            self.ddl == DdlMode::Follow || (route.is_mysql_family() && !self.no_restores),
+            "only --ddl follow is possible: {route} {self}"
+        );
+        for operation in &self.operations {
+            ensure!(
+                operation.is_possible(route, self.no_restores),
+                "{operation} is not possible: {route} {self}"
+            );
+        }
+        Ok(())
     }
 }
 
@@ -178,8 +226,9 @@ impl fmt::Display for Plan {
         let operations: Vec<String> = self.operations.iter().map(Operation::to_string).collect();
         write!(
             f,
-            "--from {} --seeds 1 --ddl {} --operations {}",
+            "--from {} --seeds 1{} --ddl {} --operations {}",
             self.seed,
+            if self.no_restores { " --no-restores" } else { "" },
             ddl.get_name(),
             operations.join(",")
         )
@@ -204,29 +253,28 @@ impl Life<'_> {
             Verify => drop(self.verify().await?),
             Recopy => self.recopy_table().await?,
             KillNode => self.kill_node()?,
-            CrashSource => {
-                self.source.kill()?;
-                self.source.restart().await?;
-            }
+            CrashSource => self.source.crash().await?,
             CrashDestination => {
-                self.destination.settled().await?;
-                self.destination.kill()?;
-                self.destination.restart().await?;
+                let server = self.destination.database()?;
+                server.settled().await?;
+                server.kill()?;
+                server.restart().await?;
             }
-            BackUpSource => self.source_backup = Some(DiskSnapshot::take(self.source).await?),
+            BackUpSource => self.source_backup = Some(DiskSnapshot::take(self.source.mysql()?).await?),
             RestoreSource => {
                 self.causes.insert(Cause::SourceWentBack);
                 let snapshot = self.source_backup.as_ref().context("the source has no backup")?;
-                snapshot.restore(self.source).await?;
+                snapshot.restore(self.source.mysql()?).await?;
             }
             ResetLog => {
                 self.causes.insert(Cause::SourceWentBack);
-                reset_log(self.source).await?;
+                reset_log(self.source.mysql()?).await?;
             }
-            BackUpDestination if !self.destination.kind().is_oceanbase() => {
-                self.snapshot_destination().await?
-            }
-            BackUpDestination | DumpDestination => self.dump_destination().await?,
+            BackUpDestination => match self.destination.database()?.kind().is_oceanbase() {
+                true => self.dump_destination().await?,
+                false => self.snapshot_destination().await?,
+            },
+            DumpDestination => self.dump_destination().await?,
             RestoreDestination => self.restore_destination().await?,
             BackUpMetadata => self.back_up_metadata().await?,
             RestoreMetadata => self.restore_metadata().await?,

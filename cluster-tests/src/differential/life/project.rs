@@ -1,4 +1,4 @@
-//! The state of one life, and the user's ordinary work: writing, waiting and verifying.
+//! The state of one life, and the user's ordinary work: resuming, waiting and verifying.
 
 use std::{
     collections::BTreeSet,
@@ -8,21 +8,24 @@ use std::{
 
 use anyhow::{Context, ensure};
 use oms_proto::v1::{
-    DdlSynchronization, IncrementalOptions, Project, ProjectSpec, ProjectState, StepKind, StepState,
+    DdlSynchronization, IncrementalOptions, Project, ProjectSpec, ProjectState, StepKind, StepState, Steps,
     VerifyOptions,
 };
-use oms_testbed::{Client, OmsNode, ProjectClient, Server};
+use oms_testbed::{OmsNode, ProjectClient, Server};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 use tokio::{process::Command, time::sleep};
 
 use super::{
-    DdlMode, NAME, Plan,
+    DdlMode, NAME, Plan, Route,
     backup::{DestinationBackup, DiskSnapshot},
-    judge::{Judge, check_claim, content, logs_column_names},
-    stops::Cause,
+    destination::Destination,
+    judge::{Judge, check_destination},
+    session::Session,
+    source::Source,
+    stops::{Cause, NoWayOut, parked_table},
     trace::Trace,
-    workload::{DdlKind, Workload},
+    workload::Workload,
 };
 use crate::differential::catalog::{self, Table};
 
@@ -48,10 +51,13 @@ impl Deadline {
 
 /// A node with one project between two servers.
 pub(super) struct Life<'s> {
-    pub(super) source: &'s mut Server,
-    pub(super) destination: &'s mut Server,
+    pub(super) route: Route,
+    pub(super) source: &'s mut Source,
+    pub(super) destination: &'s mut Destination,
     pub(super) node: OmsNode,
     pub(super) ddl: DdlMode,
+    /// [`Plan::no_restores`].
+    pub(super) no_restores: bool,
     pub(super) judge: Judge,
     pub(super) trace: Trace,
     /// Events so far that justify a stop.
@@ -73,16 +79,9 @@ pub(super) struct Life<'s> {
     pub(super) is_stop_stale: bool,
     /// Decides timing only, so that the statements of a seed are always the same.
     pub(super) timing: StdRng,
-    workload: Workload,
+    pub(super) workload: Workload,
     // Last, so that the node ends before its directory goes.
     pub(super) directory: TempDir,
-}
-
-/// A session in the test's database.
-pub(super) async fn session(server: &Server) -> anyhow::Result<Client> {
-    let mut client = server.client().await?;
-    client.query_drop(&format!("USE {NAME}")).await?;
-    Ok(client)
 }
 
 /// The tables of the test's database; none if that is missing.
@@ -106,18 +105,26 @@ fn is_verified(project: &Project) -> bool {
 
 impl<'s> Life<'s> {
     pub(super) async fn new(
-        source: &'s mut Server,
-        destination: &'s mut Server,
+        route: Route,
+        source: &'s mut Source,
+        destination: &'s mut Destination,
         plan: &Plan,
     ) -> anyhow::Result<Self> {
         let directory = tempfile::tempdir()?;
+        let mut judge = Judge::default();
+        // PostgreSQL logs no DDL, so a row from before an ADD or DROP COLUMN may arrive with the later columns.
+        if route.is_from_postgres() {
+            judge.allow_other_columns();
+        }
         Ok(Self {
+            route,
             source,
             destination,
             trace: Trace::new(),
             node: OmsNode::start(&directory.path().join("node")).await?,
             ddl: plan.ddl,
-            judge: Judge::default(),
+            no_restores: plan.no_restores,
+            judge,
             causes: BTreeSet::new(),
             stops: Vec::new(),
             source_ddl: Vec::new(),
@@ -129,14 +136,32 @@ impl<'s> Life<'s> {
             is_switched_over: false,
             is_stop_stale: false,
             timing: StdRng::seed_from_u64(plan.seed),
-            workload: Workload::new(plan.seed),
+            workload: Workload::new(plan.seed, route),
             directory,
         })
     }
 
-    /// Performs the plan, and ends with both sides equal.
+    /// Performs the plan, and ends with both sides equal or at a counted stop without a way out.
     pub(super) async fn run(&mut self, plan: &Plan) -> anyhow::Result<()> {
         Box::pin(self.launch()).await?;
+        match Box::pin(self.perform_all(plan)).await {
+            Err(error) if error.is::<NoWayOut>() => {
+                self.trace.add(error);
+                return self.judge.check_log(self.destination).await.map(drop);
+            }
+            result => result?,
+        }
+        let logged = self.judge.check_log(self.destination).await?;
+        ensure!(logged != Some(0), "the destination has logged no row");
+        // The checkpoint topics would pile up at the broker.
+        if self.route.is_to_kafka() {
+            self.command("project pause life").await?;
+            self.command("project release life --watch").await?;
+        }
+        Ok(())
+    }
+
+    async fn perform_all(&mut self, plan: &Plan) -> anyhow::Result<()> {
         for &operation in &plan.operations {
             self.trace.add(format!("== {operation}"));
             Box::pin(self.perform(operation)).await?;
@@ -149,46 +174,23 @@ impl<'s> Life<'s> {
             self.trace.add("== end");
             self.catch_up().await?;
             self.write().await?;
-            self.verify_equal().await?;
+            match self.route.is_to_kafka() {
+                true => self.catch_up().await?,
+                false => self.verify_equal().await?,
+            }
         }
-        let logged = self.judge.check_log(self.destination).await?;
-        ensure!(
-            logged > 0 || !logs_column_names(self.destination.kind()),
-            "the destination has logged no row"
-        );
         Ok(())
     }
 
     async fn launch(&mut self) -> anyhow::Result<()> {
-        self.source
-            .client()
-            .await?
-            .query_drop(&format!("CREATE DATABASE {NAME}"))
-            .await?;
         for _ in 0..2 {
             let create = self.workload.create_table();
             self.at_source(&create).await?;
             self.write().await?;
         }
-        self.node.register("src", self.source).await?;
-        self.node.register("dst", self.destination).await?;
-        let ddl = match self.ddl {
-            DdlMode::Stop => DdlSynchronization::Stop,
-            DdlMode::Follow => DdlSynchronization::Follow,
-        };
-        let spec = ProjectSpec {
-            incremental: Some(IncrementalOptions {
-                ddl: ddl as i32,
-                lanes: 2,
-                ..Default::default()
-            }),
-            verify: Some(VerifyOptions {
-                recheck_rounds: 2,
-                ..Default::default()
-            }),
-            ..client().spec(&[NAME])
-        };
-        self.node.launch(spec).await?;
+        self.source.register(&self.node).await?;
+        self.destination.register(&self.node).await?;
+        self.node.launch(self.spec()).await?;
         let begun = [StepState::Running, StepState::Finished];
         client()
             .wait_step(&self.node, StepKind::FullTransfer, &begun)
@@ -196,63 +198,49 @@ impl<'s> Life<'s> {
         Ok(())
     }
 
-    pub(super) async fn at_source(&mut self, statement: &str) -> anyhow::Result<()> {
-        self.trace.add(format!("source> {statement};"));
-        let mut session = session(self.source).await?;
-        session.query_drop(statement).await?;
-        self.judge.record(&mut session).await
+    fn spec(&self) -> ProjectSpec {
+        let ddl = match self.ddl {
+            DdlMode::Stop => DdlSynchronization::Stop,
+            DdlMode::Follow => DdlSynchronization::Follow,
+        };
+        let mut spec = client().spec(&[NAME]);
+        let mut incremental = IncrementalOptions {
+            ddl: ddl as i32,
+            ..Default::default()
+        };
+        if let Destination::Kafka(topic) = &*self.destination {
+            spec.kafka = Some(topic.options());
+            spec.steps = Some(Steps {
+                schema: true,
+                full: true,
+                incremental: true,
+                verification: false,
+            });
+        } else {
+            incremental.lanes = 2;
+            spec.verify = Some(VerifyOptions {
+                recheck_rounds: 2,
+                ..Default::default()
+            });
+        }
+        spec.incremental = Some(incremental);
+        spec
     }
 
     pub(super) async fn at_destination(&mut self, statement: &str) -> anyhow::Result<()> {
         self.trace.add(format!("destination> {statement};"));
-        Ok(session(self.destination).await?.query_drop(statement).await?)
-    }
-
-    /// Runs some transactions on the database that the application uses.
-    pub(super) async fn write(&mut self) -> anyhow::Result<()> {
-        let (side, server) = match self.is_switched_over {
-            true => ("destination", &*self.destination),
-            false => ("source", &*self.source),
-        };
-        let mut session = session(server).await?;
-        let tables = catalog::tables(&mut session, NAME).await?;
-        for (statements, commits) in self.workload.transactions(&tables) {
-            let end = if commits { "COMMIT" } else { "ROLLBACK" };
-            self.trace
-                .add(format!("{side}> BEGIN; {}; {end};", statements.join("; ")));
-            session.query_drop("BEGIN").await?;
-            for statement in statements {
-                session.query_drop(&statement).await?;
-                if commits {
-                    self.judge.record(&mut session).await?;
-                }
-            }
-            session.query_drop(end).await?;
-        }
-        Ok(())
-    }
-
-    pub(super) async fn change_schema(&mut self, kind: DdlKind) -> anyhow::Result<()> {
-        // The guide forbids DDL during a copy.
-        if self.is_copying {
-            self.catch_up().await?;
-        }
-        if self.ddl == DdlMode::Stop {
-            self.causes.insert(Cause::ManualDdl);
-        }
-        let statement = self.workload.ddl(kind, &tables(self.source).await?);
-        self.at_source(&statement).await?;
-        self.source_ddl.push(statement);
-        Ok(())
+        let mut session = Session::mysql(self.destination.database()?).await?;
+        session.execute(statement).await
     }
 
     pub(super) async fn recopy_table(&mut self) -> anyhow::Result<()> {
         // Both sides must have the same definition.
         self.catch_up().await?;
         self.write().await?;
-        let table = self.workload.table(&tables(self.source).await?).name.clone();
-        // Under `follow`, DDL during the copy of a single table makes it begin again.
-        self.is_copying |= self.ddl == DdlMode::Stop;
+        let tables = self.source_tables().await?;
+        let table = self.workload.table(&tables).name.clone();
+        // Under `follow`, DDL during the copy of a single table to a database makes it begin again, so it need not wait.
+        self.is_copying |= self.ddl == DdlMode::Stop || self.route.is_to_kafka() || self.no_restores;
         let verb = if self.timing.random_bool(0.5) {
             "recopy"
         } else {
@@ -316,13 +304,19 @@ impl<'s> Life<'s> {
         Box::pin(client().get(&self.node)).await
     }
 
-    /// Gets a paused or failed project going. Returns whether it was running already.
+    /// Gets a paused or failed project, or a parked table, going. Returns whether it was running already.
     pub(super) async fn resume(&mut self) -> anyhow::Result<bool> {
         let project = self.project().await?;
         match project.state() {
-            ProjectState::Failed => Box::pin(self.take_way_out(&project)).await?,
+            ProjectState::Failed => {
+                let error = project.error.clone().unwrap_or_default();
+                Box::pin(self.take_way_out(&project, &error)).await?;
+            }
             ProjectState::Suspend => self.command("project resume life").await?,
-            _ => return Ok(true),
+            _ => match parked_table(&project) {
+                Some(error) => Box::pin(self.take_way_out(&project, &error)).await?,
+                None => return Ok(true),
+            },
         }
         Ok(false)
     }
@@ -330,8 +324,8 @@ impl<'s> Life<'s> {
     /// Checks both rules after omsnode has claimed that the sides are equal.
     pub(super) async fn check_equal(&mut self, claim: &str) -> anyhow::Result<()> {
         self.judge.check_rows(self.destination).await?;
-        let expected = content(&mut self.source.client().await?).await?;
-        check_claim(claim, &expected, self.destination).await
+        let expected = self.source.session().await?.content().await?;
+        check_destination(claim, &expected, self.destination).await
     }
 
     pub(super) async fn catch_up(&mut self) -> anyhow::Result<()> {

@@ -1,15 +1,44 @@
 //! The stops that a life may meet, and their ways out as `node/docs/guide/troubleshoot.md` gives them.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fmt};
 
 use anyhow::{Context, ensure};
-use oms_proto::v1::Project;
+use oms_proto::v1::{ErrorInfo, Project, TableState};
 use rand::Rng;
 
 use super::project::{Life, tables};
 
 /// More stops than this in one life mean that a way out leads nowhere.
 const MAX_STOPS: usize = 25;
+/// The same for one code, where stops are only counted.
+const MAX_REPEATS: usize = 3;
+/// The code with which `project wait` reports a parked table.
+const TABLE_PARKED: &str = "OMS-APPLY-0019";
+
+/// A counted stop that ends its life.
+#[derive(Debug)]
+pub(super) struct NoWayOut(pub(super) String);
+
+impl fmt::Display for NoWayOut {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "no way out: {}", self.0)
+    }
+}
+
+impl std::error::Error for NoWayOut {}
+
+/// A parked table as a stop: the project runs on, but never catches up.
+pub(super) fn parked_table(project: &Project) -> Option<ErrorInfo> {
+    let parked = project
+        .table_states
+        .iter()
+        .find(|t| t.state() == TableState::Parked)?;
+    Some(ErrorInfo {
+        code: TABLE_PARKED.to_owned(),
+        message: format!("{parked:?}"),
+        ..Default::default()
+    })
+}
 
 /// An event that justifies a stop. Pauses, kills, crashes and backlogs justify none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,9 +58,11 @@ enum WayOut {
     ApplyDdl,
     RecopyAll,
     RemoveTables,
+    RebuildTables,
 }
 
-/// Each error code with the causes that justify it, and its way out. Any other stop fails the test.
+/// Each error code with the causes that justify it, and its way out. Any other stop fails the test, unless stops are only
+/// counted.
 const STOPS: &[(&str, &[Cause], WayOut)] = {
     use {Cause::*, WayOut::*};
     &[
@@ -46,6 +77,8 @@ const STOPS: &[(&str, &[Cause], WayOut)] = {
             &[DestinationWentBack, MetadataWentBack],
             RecopyAll,
         ),
+        ("OMS-APPLY-0011", &[], RebuildTables),
+        (TABLE_PARKED, &[], RebuildTables),
         ("OMS-APPLY-0012", &[DdlDuringCopy], RecopyAll),
         ("OMS-DST-0009", &[DestinationWentBack, DdlDuringCopy], RecopyAll),
         ("OMS-DST-0010", &[DdlDuringCopy], RecopyAll),
@@ -58,13 +91,16 @@ const STOPS: &[(&str, &[Cause], WayOut)] = {
 };
 
 impl Life<'_> {
-    /// Takes the way out of a failed project's stop, without waiting for its effect.
-    pub(super) async fn take_way_out(&mut self, project: &Project) -> anyhow::Result<()> {
-        let error = project.error.clone().unwrap_or_default();
+    /// Takes the way out of a stop, without waiting for its effect.
+    pub(super) async fn take_way_out(&mut self, project: &Project, error: &ErrorInfo) -> anyhow::Result<()> {
         let stop = format!("{} {}", error.code, error.message);
         self.trace.add(format!("stopped: {stop}"));
         self.stops.push(error.code.clone());
         self.judge.check_rows(self.destination).await?;
+        if self.no_restores {
+            let taken = Box::pin(self.leave_counted_stop(error)).await;
+            return taken.map_err(|failure| anyhow::Error::new(NoWayOut(format!("{stop}: {failure:#}"))));
+        }
         ensure!(self.stops.len() <= MAX_STOPS, "no way out: {stop}");
         let (_, _, way_out) = STOPS
             .iter()
@@ -78,10 +114,25 @@ impl Life<'_> {
         if self.tries_resume_first() {
             return self.attempt("project resume life").await.map(drop);
         }
+        self.take(*way_out, &error.message).await
+    }
+
+    /// Takes the code's way out whatever the cause, or resumes if it has none.
+    async fn leave_counted_stop(&mut self, error: &ErrorInfo) -> anyhow::Result<()> {
+        let repeats = self.stops.iter().filter(|code| **code == error.code).count();
+        ensure!(repeats <= MAX_REPEATS, "the stop keeps coming back");
+        match STOPS.iter().find(|(code, ..)| *code == error.code) {
+            Some((_, _, way_out)) => self.take(*way_out, &error.message).await,
+            None => self.command("project resume life").await,
+        }
+    }
+
+    async fn take(&mut self, way_out: WayOut, message: &str) -> anyhow::Result<()> {
         match way_out {
-            WayOut::ApplyDdl => self.apply_ddl(&error.message).await,
+            WayOut::ApplyDdl => self.apply_ddl(message).await,
             WayOut::RecopyAll => self.recopy_all().await,
-            WayOut::RemoveTables => self.remove_tables(&error.message).await,
+            WayOut::RemoveTables => self.remove_tables(message).await,
+            WayOut::RebuildTables => self.rebuild_tables(message).await,
         }
     }
 
@@ -107,7 +158,8 @@ impl Life<'_> {
     async fn recopy_all(&mut self) -> anyhow::Result<()> {
         // Tables whose definitions may have changed must be dropped first.
         if !self.source_ddl.is_empty() {
-            for table in tables(self.destination).await? {
+            let present = tables(self.destination.database()?).await?;
+            for table in present {
                 self.at_destination(&format!("DROP TABLE IF EXISTS {}", table.name))
                     .await?;
             }
@@ -117,8 +169,24 @@ impl Life<'_> {
         self.command("project recopy life --all").await
     }
 
+    async fn rebuild_tables(&mut self, message: &str) -> anyhow::Result<()> {
+        let is_table = |word: &&str| word.strip_prefix('t').is_some_and(|n| n.parse::<u32>().is_ok());
+        let named: BTreeSet<&str> = message
+            .split(|c: char| !c.is_alphanumeric())
+            .filter(is_table)
+            .collect();
+        ensure!(!named.is_empty(), "the stop names no table");
+        let options: Vec<String> = named
+            .iter()
+            .map(|table| format!("--table life.{table}"))
+            .collect();
+        self.is_copying = true;
+        self.command(&format!("project rebuild life {}", options.join(" ")))
+            .await
+    }
+
     async fn remove_tables(&mut self, message: &str) -> anyhow::Result<()> {
-        let present = tables(self.source).await?;
+        let present = self.source_tables().await?;
         let named = message
             .split("`life`.`")
             .skip(1)

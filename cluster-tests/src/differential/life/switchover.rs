@@ -6,8 +6,9 @@ use oms_testbed::ProjectClient;
 use rand::Rng;
 
 use super::{
-    judge::{check_claim, content},
-    project::{Deadline, Life, tables},
+    judge::{check_claim, check_destination, content},
+    project::{Deadline, Life},
+    stops::NoWayOut,
 };
 
 impl Life<'_> {
@@ -33,11 +34,12 @@ impl Life<'_> {
                 .error
                 .or_else(|| in_state(SwitchStepState::Failed)?.error.clone())
             {
-                bail!(
-                    "unjustified stop in the switchover: {} {}",
-                    error.code,
-                    error.message
-                );
+                let stop = format!("{} {}", error.code, error.message);
+                if self.no_restores {
+                    self.stops.push(error.code);
+                    return Err(NoWayOut(stop).into());
+                }
+                bail!("unjustified stop in the switchover: {stop}");
             }
             if in_state(SwitchStepState::NeedsUser).is_some_and(|s| s.kind() == SwitchStepKind::WritesStopped)
             {
@@ -59,8 +61,8 @@ impl Life<'_> {
                 name: "life (reverse)".to_owned(),
             };
             reverse.wait_caught_up(&self.node).await?;
-            let production = content(&mut self.destination.client().await?).await?;
-            check_claim("caught up in reverse", &production, self.source).await?;
+            let production = content(&mut self.destination.database()?.client().await?).await?;
+            check_claim("caught up in reverse", &production, self.source.mysql()?).await?;
         }
         Ok(())
     }
@@ -68,10 +70,11 @@ impl Life<'_> {
     /// The old database is cleared out, and the project returns from a backup. No command may let it touch production.
     pub(super) async fn restore_after_switchover(&mut self) -> anyhow::Result<()> {
         self.restore_metadata().await?;
-        for table in tables(self.source).await? {
+        let tables = self.source_tables().await?;
+        for table in tables {
             self.at_source(&format!("DELETE FROM {}", table.name)).await?;
         }
-        let production = content(&mut self.destination.client().await?).await?;
+        let production = content(&mut self.destination.database()?.client().await?).await?;
         for command in [
             "project show life",
             "project resume life",
@@ -81,7 +84,7 @@ impl Life<'_> {
             let deadline = Deadline::new();
             loop {
                 let project = self.project().await?;
-                check_claim("done with the switchover", &production, self.destination).await?;
+                check_destination("done with the switchover", &production, self.destination).await?;
                 if project.state() != ProjectState::Running {
                     self.trace
                         .add(format!("{:?}: {:?}", project.state(), project.error));
@@ -92,6 +95,6 @@ impl Life<'_> {
             }
         }
         self.command("project release life --force --watch").await?;
-        check_claim("released", &production, self.destination).await
+        check_destination("released", &production, self.destination).await
     }
 }

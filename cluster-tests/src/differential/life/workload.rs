@@ -9,6 +9,7 @@ use rand::{
     seq::{IndexedRandom, SliceRandom},
 };
 
+use super::{Route, session::Dialect};
 use crate::differential::{
     catalog::{Column, Table},
     types::pick,
@@ -22,21 +23,34 @@ pub(super) enum DdlKind {
     Tables,
 }
 
+/// Whether ADD COLUMN may have given an existing row this value. Numbers begin at 1, so only a default is 0.
+pub(super) fn is_initial_value(value: &str) -> bool {
+    ["NULL", "0"].contains(&value)
+}
+
+/// The columns that DDL may drop or rename.
+pub(super) fn free_columns(table: &Table) -> Vec<&Column> {
+    let is_free = |c: &&Column| !["id", "price", "cost"].contains(&c.name.as_str());
+    table.columns.iter().filter(is_free).collect()
+}
+
 /// Generates statements that the source accepts. Each table keeps the columns `id`, `price` and `cost`.
 pub(super) struct Workload {
-    random: StdRng,
+    pub(super) route: Route,
+    pub(super) random: StdRng,
     counter: u32,
 }
 
 impl Workload {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, route: Route) -> Self {
         Self {
+            route,
             random: StdRng::seed_from_u64(!seed),
             counter: 0,
         }
     }
 
-    fn number(&mut self) -> u32 {
+    pub(super) fn number(&mut self) -> u32 {
         self.counter += 1;
         self.counter
     }
@@ -47,7 +61,13 @@ impl Workload {
     }
 
     pub(super) fn create_table(&mut self) -> String {
-        let key = pick(&mut self.random, &[" PRIMARY KEY", " PRIMARY KEY", " UNIQUE", ""]);
+        let keys = [" PRIMARY KEY", " PRIMARY KEY", " UNIQUE", ""];
+        // Messages are folded by key.
+        let usable = if self.route.is_to_kafka() { 3 } else { keys.len() };
+        let key = pick(&mut self.random, &keys[..usable]);
+        if self.route.is_from_postgres() {
+            return self.create_postgres_table(key);
+        }
         format!(
             "CREATE TABLE t{} (id INT NOT NULL{key}, price INT, cost INT, state ENUM('new','paid'), note VARCHAR(20))",
             self.number()
@@ -69,10 +89,13 @@ impl Workload {
         format!("INSERT INTO {} VALUES ({})", table.name, values.join(", "))
     }
 
-    fn change(&mut self, table: &Table) -> String {
+    pub(super) fn change(&mut self, table: &Table, dialect: Dialect) -> String {
         let name = &table.name;
         let from = self.random.random_range(0..=self.counter);
-        let row = format!("WHERE id >= {from} ORDER BY id LIMIT 1");
+        let row = match dialect {
+            Dialect::Mysql => format!("WHERE id >= {from} ORDER BY id LIMIT 1"),
+            Dialect::Postgres => format!("WHERE id = (SELECT min(id) FROM {name} WHERE id >= {from})"),
+        };
         match (
             self.random.random_range(0..8),
             table.columns.choose(&mut self.random),
@@ -87,13 +110,13 @@ impl Workload {
     }
 
     /// Some transactions, each with whether it commits. Every table gets a new row.
-    pub(super) fn transactions(&mut self, tables: &[Table]) -> Vec<(Vec<String>, bool)> {
+    pub(super) fn transactions(&mut self, tables: &[Table], dialect: Dialect) -> Vec<(Vec<String>, bool)> {
         let mut all = Vec::new();
         for _ in 0..self.random.random_range(0..4) {
             let mut statements = Vec::new();
             for _ in 0..self.random.random_range(1..4) {
                 let table = self.table(tables);
-                statements.push(self.change(table));
+                statements.push(self.change(table, dialect));
             }
             all.push((statements, self.random.random_bool(0.85)));
         }
@@ -101,8 +124,20 @@ impl Workload {
         all
     }
 
-    /// A DDL statement whose text no other has.
+    /// Decides whether a DDL statement shares its transaction with DML, which only PostgreSQL allows.
+    pub(super) fn mixes_ddl_with_dml(&mut self) -> bool {
+        self.route.is_from_postgres() && self.random.random_bool(0.4)
+    }
+
     pub(super) fn ddl(&mut self, kind: DdlKind, tables: &[Table]) -> String {
+        match self.route.is_from_postgres() {
+            true => self.postgres_ddl(kind, tables),
+            false => self.mysql_ddl(kind, tables),
+        }
+    }
+
+    /// A DDL statement whose text no other has.
+    fn mysql_ddl(&mut self, kind: DdlKind, tables: &[Table]) -> String {
         let table = self.table(tables);
         let (name, number) = (&table.name, self.number());
         let alter = format!("ALTER TABLE /* {number} */ {name}");
@@ -126,8 +161,7 @@ impl Workload {
             "ENUM('new','paid')",
         ];
         let add = format!("ADD COLUMN c{number} {}{place}", pick(&mut self.random, &types));
-        let is_free = |c: &&Column| !["id", "price", "cost"].contains(&c.name.as_str());
-        let free: Vec<&Column> = table.columns.iter().filter(is_free).collect();
+        let free = free_columns(table);
         let Some(Column { name, ty, .. }) = free.choose(&mut self.random).copied() else {
             return add;
         };

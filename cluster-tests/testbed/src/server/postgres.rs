@@ -183,6 +183,20 @@ impl Postgres {
         Ok(())
     }
 
+    /// Shuts it down in the mode `immediate`: as after a crash, the next start recovers from the WAL.
+    pub async fn crash(&mut self) -> Result<()> {
+        let mut process = self.process.take().ok_or(TestbedError::NotRunning)?;
+        process.signal(Signal::QUIT)?;
+        let end = Instant::now() + STOP_BOUND;
+        while process.exited()?.is_none() {
+            if Instant::now() > end {
+                return Err(TestbedError::program("ending PostgreSQL", "it still runs"));
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        Ok(())
+    }
+
     /// Starts it again; stops it first when it still runs.
     pub async fn restart(&mut self) -> Result<()> {
         if self.process.is_some() {

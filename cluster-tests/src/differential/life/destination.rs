@@ -1,0 +1,55 @@
+//! The destination of a life.
+
+use anyhow::{Context, bail};
+use oms_testbed::{KafkaCluster, OmsNode, Server, ServerOptions};
+
+use super::{DestinationKind, backup::clear, judge::logs_column_names, server_options::small, topic::Topic};
+
+/// A server that one life after another writes to, or the present life's topic.
+pub(super) enum Destination {
+    Database(Box<Server>),
+    Kafka(Topic),
+}
+
+impl Destination {
+    /// All jobs use the same broker.
+    pub(super) async fn start(kind: DestinationKind, broker: Option<&KafkaCluster>) -> anyhow::Result<Self> {
+        let DestinationKind::Database(kind) = kind else {
+            return Ok(Self::Kafka(Topic::new(broker.context("there is no broker")?)));
+        };
+        let mut options = ServerOptions::destination();
+        if !kind.is_oceanbase() {
+            options = small(kind, options.binlog(true).gtid(true));
+        }
+        if logs_column_names(kind) {
+            options = options.set("binlog_row_metadata", "FULL");
+        }
+        let server = Box::pin(Server::start(kind, options)).await?;
+        Ok(Self::Database(Box::new(server)))
+    }
+
+    /// Gives the next life a destination without rows or messages.
+    pub(super) async fn reset(&mut self) -> anyhow::Result<()> {
+        match self {
+            Self::Database(server) => clear(server).await?,
+            Self::Kafka(topic) => topic.take_new_name(),
+        }
+        Ok(())
+    }
+
+    /// Registers it as the data source `dst`.
+    pub(super) async fn register(&self, node: &OmsNode) -> anyhow::Result<()> {
+        match self {
+            Self::Database(server) => Box::pin(node.register("dst", server)).await,
+            Self::Kafka(topic) => Box::pin(topic.register_broker(node, "dst")).await,
+        }
+    }
+
+    /// The server, for operations that only a database has.
+    pub(super) fn database(&mut self) -> anyhow::Result<&mut Server> {
+        match self {
+            Self::Database(server) => Ok(server.as_mut()),
+            Self::Kafka(_) => bail!("the destination is not a database"),
+        }
+    }
+}

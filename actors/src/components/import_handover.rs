@@ -4,7 +4,8 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_apply::ImportReport;
-use oms_core::{Claim, Failure, Sink, Source, TableName, TableNameMapping, TablePair, codes};
+use oms_connector::ColumnChanges;
+use oms_core::{Claim, ColumnType, Failure, Sink, Source, TableName, TableNameMapping, TablePair, codes};
 use oms_meta::MetaCommand;
 use oms_plan::qualified_name;
 use oms_proto::meta::{RequestTableCopy, TableRequest};
@@ -17,8 +18,29 @@ pub(crate) struct ImportHandover {
     pub(crate) metadata: Metadata,
     /// The source as it is now, if the import reads an earlier moment.
     pub(crate) present: Option<Arc<dyn Source>>,
+    /// `None` unless the source logs no DDL.
+    pub(crate) catalog: Option<Arc<dyn ColumnChanges>>,
     /// The tables that may be rebuilt without asking.
     pub(crate) rebuildable: BTreeSet<TableName>,
+}
+
+/// Whether a column of the source may be longer, or have more members, than schema migration would have left it at the destination.
+fn has_outgrown(pair: &TablePair) -> bool {
+    use ColumnType as T;
+    pair.source.columns.iter().any(|column| {
+        let there = pair
+            .destination
+            .column_index(&column.name)
+            .and_then(|at| pair.destination.columns.get(at));
+        there.is_some_and(|there| match (&column.ty, &there.ty) {
+            (T::VarChar { length, .. }, T::VarChar { length: room, .. }) => length > room,
+            (T::Integer { bytes, .. }, T::Integer { bytes: room, .. }) => bytes > room,
+            (T::Enum { members, .. }, T::Enum { members: room, .. }) => members.len() > room.len(),
+            // The labels of PostgreSQL's enums are not in their type.
+            (T::VarChar { .. }, T::Enum { .. }) => true,
+            _ => false,
+        })
+    })
 }
 
 impl ImportHandover {
@@ -86,10 +108,27 @@ impl ImportHandover {
                 Err(failure) if failure.is_transient() => return Err(failure),
                 Err(failure) => failure.code() == codes::src::TABLE_MISSING,
             };
+            let is_bad_value = table
+                .failure
+                .as_ref()
+                .is_some_and(|f| f.code() == codes::dst::VALUE_NOT_REPRESENTABLE);
+            let has_changed = has_changed
+                || is_bad_value && (read.is_some_and(has_outgrown) || self.was_altered(&table.table).await?);
             changed.extend(has_changed.then(|| table.table.clone()));
         }
         report.tables.retain(|table| !changed.contains(&table.table));
         Ok(())
+    }
+
+    /// Whether the Store has seen a change of the table in the catalog.
+    async fn was_altered(&self, name: &TableName) -> Result<bool, Failure> {
+        let Some(catalog) = &self.catalog else {
+            return Ok(false);
+        };
+        let tables = catalog.captured_tables().await?;
+        Ok(tables
+            .iter()
+            .any(|t| t.name == *name && (t.redefined_at.is_some() || t.columns_changed_at.is_some())))
     }
 
     /// Requests rebuilds of the `changed` tables, and copies of the other `unfinished` ones. Only those with a chunk checkpoint are

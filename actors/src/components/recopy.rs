@@ -10,6 +10,7 @@ use oms_core::{
 };
 use oms_meta::MetaCommand;
 use oms_proto::meta::ReportRecopy;
+use oms_transform::MergedTables;
 
 use super::{
     definitions::forget_definitions,
@@ -31,6 +32,7 @@ pub(crate) struct Recopy {
     pub(crate) repaired: Vec<TableNameMapping>,
     /// A repair deletes nothing: the destination has rows of its own.
     pub(crate) keeps_rows: bool,
+    pub(crate) merged: MergedTables,
     /// `None` in a project without incremental synchronization.
     pub(crate) sync: Option<StoppedSync>,
     /// The preparation has ended, with this position to report.
@@ -129,6 +131,7 @@ impl Recopy {
                     epoch: context.epoch,
                 },
                 keeps_rows: self.keeps_rows,
+                is_merged: self.merged.members(&table.source).is_some(),
             };
             let changes = repair.run(table, &state).await?;
             context.log.info(format!(

@@ -51,6 +51,8 @@ pub(super) struct TableRepair {
     pub(super) token: ClaimToken,
     /// Nothing is deleted: the destination has rows of its own.
     pub(super) keeps_rows: bool,
+    /// The table stands for several that are merged.
+    pub(super) is_merged: bool,
 }
 
 impl TableRepair {
@@ -74,7 +76,8 @@ impl TableRepair {
             sink: self.sink,
         };
         let (sender, mut receiver) = mpsc::channel(REPAIR_ROWS);
-        let reconciler = Reconciler::new(pairs, Arc::new(sides), server_charsets());
+        let unordered = self.is_merged.then(|| table.source.clone()).into_iter().collect();
+        let reconciler = Reconciler::new(pairs, Arc::new(sides), server_charsets()).with_unordered(unordered);
         let comparing = AbortOnDropHandle::new(tokio::spawn(reconciler.run(sender)));
         let mut applier = claim.applier(LaneId(0)).await?;
         let (mut found, mut changes) = (Vec::new(), 0);

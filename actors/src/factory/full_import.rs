@@ -67,6 +67,7 @@ impl Assignment<'_> {
         Ok(Some(ImportHandover {
             metadata: self.metadata(),
             present: present.transpose()?,
+            catalog: self.source.as_source()?.column_changes(project),
             rebuildable,
         }))
     }
@@ -127,6 +128,7 @@ impl Assignment<'_> {
             },
             repaired: named(project, &recopy.repaired),
             keeps_rows: full::config(spec).existing == ExistingPolicy::Ignore,
+            merged: oms_plan::merged(project),
             sync: steps_include(project, StepKind::IncrTransfer).then_some(sync),
             prepared: OnceLock::new(),
         }))

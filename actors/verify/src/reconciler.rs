@@ -1,9 +1,7 @@
-//! Computes the row changes that make the destination equal to the source, while neither side changes.
+//! Computes the row changes that make the destination equal to the source.
 //!
-//! The source is read from one consistent snapshot and nobody else writes to the destination, so every observed
-//! difference is real and, unlike in a verification, nothing is re-checked. Changes are emitted in an order in which
-//! they can be applied sequentially. All of them refer to the destination's initial state: apply them in one
-//! transaction.
+//! Unlike in a verification, nothing is re-checked: a caller whose source changes meanwhile must replay those changes in safe
+//! mode. Changes are emitted in an order in which they can be applied sequentially.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -81,6 +79,12 @@ impl Reconciler {
             },
             unordered: BTreeSet::new(),
         }
+    }
+
+    /// The same for a source that cannot give the keys of these tables in order, such as merged ones.
+    #[must_use]
+    pub fn with_unordered(self, unordered: BTreeSet<TableName>) -> Self {
+        Self { unordered, ..self }
     }
 
     /// The same with other settings of how much is read at once.

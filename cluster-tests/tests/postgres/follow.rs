@@ -82,6 +82,13 @@ async fn a_deployment_stops_nothing() {
     let views = "SELECT table_name FROM information_schema.views WHERE table_schema = 'shop' ORDER BY 1";
     assert_eq!(bed.at_destination(views).await.concat(), ["posts", "staff"]);
 
+    // The server does not describe a table again for a new label.
+    bed.run("INSERT INTO member VALUES (5, 'e', 'admin')").await;
+    bed.run("ALTER TYPE role ADD VALUE 'guest'").await;
+    bed.run("INSERT INTO member VALUES (6, 'f', 'guest')").await;
+    bed.caught_up().await;
+    bed.assert_same("*", "member").await;
+
     // A longer type needs no copy.
     let copies = || bed.node.log().matches(WAITS_FOR_COPY).count();
     let before = copies();
@@ -144,7 +151,8 @@ async fn truncate_does_not_empty_a_new_table_of_an_archive() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_that_change_during_the_import_are_rebuilt() {
     let bed = Bed::usual(
-        "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO a SELECT generate_series(1, 300)",
+        "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO a SELECT generate_series(1, 300);
+         CREATE TYPE e AS ENUM ('x'); CREATE TABLE c (id int PRIMARY KEY, v e); INSERT INTO c SELECT generate_series(1, 300), 'x'",
     )
     .await;
     let keys = "incremental: {ddl: follow}, full: {max_rows_per_second: 10, chunk_rows: 10}";
@@ -154,10 +162,13 @@ async fn tables_that_change_during_the_import_are_rebuilt() {
         .wait_step(&bed.node, StepKind::FullTransfer, &[StepState::Running]);
     importing.await.unwrap();
     omsnode(&bed.node, 0, "project pause test");
-    bed.run("ALTER TABLE a ADD n int DEFAULT 7; DROP TABLE b").await;
+    bed.run("ALTER TABLE a ADD n int DEFAULT 7; DROP TABLE b; ALTER TYPE e ADD VALUE 'y'")
+        .await;
+    bed.run("UPDATE c SET v = 'y'").await;
     omsnode(&bed.node, 0, "project tune test --full-rows-per-second 100000");
     omsnode(&bed.node, 0, "project resume test");
     omsnode(&bed.node, 0, "project watch test --until verified --timeout 2m");
     bed.assert_same("*", "a").await;
-    assert_eq!(bed.at_destination(NAMES).await, [["a"]]);
+    bed.assert_same("*", "c").await;
+    assert_eq!(bed.at_destination(NAMES).await, [["a"], ["c"]]);
 }

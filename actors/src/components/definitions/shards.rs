@@ -228,7 +228,7 @@ impl DdlPlanner {
         let in_place = (is_streaming && changed.len() == 1).then(|| shard.verdict(statement, converted));
         in_place.flatten().unwrap_or_else(|| {
             let reason = format!(
-                "{} is merged with other tables, whose rows this does not change",
+                "{} is merged with other tables, which this does not change",
                 shard.name
             );
             refuse(codes::schema::CONSTRUCT_NOT_SUPPORTED.as_str(), reason)

@@ -301,6 +301,13 @@ impl IncrSync {
                     if let SchemaOrigin::Manual(history) = &definitions {
                         Box::pin(history.forget_misfit(&failure)).await?;
                     }
+                    // A row with a new enum label can precede the log's signal of that change.
+                    if self.follows_catalog
+                        && is_about_a_row(&failure)
+                        && Box::pin(self.follow_catalog()).await?
+                    {
+                        return Ok(None);
+                    }
                     if self
                         .table_states
                         .as_ref()

@@ -6,7 +6,7 @@ use oms_core::{Failure, Position, Source, TableName, TableSchema, codes};
 use oms_transform::merge_problems;
 
 use super::{
-    TableStates,
+    TableStates, edited_objects,
     record::{CascadeTie, CopyBatch, CopyMode, DetachedTable, ParkCause, TablePhase, rebuilt_table},
 };
 
@@ -36,9 +36,11 @@ impl TableStates {
         let (record, now_ms) = (self.record(), self.settings.metadata.now_ms());
         let listed = self.settings.selection()?.listed;
         let tied = self.settings.with_project(|project| {
+            let edited = edited_objects(project);
             let follower = |name: &TableName, (other, leader): (&TableName, &DetachedTable)| {
                 let rebuilds = leader.mode == CopyMode::Rebuild
-                    && (leader.requested_at.is_some() || self.customization(project, name).is_none());
+                    && (leader.requested_at.is_some()
+                        || self.customization(project, &edited, name).is_none());
                 let mode = if rebuilds {
                     CopyMode::Rebuild
                 } else {

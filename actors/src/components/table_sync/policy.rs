@@ -58,8 +58,15 @@ impl StreamingTables {
 
 /// The tables and views that the user has created or edited at the destination.
 pub(crate) fn edited_objects(project: &ProjectRecord) -> BTreeSet<TableName> {
+    let destination = |o: &SchemaObject| TableName::new(&o.destination_database, &o.destination_table);
+    // Of merged tables only the first is created.
+    let created = project
+        .objects
+        .iter()
+        .filter(|o| o.kind() == ObjectKind::Table && o.started_at_ms != 0);
+    let created: BTreeSet<TableName> = created.map(destination).collect();
     let is_users = |o: &&SchemaObject| {
-        let was_there = o.kind() == ObjectKind::Table && o.started_at_ms == 0;
+        let was_there = o.kind() == ObjectKind::Table && !created.contains(&destination(o));
         o.state() != ObjectState::Removed && (o.edited || was_there)
     };
     project
@@ -71,11 +78,16 @@ pub(crate) fn edited_objects(project: &ProjectRecord) -> BTreeSet<TableName> {
 }
 
 impl TableStates {
-    /// What a rebuild of this table would lose or expose.
-    pub(super) fn customization(&self, project: &ProjectRecord, name: &TableName) -> Option<String> {
+    /// What a rebuild of this table would lose or expose. `edited` are the project's [`edited_objects`].
+    pub(super) fn customization(
+        &self,
+        project: &ProjectRecord,
+        edited: &BTreeSet<TableName>,
+        name: &TableName,
+    ) -> Option<String> {
         let what = if self.settings.filtered.contains(name) {
             "has a filter or a choice of columns"
-        } else if edited_objects(project).contains(name) {
+        } else if edited.contains(name) {
             "was created or edited by hand at the destination"
         } else if self.streaming.lock().extended.contains(name) {
             "has columns that only the destination has"
@@ -104,8 +116,12 @@ impl TableStates {
         }
         let mut group = self.settings.selection()?.with_shards(&self.record(), tables);
         add_tied(&mut group, &self.streaming.lock().ties);
-        let customized =
-            |project: &ProjectRecord| group.iter().find_map(|name| self.customization(project, name));
+        let customized = |project: &ProjectRecord| {
+            let edited = edited_objects(project);
+            group
+                .iter()
+                .find_map(|name| self.customization(project, &edited, name))
+        };
         if let Some(customization) = self.settings.with_project(customized)? {
             return Ok(Some(customization));
         }

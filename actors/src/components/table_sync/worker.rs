@@ -274,6 +274,12 @@ impl TableWorker {
                 sink: settings.copy_sink.clone(),
                 token: self.token()?,
                 keeps_rows: settings.import.existing == ExistingPolicy::Ignore,
+                is_merged: self
+                    .batch
+                    .hidden
+                    .iter()
+                    .filter_map(|name| self.record.tables.get(name))
+                    .any(|shard| shard.destination == table.destination),
             };
             let changes = repair
                 .run(&table, &state)

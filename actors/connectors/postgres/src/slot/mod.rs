@@ -152,7 +152,15 @@ impl Slot {
                         tables
                     }
                 };
-                PublicationRecord::create(session, self, &tables).await?
+                let mut record = PublicationRecord::create(session, self, &tables).await?;
+                // The watch may begin much later, such as after a pause.
+                if options.tables.has_ddl() && !options.for_messages {
+                    let mut signatures = signature::DefinitionSignature::of(session, &tables).await?;
+                    for table in &mut record.tables {
+                        table.signature = signatures.remove(&table.oid);
+                    }
+                }
+                record
             }
         };
         // A former owner may still wait in its creation, which ends with its connection.

@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use oms_proto::v1::{
     AddObjectsRequest, AddedColumn, DatabaseSelection, DdlDecision, DdlSynchronization, DecideDdlRequest,
-    IncrementalOptions, NameRule, ObjectChangeState, ObjectName, Project, ProjectSpec, ProjectState,
+    IncrementalOptions, NameRule, ObjectChangeState, ObjectName, ProjectSpec, ProjectState,
     RemoveObjectsRequest, StepKind, StepState, Steps, TableSelection,
 };
 use oms_testbed::{Client, ProjectClient, Scenario, ServerKind};
 
-use crate::wording::FILTER_COLUMN_CHANGED;
+use crate::{
+    objects::{hurry, is_copying, slow, wait_change},
+    wording::FILTER_COLUMN_CHANGED,
+};
 
 async fn run(client: &mut Client, statements: &[&str]) {
     for statement in statements {
@@ -168,11 +171,7 @@ async fn statements_about_chosen_rows_and_columns() {
     assert!(result.consistent, "{result:?}");
 }
 
-fn last(project: &Project) -> ObjectChangeState {
-    project.changes.last().map(|c| c.state()).unwrap_or_default()
-}
-
-/// A table joins while statements change it: each is executed once, by the sub-project or by the project. Then it leaves.
+/// DDL during its copy fails the addition of a table, and not the project. Once it has joined its DDL is replicated. Then it leaves.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_table_that_changes_joins_and_leaves() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
@@ -184,10 +183,11 @@ async fn a_table_that_changes_joins_and_leaves() {
         "CREATE TABLE d.a (id INT PRIMARY KEY)",
         "CREATE TABLE d.b (id INT PRIMARY KEY)",
         "INSERT INTO d.a VALUES (1)",
-        "INSERT INTO d.b VALUES (1000), (1001)",
+        "INSERT INTO d.b SELECT seq FROM d.seq_1000_to_10999",
     ];
     run(&mut from, &first).await;
     let mut spec = following(&scenario, vec![named("a")]);
+    spec.full = Some(slow());
     // A verification would find a table that changes.
     spec.steps = Some(Steps {
         schema: true,
@@ -214,46 +214,34 @@ async fn a_table_that_changes_joins_and_leaves() {
     };
     let mut projects = scenario.node.projects().await.unwrap();
     let added = projects.add_objects(request).await.unwrap().into_inner();
-    let sub = ProjectClient {
-        name: added.changes.last().unwrap().sub_project.clone(),
-    };
-    let follows = |p: &Project| {
-        let mut steps = p.steps.iter();
-        steps.any(|s| s.kind() == StepKind::IncrTransfer && s.state() == StepState::Monitoring)
-    };
-    sub.wait(&scenario.node, "following", follows).await.unwrap();
-    // All the time until it has joined, with a death in between.
-    let (mut n, mut killed) = (0, false);
-    loop {
-        let now = project.get(&scenario.node).await.unwrap();
-        let joined = last(&now) == ObjectChangeState::Succeeded;
-        assert!(now.error.is_none(), "{:?}\n{}", now.error, scenario.node.log());
-        let statements = [
+    project
+        .wait(&scenario.node, "the copy", is_copying)
+        .await
+        .unwrap();
+    scenario.node.kill().unwrap();
+    scenario.node.restart().await.unwrap();
+    let changes = |n: u32| {
+        [
             format!("ALTER TABLE d.b ADD c{n} INT DEFAULT {n}"),
             format!("INSERT INTO d.b (id) VALUES ({n})"),
             format!("UPDATE d.b SET c{n} = id WHERE id > 999"),
             format!("INSERT INTO d.a (id) VALUES ({n} + 100)"),
-        ];
-        for statement in &statements {
-            run(&mut from, &[statement]).await;
-        }
-        n += 1;
-        if joined {
-            break;
-        }
-        if now.state() == ProjectState::RunningMerging && !killed {
-            killed = true;
-            scenario.node.kill().unwrap();
-            scenario.node.restart().await.unwrap();
-        }
-    }
-    println!("{n} statements while the table joined; killed: {killed}");
+        ]
+    };
+    from.run_all(&changes(0)).await.unwrap();
+    let failed = wait_change(&project, &scenario.node, ObjectChangeState::Failed).await;
+    assert_eq!(failed.state(), ProjectState::RunningModifying);
+    hurry(&scenario.node, &added.changes.last().unwrap().sub_project).await;
+    let rebuild = ["project", "rebuild", &project.name, "--table", "d.b", "--yes"];
+    scenario.node.client(&rebuild).unwrap();
+    wait_change(&project, &scenario.node, ObjectChangeState::Succeeded).await;
+    from.run_all(&changes(1)).await.unwrap();
     caught_up(&scenario).await;
     scenario.assert_equal("d", &["a", "b"]).await.unwrap();
     let mut to = scenario.destination.client().await.unwrap();
     let columns =
         "SELECT COUNT(*) FROM information_schema.columns WHERE table_schema = 'd' AND table_name = 'b'";
-    assert_eq!(to.query_count(columns).await.unwrap(), n + 2);
+    assert_eq!(to.query_count(columns).await.unwrap(), 4);
 
     // What stops the project leaves it, and it goes on.
     run(
@@ -278,7 +266,7 @@ async fn a_table_that_changes_joins_and_leaves() {
     monitoring(&scenario, &project).await;
     caught_up(&scenario).await;
     scenario.assert_equal("d", &["a"]).await.unwrap();
-    assert_eq!(to.query_count("SELECT COUNT(*) FROM d.b").await.unwrap(), n + 2);
+    assert_eq!(to.query_count("SELECT COUNT(*) FROM d.b").await.unwrap(), 10_002);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,10 +21,13 @@ async fn a_deployment_comes_back(s: &Scenario) {
         "CREATE TABLE `load`.invoice (id INT PRIMARY KEY)",
         "INSERT INTO `load`.post VALUES (9, 'nine', 'me')",
         "INSERT INTO `load`.invoice VALUES (1)",
+        "CREATE TABLE `load`.tmp1 (id INT PRIMARY KEY)",
     ];
     sql(&s.destination, &deployment).await;
     reverse(s, "wait --timeout 2m").unwrap();
     assert_eq!(s.assert_equal("load", &["post", "invoice"]).await.unwrap(), 3);
+    let excluded = "SELECT COUNT(*) FROM information_schema.tables WHERE table_name = 'tmp1'";
+    assert_eq!(value(&s.source, excluded).await, "0");
 }
 
 /// The new log has other polling cycles than the lost one.
@@ -111,7 +114,7 @@ async fn the_fallback_lives_on() {
         "INSERT INTO `load`.post VALUES (1, 'first')",
     ];
     sql(&s.source, &tables).await;
-    launch(&s, "databases: [load]");
+    launch(&s, "rules: {include: ['loa?.*'], exclude: ['load.tmp*']}");
     for command in [
         "switchover start p --set-read-only --watch --yes",
         "watch p --until finished --timeout 2m",
@@ -122,7 +125,10 @@ async fn the_fallback_lives_on() {
     a_lost_change_log_loses_nothing(&mut s).await;
     bad_values_are_recorded_and_later_rows_arrive(&s).await;
 
-    // Single tables are repaired and copied under writes, as of one SCN.
+    ends(0, &s, "project release p --watch --yes");
+    ends(0, &s, "project delete p --yes");
+
+    // Single tables are repaired and copied under writes, as of one SCN, also without the forward project.
     let widened = ["ALTER TABLE `load`.post MODIFY title VARCHAR(20) CHARSET utf8mb4"];
     sql(&s.source, &widened).await;
     let load = Load::start(&s.destination, &options).await.unwrap();

@@ -1,9 +1,11 @@
-//! Large transactions and large values pass with bounded memory.
+//! Large transactions, large values and many tables pass with bounded memory.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use oms_proto::v1::{StepKind, StepState};
 use oms_testbed::{Client, Corpus, Scenario, ServerKind, ServerOptions};
 use tokio::time::Instant;
+
+use crate::stop_advice::{ends, sql};
 
 const ROWS: u64 = 2_000_000;
 /// Most memory that a node may have in RAM during a transaction of two million rows; stated in
@@ -11,6 +13,8 @@ const ROWS: u64 = 2_000_000;
 const LARGE_TRANSACTION: u64 = 500 << 20;
 /// Most memory that a node may have in RAM while values of 64 MB move.
 const LARGE_VALUES: u64 = 1_500 << 20;
+/// Most memory that a node may have in RAM for a project of 10,000 tables.
+const MANY_TABLES: u64 = 300 << 20;
 
 async fn wait_monitoring(scenario: &Scenario) {
     let states = [StepState::Monitoring];
@@ -149,4 +153,72 @@ async fn values_of_64_mb_to_seekdb() {
 #[tokio::test(flavor = "multi_thread")]
 async fn values_of_64_mb_to_mysql97() {
     large_values(ServerKind::Mysql97).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ten_thousand_tables_are_copied_again_in_one_batch() {
+    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
+        .await
+        .unwrap();
+    let names: Vec<String> = (0..10_000).map(|n| format!("d.t{n}")).collect();
+    let create = |name| format!("CREATE TABLE {name} (id INT PRIMARY KEY, v INT, n VARCHAR(40))");
+    let creates: Vec<String> = names.iter().map(create).collect();
+    let statements = ["CREATE DATABASE d"]
+        .into_iter()
+        .chain(creates.iter().map(String::as_str));
+    let statements: Vec<&str> = statements.collect();
+    tokio::join!(
+        sql(&scenario.source, &statements),
+        sql(&scenario.destination, &statements)
+    );
+    let mut source = scenario.source.client().await.unwrap();
+    for name in names.iter().step_by(10) {
+        source
+            .query_drop(&format!("INSERT INTO {name} VALUES (1, 1, 'x')"))
+            .await
+            .unwrap();
+    }
+    let position = source
+        .query_one("SELECT @@gtid_binlog_pos")
+        .await
+        .unwrap()
+        .unwrap();
+    let spec = format!(
+        "databases: [d]\nsteps: {{incremental: true}}\nstart_position: {position:?}\nincremental: {{ddl: follow}}"
+    );
+    let (code, said) = crate::stops::create(&scenario, &spec, " --start --until monitoring");
+    assert_eq!(code, 0, "{said}");
+
+    let began = Instant::now();
+    let tables: String = names.iter().map(|name| format!(" --table {name}")).collect();
+    ends(0, &scenario, &format!("project recopy p --yes{tables}"));
+    source
+        .query_drop("INSERT INTO d.t9999 VALUES (2, 2, 'during')")
+        .await
+        .unwrap();
+    ends(0, &scenario, "project wait p --timeout 15m");
+    let peak = scenario.node.peak_memory().unwrap();
+    println!(
+        "joined after {:.0?}; at most {} MiB in RAM",
+        began.elapsed(),
+        peak >> 20
+    );
+    assert!(peak <= MANY_TABLES, "{} MiB", peak >> 20);
+    source
+        .query_drop("INSERT INTO d.t9999 VALUES (3, 3, 'after')")
+        .await
+        .unwrap();
+    ends(0, &scenario, "project wait p --timeout 5m");
+    let mut destination = scenario.destination.client().await.unwrap();
+    for (name, rows) in names
+        .iter()
+        .step_by(10)
+        .map(|name| (name.as_str(), "1"))
+        .chain([("d.t9999", "2")])
+    {
+        let found = destination
+            .query_one(&format!("SELECT COUNT(*) FROM {name}"))
+            .await;
+        assert_eq!(found.unwrap().as_deref(), Some(rows), "{name}");
+    }
 }

@@ -26,7 +26,13 @@ async fn end_equal(route: Route, plans: Vec<Plan>) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn seeded_lives_end_equal() {
-    end_equal(Route::MARIADB, [0, 1, 2, 3].map(Plan::random).to_vec()).await;
+    use Operation::*;
+    let mut plans = [0, 1, 2, 3].map(Plan::random).to_vec();
+    plans.push(Plan {
+        operations: vec![Write, CatchUp, Alter, Write, SwitchOverAndBack],
+        ..Plan::random(1)
+    });
+    end_equal(Route::MARIADB, plans).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,7 +116,19 @@ async fn lives_from_postgres_and_to_kafka_end_equal() {
                     .all(|o| plan.operations.contains(o))
             })
             .unwrap();
-        let stops = end_equal(route, vec![plan]).await;
+        let during_copies = (destination == DestinationKind::Kafka).then(|| Plan {
+            operations: vec![
+                Alter,
+                ChangeTables,
+                Write,
+                Recopy,
+                MoveColumn,
+                Write,
+                ChangeTables,
+            ],
+            ..plan.clone()
+        });
+        let stops = end_equal(route, during_copies.into_iter().chain([plan]).collect()).await;
         assert!(stops.is_empty(), "{route}: {stops:?}");
     }
 }

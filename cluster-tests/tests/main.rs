@@ -62,6 +62,7 @@ mod kafka_releases;
 mod kafka_servers;
 mod kafka_sources;
 mod kafka_sync;
+mod kafka_table_states;
 mod keyless;
 mod keyless_changes;
 mod kill;

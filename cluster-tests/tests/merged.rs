@@ -5,7 +5,7 @@ use oms_proto::v1::{
     CreateProjectRequest, DatabaseSelection, DifferenceKind, MatchRules, Project, ProjectSpec,
     ResumeProjectRequest, StepKind, StepState, TableSelection,
 };
-use oms_testbed::{Load, LoadOptions, Scenario, ServerKind};
+use oms_testbed::{Load, LoadOptions, ProjectClient, Scenario, ServerKind};
 
 use crate::{
     stop_advice::{ends, sql},
@@ -299,13 +299,23 @@ async fn shards_take_added_columns_at_once_and_other_changes_when_all_have_them(
     )
     .await;
     assert_eq!(rows("id, n, v").await, "1:7:0,2:7:2,3:8:3,4:7:4");
+    assert!(!s.node.log().contains(WAITS_FOR_COPY));
+    // Rows of a shard without the column are expected to hold its default.
+    ends(0, &s, "project verify p --wait --timeout 2m");
+    sql(&s.destination, &["UPDATE d.whole SET n = 0 WHERE id IN (1, 3)"]).await;
+    let project = ProjectClient { name: "p".into() };
+    let result = project.verify(&s.node).await.unwrap();
+    assert_eq!((result.consistent, result.mismatched), (false, 2), "{result:?}");
+    ends(0, &s, "project repair p --until verified --yes --timeout 2m");
+    assert_eq!(rows("id, n, v").await, "1:7:0,2:7:2,3:8:3,4:7:4");
+    let copies = s.node.log().matches(WAITS_FOR_COPY).count();
     run("ALTER TABLE d.s1 ADD n INT NOT NULL DEFAULT 7 AFTER id; CREATE INDEX v ON d.s1 (v); CREATE INDEX v ON d.s2 (v); \
          CREATE TABLE d.s0 LIKE d.s1; INSERT INTO d.s0 VALUES (5, 5, 5); UPDATE d.s1 SET n = 9").await;
     assert_eq!(rows("id, n, v").await, "1:9:0,2:7:2,3:8:3,4:9:4,5:5:5");
     let indexes =
         "SELECT COUNT(*) FROM information_schema.statistics WHERE table_name = 'whole' AND index_name = 'v'";
     assert_eq!(value(&s.destination, indexes).await, "1");
-    assert!(!s.node.log().contains(WAITS_FOR_COPY));
+    assert_eq!(s.node.log().matches(WAITS_FOR_COPY).count(), copies);
 
     run("ALTER TABLE d.s1 DROP n; INSERT INTO d.s1 VALUES (6, 6)").await;
     until("parked shards", async || {

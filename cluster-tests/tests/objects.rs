@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use oms_proto::v1::{
     AddObjectsRequest, DatabaseSelection, DecideObjectChangeRequest, FullOptions, FullTuning,
-    ObjectChangeDecision, ObjectChangeState, ObjectName, Project, ProjectState, RemoveObjectsRequest,
-    StepKind, StepState, TableSelection, TuneProjectRequest,
+    ObjectChangeDecision, ObjectChangeState, ObjectName, OnExistingRows, Project, ProjectState,
+    RemoveObjectsRequest, SchemaOptions, StepKind, StepState, TableSelection, TableState, TuneProjectRequest,
 };
 use oms_testbed::{
     Auditor, Bank, BankOptions, Deployment, DeploymentOptions, LOAD_TABLES, Load, LoadOptions, OmsNode,
@@ -70,7 +70,11 @@ pub(crate) async fn add_table(project: &ProjectClient, node: &OmsNode, database:
     wait_change(project, node, ObjectChangeState::Succeeded).await;
 }
 
-async fn wait_change(project: &ProjectClient, node: &OmsNode, state: ObjectChangeState) -> Project {
+pub(crate) async fn wait_change(
+    project: &ProjectClient,
+    node: &OmsNode,
+    state: ObjectChangeState,
+) -> Project {
     let waited = project.wait(node, state.name(), |p| last(p) == state).await;
     match waited {
         Ok(project) => project,
@@ -81,7 +85,7 @@ async fn wait_change(project: &ProjectClient, node: &OmsNode, state: ObjectChang
     }
 }
 
-fn slow() -> FullOptions {
+pub(crate) fn slow() -> FullOptions {
     FullOptions {
         max_rows_per_second: 500,
         chunk_rows: 200,
@@ -90,8 +94,16 @@ fn slow() -> FullOptions {
     }
 }
 
-/// Takes the limit off the sub-project's full import.
-async fn hurry(node: &OmsNode, sub: &str) {
+/// Whether the project copies tables by its table states.
+pub(crate) fn is_copying(project: &Project) -> bool {
+    project
+        .table_states
+        .iter()
+        .any(|t| t.state() == TableState::Copying)
+}
+
+/// Takes the limit off the copy of added tables.
+pub(crate) async fn hurry(node: &OmsNode, sub: &str) {
     let request = TuneProjectRequest {
         project: sub.to_owned(),
         full: Some(FullTuning {
@@ -115,8 +127,9 @@ fn steps(project: &Project) -> String {
 }
 
 /// Tables with and without a key join under load on them and on what the project moves already; the node is killed while
-/// they are imported and at each step of the joining.
-async fn tables_join_under_load(destination: ServerKind) {
+/// they are copied and at each step of the joining. With `ignore` the sub-project copies them, as it does below feature level 8.
+async fn tables_join_under_load(destination: ServerKind, existing: OnExistingRows) {
+    let by_sub_project = existing == OnExistingRows::Ignore;
     let mut scenario = Scenario::start(ServerKind::MariaDb, destination).await.unwrap();
     let load_options = LoadOptions::default();
     Load::prepare(&scenario.source, &load_options, 2_000)
@@ -131,7 +144,13 @@ async fn tables_join_under_load(destination: ServerKind) {
     Bank::prepare(&scenario.source, &bank_options).await.unwrap();
     let load = Load::start(&scenario.source, &load_options).await.unwrap();
     let bank = Bank::start(&scenario.source, &bank_options).await.unwrap();
-    scenario.launch(scenario.spec(&["load"])).await.unwrap();
+    let mut spec = scenario.spec(&["load"]);
+    spec.full = Some(FullOptions {
+        chunk_rows: 500,
+        on_existing_rows: existing as i32,
+        ..Default::default()
+    });
+    scenario.launch(spec).await.unwrap();
     let project = scenario.project.clone();
     let followed = |p: &Project| {
         p.steps
@@ -139,7 +158,13 @@ async fn tables_join_under_load(destination: ServerKind) {
             .any(|s| s.kind() == StepKind::IncrTransfer && s.state() == StepState::Monitoring)
     };
     project.wait(&scenario.node, "following", followed).await.unwrap();
-    let set = ["project", "set", "test", "incremental.lanes=4"];
+    let set = [
+        "project",
+        "set",
+        "test",
+        "incremental.lanes=4",
+        "full.max_rows_per_second=200",
+    ];
     scenario.node.client(&set).unwrap();
 
     let before = project.get(&scenario.node).await.unwrap();
@@ -164,20 +189,27 @@ async fn tables_join_under_load(destination: ServerKind) {
             .any(|s| s.kind() == StepKind::FullTransfer && s.state() != StepState::Init)
     };
     sub.wait(&scenario.node, "the copy", copying).await.unwrap();
+    if !by_sub_project {
+        project
+            .wait(&scenario.node, "the copy", is_copying)
+            .await
+            .unwrap();
+    }
     scenario.node.kill().unwrap();
     scenario.node.restart().await.unwrap();
+    let mut now = project.get(&scenario.node).await.unwrap();
+    assert_eq!(last(&now), ObjectChangeState::Running, "{:?}", now.changes);
+    assert_eq!(now.changes.last().unwrap().selected, !by_sub_project);
+    hurry(&scenario.node, &sub.name).await;
     // At each step of the joining: what the project says is seen, and it dies.
-    let merging =
-        |p: &Project| p.state() == ProjectState::RunningMerging || last(p) == ObjectChangeState::Succeeded;
     let mut seen = Vec::new();
-    let mut now = project
-        .wait(&scenario.node, "the joining", merging)
-        .await
-        .unwrap();
     while last(&now) != ObjectChangeState::Succeeded {
         let change = now.changes.last().unwrap();
-        if change.state() == ObjectChangeState::Integrating && !seen.contains(&change.phase()) {
-            seen.push(change.phase());
+        assert!(change.error.is_none(), "{change:?}");
+        let step = (change.phase(), now.table_states.first().map(|t| t.state()));
+        let joins = change.selected || change.state() == ObjectChangeState::Integrating;
+        if joins && !seen.contains(&step) {
+            seen.push(step);
             scenario.node.kill().unwrap();
             scenario.node.restart().await.unwrap();
         }
@@ -225,12 +257,21 @@ async fn tables_join_under_load(destination: ServerKind) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_join_mariadb() {
-    Box::pin(tables_join_under_load(ServerKind::MariaDb)).await;
+    Box::pin(tables_join_under_load(ServerKind::MariaDb, OnExistingRows::Stop)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tables_join_by_hold_drain_and_join() {
+    Box::pin(tables_join_under_load(
+        ServerKind::MariaDb,
+        OnExistingRows::Ignore,
+    ))
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_join_seekdb() {
-    Box::pin(tables_join_under_load(ServerKind::SeekDb)).await;
+    Box::pin(tables_join_under_load(ServerKind::SeekDb, OnExistingRows::Stop)).await;
 }
 
 /// Nodes die while a table is imported and while it joins; others go on.
@@ -244,17 +285,16 @@ async fn a_table_joins_while_nodes_die() {
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();
     let project = d.project.clone();
     let name = project.name.clone();
+    let throttle = ["project", "set", &name, "full.max_rows_per_second=200"];
+    d.cluster.node(1).client(&throttle).unwrap();
     let added = add(d.cluster.node(1), &name, vec![tables("load", &LOAD_TABLES)])
         .await
         .unwrap();
     let sub = added.changes.last().unwrap().sub_project.clone();
-    let sub = ProjectClient { name: sub };
-    let full = |p: &Project| {
-        p.steps
-            .iter()
-            .any(|s| s.kind() == StepKind::FullTransfer && s.state() != StepState::Init)
-    };
-    sub.wait(d.cluster.node(1), "the copy", full).await.unwrap();
+    project
+        .wait(d.cluster.node(1), "the copy", is_copying)
+        .await
+        .unwrap();
     let dies = async |d: &mut Deployment, component: String| {
         let asked = d.cluster.other_than(&[]).unwrap();
         let all = d.cluster.components(asked).await.unwrap();
@@ -265,15 +305,17 @@ async fn a_table_joins_while_nodes_die() {
         d.cluster.node_mut(victim).kill().unwrap();
         victim
     };
-    let victim = dies(&mut d, format!("{}.full-import", sub.name)).await;
+    let sync = format!("{}.incr-sync", added.id);
+    let victim = dies(&mut d, sync.clone()).await;
+    d.flows(&bank, Duration::from_secs(120)).await.unwrap();
     let asked = d.cluster.other_than(&[victim]).unwrap();
-    let merging = |p: &Project| p.state() == ProjectState::RunningMerging;
-    let merged = project
-        .wait(d.cluster.node(asked), "the joining", merging)
+    hurry(d.cluster.node(asked), &sub).await;
+    project
+        .wait(d.cluster.node(asked), "the joining", |p| !is_copying(p))
         .await
         .unwrap();
     d.cluster.start(victim, None).await.unwrap();
-    let second = dies(&mut d, format!("{}.incr-sync", merged.id)).await;
+    let second = dies(&mut d, sync).await;
     let asked = d.cluster.other_than(&[second]).unwrap();
     wait_change(&project, d.cluster.node(asked), ObjectChangeState::Succeeded).await;
     d.cluster.start(second, None).await.unwrap();
@@ -316,6 +358,10 @@ async fn objects_come_and_go() {
     let mut spec = scenario.spec(&[]);
     spec.databases = vec![tables("shop", &["a", "e"])];
     spec.full = Some(slow());
+    spec.schema = Some(SchemaOptions {
+        postpone_indexes: true,
+        ..Default::default()
+    });
     let refusal = |answer: Result<Project, Status>, part: &str| {
         let status = answer.unwrap_err();
         assert!(status.message().contains(part), "{part}: {status}");
@@ -402,7 +448,12 @@ async fn objects_come_and_go() {
     assert!(sub.pause(node).await.unwrap().is_err());
     node.client(&["project", "objects", "abort", "test", "--yes"])
         .unwrap();
-    wait_change(project, node, ObjectChangeState::Aborted).await;
+    let aborted = wait_change(project, node, ObjectChangeState::Aborted).await;
+    assert_eq!(
+        aborted.spec.unwrap().databases,
+        [tables("shop", &["a", "e", "b"])]
+    );
+    project.wait_caught_up(node).await.unwrap();
     assert!(there.query_count(rows).await.unwrap() > 0);
     let gone = async || sub.get(node).await.is_err();
     while !gone().await {
@@ -415,13 +466,58 @@ async fn objects_come_and_go() {
     let failed = wait_change(project, node, ObjectChangeState::Failed).await;
     assert_eq!(failed.state(), ProjectState::RunningModifying);
     let error = failed.changes.last().unwrap().error.clone().unwrap();
-    println!("into a table with rows: {} {}", error.code, error.message);
+    assert_eq!(error.code, "OMS-IMPORT-0001", "{error:?}");
+    let waited = format!("{:#}", node.client(&["project", "wait", "test"]).unwrap_err());
+    assert!(waited.contains("OMS-API-0017"), "{waited}");
     let failed_sub = failed.changes.last().unwrap().sub_project.clone();
     there.query_drop("DELETE FROM shop.`c.d`").await.unwrap();
     decide(node, "test", ObjectChangeDecision::Retry).await.unwrap();
     hurry(node, &failed_sub).await;
     wait_change(project, node, ObjectChangeState::Succeeded).await;
     scenario.assert_equal("shop", &["a", "b", "c.d"]).await.unwrap();
+
+    // A retry accepts the destination's rows. Indexes and keys are created, and the added tables are verified.
+    let with_rows = "CREATE TABLE shop.f (id INT PRIMARY KEY)";
+    source
+        .run_all(&[
+            with_rows,
+            "INSERT INTO shop.f VALUES (1)",
+            "CREATE TABLE shop.g (id INT PRIMARY KEY, v INT, KEY kv (v))",
+            "CREATE TABLE shop.h (id INT PRIMARY KEY, CONSTRAINT to_g FOREIGN KEY (id) REFERENCES shop.g (id))",
+        ])
+        .await
+        .unwrap();
+    there
+        .run_all(&[with_rows, "INSERT INTO shop.f VALUES (9)"])
+        .await
+        .unwrap();
+    let watch = "project objects add test --table shop.f --table shop.g --table shop.h --watch --timeout 2m";
+    let watched = node.client(&Vec::from_iter(watch.split(' ')));
+    let watched = format!("{:#}", watched.unwrap_err());
+    assert!(watched.contains("OMS-API-0017"), "{watched}");
+    decide(node, "test", ObjectChangeDecision::Retry).await.unwrap();
+    project.wait_caught_up(node).await.unwrap();
+    let kept = there
+        .query_strings("SELECT id FROM shop.f ORDER BY id")
+        .await
+        .unwrap();
+    assert_eq!(kept, [["1"], ["9"]]);
+    for (view, column, name) in [
+        ("statistics", "index_name", "kv"),
+        ("referential_constraints", "constraint_name", "to_g"),
+    ] {
+        let found = format!("SELECT COUNT(*) FROM information_schema.{view} WHERE {column} = '{name}'");
+        assert_eq!(there.query_count(&found).await.unwrap(), 1, "{name}");
+    }
+    project
+        .wait_step(node, StepKind::FullVerifier, &[StepState::Finished])
+        .await
+        .unwrap();
+    let verified = project.verified_tables(node).await.unwrap();
+    assert!(
+        verified.iter().any(|t| t.table == "f" && t.destination_only == 1),
+        "{verified:?}"
+    );
 
     // Running: changes of what was removed are applied no more, all others are.
     refusal(

@@ -1,18 +1,30 @@
 //! Whole projects from OceanBase, which has no log that could be followed: it is read in rounds.
 #![allow(clippy::print_stdout)]
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
 
 use oms_proto::v1::{
-    CreateProjectRequest, DatabaseSelection, DdlSynchronization, FullOptions, ListComponentsRequest, Project,
-    ProjectSpec, ProjectState, SetProjectRequest, Setting, StepKind, StepState, TableSelection,
+    Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, DatabaseSelection,
+    DdlSynchronization, FullOptions, ListComponentsRequest, Project, ProjectSpec, ProjectState,
+    SetProjectRequest, Setting, StepKind, StepState, TableSelection,
 };
 use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::{TcpListener, TcpStream},
+};
 
-use crate::{stop_advice::ends, wording::CANNOT_MERGE};
+use crate::{
+    stop_advice::{ends, sql},
+    table_states::until,
+    wording::CANNOT_MERGE,
+};
 
-const OTHERS: [&str; 7] = [
-    "swaps", "parted", "large", "loose", "noted", "parents", "children",
+const OTHERS: [&str; 8] = [
+    "swaps", "parted", "large", "loose", "noted", "parents", "children", "measured",
 ];
 
 /// How long a server may take to forget rows that it need not keep.
@@ -33,6 +45,8 @@ async fn prepare(scenario: &Scenario) {
         "CREATE TABLE load.parents (id INT PRIMARY KEY, CONSTRAINT plus CHECK (id > 0))",
         "CREATE TABLE load.children (id INT PRIMARY KEY, p INT, CONSTRAINT f FOREIGN KEY (p) REFERENCES load.parents (id))",
         "CREATE TABLE load.loose (a INT, b VARCHAR(20)) PARTITION BY HASH (a) PARTITIONS 3",
+        "CREATE TABLE load.measured (f FLOAT, d DOUBLE, n INT, PRIMARY KEY (f, d))",
+        "INSERT INTO load.measured VALUES (0.1, 0.1, 1), (16777217, 1e300, 2), (-1.5e-30, 0.30000000000000004, 3), (0.1, 0.3, 4)",
         "INSERT INTO load.swaps VALUES (1, 1, 'a'), (2, 2, 'b'), (3, 3, 'c'), (4, 4, NULL)",
         "INSERT INTO load.parted VALUES (1, 1, 'x'), (2, 200, 'y'), (3, 99, 'z')",
         "INSERT INTO load.large VALUES (1, REPEAT('ä', 400000), REPEAT(X'00ff', 300000), '{\"a\": [1, 2]}'), (2, NULL, '', NULL)",
@@ -81,6 +95,10 @@ async fn change(scenario: &Scenario) {
         "DELETE FROM load.loose WHERE a = 1 LIMIT 1",
         "INSERT INTO load.loose VALUES (2, 'other'), (2, 'other'), (5, NULL)",
         "UPDATE load.loose SET b = 'moved', a = 7 WHERE a IS NULL",
+        "UPDATE load.measured SET n = 10 WHERE n = 1",
+        "UPDATE load.measured SET f = 0.7, d = d / 3 WHERE n = 2",
+        "DELETE FROM load.measured WHERE n = 3",
+        "INSERT INTO load.measured VALUES (3.4e38, -2.5e-300, 5)",
     ];
     for statement in statements {
         client.query_drop(statement).await.unwrap();
@@ -404,6 +422,112 @@ async fn nothing_is_skipped_that_the_source_has_forgotten() {
     assert_eq!(scenario.assert_equal("slow", &["t"]).await.unwrap(), 500);
 }
 
+/// Forwards a connection to a port of this machine, and notes the queries and the statements that are prepared or executed.
+async fn note_statements(
+    mut client: TcpStream,
+    port: u16,
+    noted: Arc<Mutex<Vec<String>>>,
+) -> std::io::Result<()> {
+    let mut server = TcpStream::connect(("127.0.0.1", port)).await?;
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
+    let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
+        (client.split(), server.split());
+    let commands = async {
+        while let Ok(head) = from_client.read_u32_le().await {
+            let mut payload = vec![0; (head & 0xff_ffff) as usize];
+            from_client.read_exact(&mut payload).await?;
+            if let (0, [0x03 | 0x16 | 0x17, text @ ..]) = (head >> 24, payload.as_slice()) {
+                noted
+                    .lock()
+                    .unwrap()
+                    .push(String::from_utf8_lossy(text).into_owned());
+            }
+            to_server
+                .write_all(&[&head.to_le_bytes()[..], &payload[..]].concat())
+                .await?;
+        }
+        Ok::<(), std::io::Error>(())
+    };
+    tokio::select! {
+        ended = commands => ended,
+        ended = tokio::io::copy(&mut from_server, &mut to_client) => ended.map(drop),
+    }
+}
+
+async fn idle_tables_cost_no_statements_of_their_own(scenario: &Scenario) {
+    let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
+    let (source, noted) = (&scenario.source, Arc::<Mutex<Vec<String>>>::default());
+    let request = CreateDataSourceRequest {
+        name: "counted".to_owned(),
+        connection: Some(Connection {
+            kind: DataSourceKind::Oceanbase as i32,
+            host: "127.0.0.1".to_owned(),
+            port: listener.local_addr().unwrap().port().into(),
+            user: source.oms_user().to_owned(),
+            ..Default::default()
+        }),
+        password: source.password().to_owned(),
+        ..Default::default()
+    };
+    let (port, notes) = (source.port(), noted.clone());
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            tokio::spawn(note_statements(client, port, notes.clone()));
+        }
+    });
+    let mut data_sources = scenario.node.data_sources().await.unwrap();
+    data_sources.create_data_source(request).await.unwrap();
+    sql(
+        source,
+        &[
+            "CREATE DATABASE idle",
+            "CREATE TABLE idle.t0 (id INT PRIMARY KEY)",
+        ],
+    )
+    .await;
+    let spec = "{name: idle, source: counted, destination: dst, databases: [{name: idle}], \
+                steps: {schema: true, full: true, incremental: true}, incremental: {ddl: follow}}";
+    scenario
+        .node
+        .launch(yaml_serde::from_str(spec).unwrap())
+        .await
+        .unwrap();
+    ends(0, scenario, "project watch idle --until monitoring --timeout 2m");
+
+    // Each cycle reads the server's DDL once. Other components send statements too, so the shortest cycle counts.
+    let cycles = || -> Vec<Vec<String>> {
+        let noted = noted.lock().unwrap();
+        let mut cycles: Vec<_> = noted
+            .split(|text| text.contains("ddl_stmt_str"))
+            .skip(1)
+            .map(<[String]>::to_vec)
+            .collect();
+        cycles.pop();
+        cycles
+    };
+    let shortest_cycle = async || {
+        ends(0, scenario, "project wait idle --timeout 2m");
+        noted.lock().unwrap().clear();
+        until("five cycles", async || cycles().len() >= 5).await;
+        cycles().into_iter().min_by_key(Vec::len).unwrap()
+    };
+    let of_one = shortest_cycle().await;
+    for number in 1..=15 {
+        sql(
+            source,
+            &[&format!("CREATE TABLE idle.t{number} (id INT PRIMARY KEY)")],
+        )
+        .await;
+    }
+    let of_many = shortest_cycle().await;
+    assert!(
+        of_many.iter().any(|text| text.contains("`idle`.`t15`")),
+        "{of_many:#?}"
+    );
+    assert!(of_many.len() <= of_one.len() + 3, "{of_one:#?}\n{of_many:#?}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_are_added_and_removed_but_not_merged() {
     let scenario = Scenario::start(ServerKind::SeekDb, ServerKind::MariaDb)
@@ -462,6 +586,7 @@ async fn tables_are_added_and_removed_but_not_merged() {
     root.query_drop("INSERT INTO shop.two VALUES (3)").await.unwrap();
     project.wait_caught_up(&scenario.node).await.unwrap();
     assert_eq!(scenario.assert_equal("shop", &["two"]).await.unwrap(), 3);
+    Box::pin(idle_tables_cost_no_statements_of_their_own(&scenario)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

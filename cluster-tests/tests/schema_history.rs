@@ -209,21 +209,8 @@ async fn definitions_that_the_history_lacks() {
 }
 
 async fn add_table(scenario: &Scenario, table: &str) {
-    let joined = || {
-        ends(0, scenario, "project objects changes p")
-            .matches("succeeded")
-            .count()
-    };
-    let (before, began) = (joined(), Instant::now());
     ends(0, scenario, &format!("project objects add p --table {table}"));
-    while joined() == before {
-        assert!(
-            began.elapsed() < PATIENCE,
-            "{}",
-            ends(0, scenario, "project show p")
-        );
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    ends(0, scenario, "project watch p --until verified --timeout 2m");
     ends(0, scenario, "project wait p");
 }
 

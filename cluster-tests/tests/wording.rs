@@ -200,6 +200,9 @@ phrases! {
     "actors/src/components/table_sync/states.rs" {
         WAITS_FOR_COPY = "waits to be copied",
     }
+    "actors/src/components/table_sync/worker.rs" {
+        WITHOUT_TRUNCATE = "is rebuilt without a TRUNCATE message",
+    }
     "actors/src/supervision/supervisor.rs" {
         ENDED_AS_FENCED = "ended as fenced",
     }

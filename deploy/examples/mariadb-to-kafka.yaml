@@ -24,8 +24,10 @@ share_log: false
 incremental:
   # Without the step `full`, changes may be taken from a time in the past on, as far as the source's log reaches back:
   # start_at: 2026-01-31T08:30:00+08:00
-  # follow: statements that define selected tables are sent, in their place. stop: they stop the project.
-  ddl: stop
+  # follow: statements that define selected tables are sent, in their place. stop, the default: they stop the project.
+  ddl: follow
+  # park: an error of one table leaves that table out, and the others go on. stop, the default: it stops the project.
+  on_table_error: park
 
 kafka:
   # default, default_with_schema, canal, dataworks_v2, shareplex, debezium, debezium_flatten, debezium_smt or maxwell

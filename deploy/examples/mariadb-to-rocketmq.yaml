@@ -21,6 +21,12 @@ databases:
 # Read the source's log together with other projects that say so, instead of each for itself.
 share_log: false
 
+incremental:
+  # follow: statements that define selected tables are sent, in their place. stop, the default: they stop the project.
+  ddl: follow
+  # park: an error of one table leaves that table out, and the others go on. stop, the default: it stops the project.
+  on_table_error: park
+
 rocketmq:
   # default, default_with_schema, canal, dataworks_v2, shareplex, debezium, debezium_flatten or debezium_smt
   # (node/docs/design/message-formats.md).

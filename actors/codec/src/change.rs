@@ -39,6 +39,12 @@ pub enum Change<'a> {
         /// The row that was deleted.
         before: &'a Row,
     },
+    /// Consumers must forget all rows of the table: Debezium's truncate event. Only for settings with
+    /// [`crate::MessageSettings::has_truncate_event`].
+    Truncate {
+        /// The table, from [`TablePlan::without_columns`].
+        table: &'a TablePlan,
+    },
     /// A statement changed a definition.
     Ddl(Ddl<'a>),
     /// Nothing happened up to now.

@@ -50,6 +50,9 @@ impl Encoder {
         moment: &ChangeMetadata<'_>,
         out: &mut Vec<u8>,
     ) -> Result<EncodeOutcome, CodecError> {
+        if matches!(change, Change::Truncate { .. }) && !self.settings.has_truncate_event() {
+            return Ok(EncodeOutcome::Nothing);
+        }
         let before = out.len();
         let input = EnvelopeInput {
             settings: &self.settings,
@@ -75,7 +78,7 @@ impl Encoder {
 
     /// Whether the format can tell a statement at all.
     pub fn has_ddl(&self) -> bool {
-        !self.settings.format.is_debezium() && self.settings.tool() != Some(UpstreamTool::Maxwell)
+        self.settings.has_ddl()
     }
 
     /// Whether messages may depend on [`ChangeMetadata::transaction`] and [`ChangeMetadata::unique_id`].

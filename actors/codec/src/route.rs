@@ -87,7 +87,9 @@ impl Router {
         let written = key.get(start..).unwrap_or_default();
         let target = match (self.rule, change) {
             (PartitionRule::One { partition }, _) => PartitionTarget::One(partition),
-            (_, Change::Heartbeat) | (PartitionRule::Hash, Change::Ddl(_)) => PartitionTarget::Every,
+            (_, Change::Heartbeat) | (PartitionRule::Hash, Change::Ddl(_) | Change::Truncate { .. }) => {
+                PartitionTarget::Every
+            }
             (PartitionRule::Table, Change::Ddl(ddl)) if ddl.table.is_none() => PartitionTarget::Every,
             _ => by(written),
         };
@@ -190,7 +192,14 @@ fn own_key(images: &RowImages<'_>, start: usize, key: &mut Vec<u8>) -> Result<()
     match tool {
         UpstreamTool::Debezium => match images.before.or(images.after) {
             Some(row) => debezium_key(table, row, MessagePart::Key, key),
-            None => Ok(()),
+            // Debezium's truncate event has no key, which a compacted topic refuses. Kafka Connect reads these as none.
+            None => {
+                key.extend_from_slice(match table.schemas {
+                    Some(_) => br#"{"schema":null,"payload":null}"#.as_slice(),
+                    None => b"null".as_slice(),
+                });
+                Ok(())
+            }
         },
         _ => match images.latest() {
             Some(row) => maxwell_key(table, row, key),

@@ -229,6 +229,22 @@ impl MessageSettings {
         }
     }
 
+    /// Whether there are messages for statements.
+    pub(crate) fn has_ddl(&self) -> bool {
+        !self.format.is_debezium() && self.tool() != Some(UpstreamTool::Maxwell)
+    }
+
+    /// Whether [`crate::Change::Truncate`] has a message. It needs Debezium's envelope, and Avro has no key for it that a
+    /// compacted topic takes.
+    pub fn has_truncate_event(&self) -> bool {
+        matches!(self.format, Format::Debezium | Format::DebeziumFlatten) && self.encoding == Encoding::Json
+    }
+
+    /// Whether consumers can be told to forget a table's rows, by a statement or an event.
+    pub fn can_truncate(&self) -> bool {
+        self.has_ddl() || self.has_truncate_event()
+    }
+
     /// What Debezium calls its connector for the source.
     pub(crate) fn connector(&self) -> &'static str {
         match self.db_type {

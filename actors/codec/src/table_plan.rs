@@ -133,6 +133,23 @@ impl TablePlan {
         Ok(plan)
     }
 
+    /// A table for messages that have no row, so that it need not exist any more.
+    ///
+    /// # Errors
+    /// As [`TablePlan::new`].
+    pub fn without_columns(name: &TableName, settings: &MessageSettings) -> Result<Self, CodecError> {
+        let schema = TableSchema {
+            name: name.clone(),
+            engine: String::new(),
+            columns: Vec::new(),
+            keys: Vec::new(),
+            estimated_rows: 0,
+            estimated_bytes: 0,
+            cascades: Vec::new(),
+        };
+        Self::new(Arc::new(schema), settings, None, &[])
+    }
+
     /// The schemas that a registry must know before messages are written; none where messages are JSON.
     pub fn avro_schemas(&self) -> Option<AvroSchemas<'_>> {
         let schemas = self

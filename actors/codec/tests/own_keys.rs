@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use bed::{int, plan, row, settings, table, varchar};
 use oms_codec::{
-    Change, Dialect, Format, MessageSettings, PartitionRule, PartitionTarget, Router, SchemaBlock, TablePlan,
-    murmur2,
+    Change, ChangeMetadata, Dialect, EncodeOutcome, Encoder, Encoding, Format, MessageSettings,
+    PartitionRule, PartitionTarget, Router, SchemaBlock, TablePlan, murmur2,
 };
-use oms_core::{TableSchema, Value};
+use oms_core::{TableName, TableSchema, Value};
 
 fn upstream(format: Format) -> MessageSettings {
     MessageSettings {
@@ -132,4 +132,51 @@ fn a_tombstone_forgets_one_row_only() {
         &[],
         PartitionRule::Table
     ));
+}
+
+/// The key and the value of a truncate event, if the format has one.
+fn truncate_event(settings: &MessageSettings) -> Option<(String, String)> {
+    let table = TablePlan::without_columns(&TableName::new("shop", "items"), settings).expect("a table");
+    let (change, mut key, mut value) = (Change::Truncate { table: &table }, Vec::new(), Vec::new());
+    let target = Router::new(PartitionRule::Hash, false).route(&change, 3, &mut key);
+    assert_eq!(target.expect("it needs no row"), PartitionTarget::Every);
+    let encoder = Encoder::new(settings.clone()).expect("valid settings");
+    let outcome = encoder.encode(&change, &ChangeMetadata::default(), &mut value);
+    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
+    (outcome.expect("it has no values") == EncodeOutcome::Message).then(|| (text(key), text(value)))
+}
+
+#[test]
+fn only_debeziums_envelope_in_json_has_a_truncate_event() {
+    let with_schema = MessageSettings {
+        schema: SchemaBlock::Connect,
+        ..upstream(Format::Debezium)
+    };
+    for (settings, wanted) in [
+        (upstream(Format::Debezium), "null"),
+        (with_schema, r#"{"schema":null,"payload":null}"#),
+        (settings(Format::Debezium), "shop.items"),
+        (settings(Format::DebeziumFlatten), "shop.items"),
+    ] {
+        let (key, value) = truncate_event(&settings).expect("an event");
+        assert_eq!(key, wanted);
+        let value: serde_json::Value = serde_json::from_str(&value).expect("JSON");
+        let payload = value.get("payload").unwrap_or(&value);
+        assert!(
+            payload["op"] == "t" && payload["source"]["table"] == "items",
+            "{value}"
+        );
+        assert!(
+            payload["before"].is_null() && payload["after"].is_null(),
+            "{value}"
+        );
+    }
+    let avro = MessageSettings {
+        encoding: Encoding::Avro,
+        ..upstream(Format::Debezium)
+    };
+    for settings in [avro, settings(Format::DebeziumSmt), upstream(Format::Maxwell)] {
+        assert_eq!(truncate_event(&settings), None, "{settings:?}");
+        assert!(!settings.can_truncate(), "{settings:?}");
+    }
 }

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
-use oms_core::{Failure, Position, TableName, TableNameMapping};
+use oms_core::{Failure, TableName, TableNameMapping};
+
+use crate::{SchemaChange, SchemaEffect};
 
 /// Compares the columns of a project's tables at the source and the destination.
 #[async_trait]
@@ -35,27 +37,32 @@ pub trait ColumnChanges: Send + Sync {
     async fn redefined(&self, tables: &[TableName]) -> Result<Option<(TableName, String)>, Failure>;
 }
 
-/// A table or view whose definition the Store watches. Each position is after the change that it stands for.
+/// A table or view whose definition the Store watches.
 #[derive(Clone, Debug)]
 pub struct CapturedTable {
     /// At the source.
     pub name: TableName,
-    /// Its last change after which its rows at the destination cannot follow: it was created, dropped, renamed or altered.
-    pub redefined_at: Option<Position>,
-    /// Its last change after which rows may be gone or have other keys, without a logged change.
-    pub replaced_at: Option<Position>,
-    /// The change of `redefined_at`, as a phrase that follows its name.
-    pub how: String,
-    /// Its last change of defaults, indexes or constraints after which its rows still replicate.
-    pub adjusted_at: Option<Position>,
-    /// When a column was last added, dropped or widened.
-    pub columns_changed_at: Option<Position>,
+    /// Its last change of each effect. One that is gone has a removal in place of a change of its definition.
+    pub changes: Vec<SchemaChange>,
     /// It is a view.
     pub is_view: bool,
     /// It was dropped or renamed.
     pub is_gone: bool,
     /// Why its changes are not captured, with the remedy.
     pub obstacle: Option<String>,
+}
+
+impl CapturedTable {
+    /// Its last change with this effect.
+    pub fn last(&self, effect: SchemaEffect) -> Option<&SchemaChange> {
+        self.changes.iter().find(|change| change.effect == effect)
+    }
+
+    /// Its last change after which the destination's table cannot follow.
+    pub fn redefinition(&self) -> Option<&SchemaChange> {
+        self.last(SchemaEffect::Removal)
+            .or(self.last(SchemaEffect::Definition))
+    }
 }
 
 /// The column changes to apply at the destination.

@@ -134,8 +134,8 @@ pub trait DdlPorts: SchemaReader {
     /// The names of the source's present databases.
     async fn databases(&self) -> Result<Vec<String>, Failure>;
 
-    /// Whether the table currently exists at the source.
-    async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure>;
+    /// Those of the tables that currently exist at the source.
+    async fn existing(&self, tables: &BTreeSet<TableName>) -> Result<BTreeSet<TableName>, Failure>;
 
     /// Resolves a session time zone of the source, and converts the strings `times` to instants in that zone.
     async fn time_zone(&self, zone: &str, times: &[String]) -> Result<ZoneFacts, Failure>;

@@ -67,6 +67,14 @@ pub trait TableRebuilder: Send + Sync {
         session: &mut dyn DdlExecutor,
     ) -> Result<Vec<String>, Failure>;
 
+    /// Converts the present definitions of tables that have one destination, and returns the first difference between them in
+    /// columns or unique keys. The order of columns is none. Read-only.
+    async fn merge_problem(
+        &self,
+        project: &ProjectRecord,
+        tables: &[TableNameMapping],
+    ) -> Result<Option<String>, Failure>;
+
     /// Drops the shadow tables that exist.
     async fn drop_shadows(
         &self,

@@ -93,8 +93,8 @@ pub use sink::{
     TransactionOrigin, WriteOutcome,
 };
 pub use source::{
-    Capture, CapturedRecord, ChunkRange, DecodeProgress, KeyOrder, LogDecoder, LogRetention, RowBatch,
-    SnapshotReader, Source, TableRead,
+    BackfillValues, Capture, CapturedRecord, ChunkRange, DecodeProgress, KeyOrder, LogDecoder, LogRetention,
+    RowBatch, SnapshotReader, Source, TableRead,
 };
 pub use table::{Column, ColumnType, GeneratedKind, Key, KeyPart, TableSchema};
 pub use table_pair::{ColumnPair, TablePair};

@@ -21,6 +21,7 @@ use crate::{
 #[async_trait]
 pub trait Sink: Send + Sync + std::fmt::Debug {
     /// Returns the schemas of the tables in the order requested, with `None` for a table that does not exist.
+    /// A sink that [announces](Self::announces) has none, and refuses.
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<Option<TableSchema>>, Failure>;
 
     /// Whether the table holds any row.
@@ -185,6 +186,8 @@ pub struct DdlAnnouncement {
     pub kind: DdlStatementKind,
     /// Its text.
     pub statement: String,
+    /// It is the TRUNCATE or DROP of a rebuild, and not the source's. Some formats without DDL messages have an event for that.
+    pub is_rebuild: bool,
     /// The tables of the project that it is about, before and after it: at the source and at the destination.
     pub tables: Vec<(TableName, TableName)>,
     /// The position behind it.

@@ -1,6 +1,6 @@
 //! The traits for reading from a source database: table schemas, snapshots and the log.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -10,6 +10,9 @@ use crate::{
     ChunkDigest, DigestColumn, Failure, LogEvent, Position, RecordFlags, Row, RowCondition, RowDigest,
     TableMap, TableName, TableSchema, codes,
 };
+
+/// By table and column: the value that the table's rows got when the column was added, as a row of its own.
+pub type BackfillValues = BTreeMap<(TableName, String), Row>;
 
 /// A database that rows are read from. Cheap to share; every method may be called at any time and concurrently.
 ///
@@ -32,6 +35,13 @@ pub trait Source: Send + Sync + std::fmt::Debug {
     /// `OMS-FILTER-0001` when the filter or projection does not fit the schema.
     fn seen(&self, table: TableSchema) -> Result<TableSchema, Failure> {
         Ok(table)
+    }
+
+    /// Returns the backfill values of tables that [`Source::load_tables`] has returned: the constant that the source has recorded for
+    /// a column, or else its constant default. Columns with neither are left out.
+    async fn backfill_values(&self, tables: &[TableSchema]) -> Result<BackfillValues, Failure> {
+        let _ = tables;
+        Ok(BackfillValues::new())
     }
 
     /// Returns, serialized, what decoders need to know about a loaded table in addition to its [`TableSchema`], or

@@ -128,7 +128,7 @@ fn check_selection(spec: &ProjectSpec, source: &Capabilities, problems: &mut Vec
 fn check_merging(spec: &ProjectSpec, problems: &mut Vec<String>) {
     if spec.follows_columns() {
         problems.push(
-            "merge_tables: columns of one of the tables cannot be replicated: set `incremental.ddl: stop`"
+            "merge_tables: columns of one of the tables cannot be replicated: set `incremental.ddl: stop`, or `follow`"
                 .to_owned(),
         );
     }

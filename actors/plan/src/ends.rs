@@ -86,10 +86,6 @@ fn capture(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
         Some(format!(
             "merge_tables: tables of {product} cannot be merged into one"
         ))
-    } else if spec.merge_tables && spec.replicates_ddl() && source.column_changes {
-        Some(format!(
-            "merge_tables: {product} does not log when each of the tables changes: set `incremental.ddl: stop`"
-        ))
     } else if spec.replicates_ddl() && source.column_changes {
         let obstacle = copy_obstacle(spec, source)?;
         Some(format!(

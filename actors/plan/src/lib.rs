@@ -37,7 +37,7 @@ pub use selection::{
     NewTables, ResolvedObjects, check_against, check_expression_level, databases, resolve, table_transforms,
     transforms,
 };
-pub use support::{Operation, copies_added_tables, route_obstacle};
+pub use support::{Operation, can_copy_added_tables, must_copy_added_tables, route_obstacle};
 pub use switchover::{SwitchoverScope, items};
 pub use tables::{
     all_mappings, captured_tables, filtered, mappings, merged, qualified_name, selected_table,

@@ -45,8 +45,21 @@ pub fn route_obstacle(
 }
 
 /// Whether the project's own incremental synchronization must copy added tables, because no second capture can run beside it.
-pub fn copies_added_tables(spec: &ProjectSpec, source: &Capabilities) -> bool {
+pub fn must_copy_added_tables(spec: &ProjectSpec, source: &Capabilities) -> bool {
     !source.shared_log && has_step(spec, StepKind::IncrTransfer)
+}
+
+/// Whether table states do what the spec asks of added tables. They always copy the rows, and keep none of the destination's
+/// in place of the source's.
+pub fn can_copy_added_tables(spec: &ProjectSpec, source: &Capabilities) -> bool {
+    copy_obstacle(spec, source).is_none()
+        && has_step(spec, StepKind::FullTransfer)
+        && !ignores_existing_rows(spec)
+}
+
+fn ignores_existing_rows(spec: &ProjectSpec) -> bool {
+    spec.full
+        .is_some_and(|full| full.on_existing_rows() == OnExistingRows::Ignore)
 }
 
 fn add_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
@@ -56,7 +69,7 @@ fn add_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
                 .to_owned(),
         );
     }
-    let obstacle = copy_obstacle(spec, source).filter(|_| copies_added_tables(spec, source))?;
+    let obstacle = copy_obstacle(spec, source).filter(|_| must_copy_added_tables(spec, source))?;
     Some(format!("{obstacle}; make another project for the new ones"))
 }
 
@@ -113,14 +126,11 @@ fn automatic_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<&'sta
         .is_some_and(|i| i.rebuild() == RebuildPolicy::Ask)
     {
         Some("`incremental.rebuild` is `ask`")
-    } else if spec.publishes() && !source.column_changes {
-        Some("consumers would miss the statement")
+    } else if spec.publishes() && !source.column_changes && !has_step(spec, StepKind::FullTransfer) {
+        Some("the project sends only changes, and a rebuild would skip some")
     } else if !spec.publishes() && !has_step(spec, StepKind::StructTransfer) {
         Some("the project did not create the destination's tables")
-    } else if spec
-        .full
-        .is_some_and(|full| full.on_existing_rows() == OnExistingRows::Ignore)
-    {
+    } else if ignores_existing_rows(spec) {
         Some("the destination has rows of its own")
     } else if spec.incremental.is_some_and(|i| i.dml.is_some()) {
         Some("a DML filter keeps the destination's rows different from the source's")
@@ -139,6 +149,27 @@ mod tests {
         use Operation as O;
         [O::CopyTable, O::RebuildTable, O::AutomaticRebuild]
             .map(|o| route_obstacle(o, spec, (source, &Capabilities::NONE)).is_none())
+    }
+
+    #[test]
+    fn table_states_copy_added_tables_unless_the_spec_asks_for_something_else() {
+        let can = |change: fn(&mut ProjectSpec)| {
+            let mut spec = ProjectSpec::default();
+            change(&mut spec);
+            can_copy_added_tables(&spec, &Capabilities::NONE)
+        };
+        assert!(can(|_| ()));
+        assert!(can(|spec| spec.kafka = Some(KafkaOptions::default())));
+        assert!(!can(|spec| {
+            spec.kafka = Some(KafkaOptions::default());
+            spec.steps.get_or_insert_default().incremental = true;
+        }));
+        assert!(!can(|spec| spec.steps.get_or_insert_default().full = true));
+        assert!(!can(|spec| {
+            spec.full
+                .get_or_insert_default()
+                .set_on_existing_rows(OnExistingRows::Ignore);
+        }));
     }
 
     #[test]
@@ -161,7 +192,7 @@ mod tests {
         });
         assert_eq!(possible(&spec, &log), [true, true, false]);
         (spec.full, spec.kafka) = (None, Some(KafkaOptions::default()));
-        assert_eq!(possible(&spec, &log), [true, true, false]);
+        assert_eq!(possible(&spec, &log), [true; 3]);
         assert_eq!(possible(&spec, &catalog), [true; 3]);
     }
 }

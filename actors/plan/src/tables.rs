@@ -10,7 +10,7 @@ use oms_proto::{
 };
 use oms_transform::{FilterCounters, MergedSource, MergedTables, TransformedSource};
 
-use crate::{NewTables, table_transforms};
+use crate::{NewTables, spec_of, table_transforms};
 
 /// Decodes text for row filters and verification, as the sinks do.
 pub fn server_charsets() -> Arc<dyn Charsets> {
@@ -44,7 +44,8 @@ pub fn transformed(
     if merged.is_empty() {
         (source, left_out)
     } else {
-        (Arc::new(MergedSource::new(source, merged)), left_out)
+        let source = MergedSource::new(source, merged).with_backfill(spec_of(project).replicates_ddl());
+        (Arc::new(source), left_out)
     }
 }
 

@@ -1,6 +1,11 @@
 //! Builds routed messages from changes and snapshot rows.
 
-use std::{collections::BTreeSet, num::NonZeroUsize, ops::Range, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroUsize,
+    ops::Range,
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use oms_codec::{
@@ -163,12 +168,19 @@ impl ComposerContext {
         now_ms: i64,
     ) -> Result<Vec<Message>, Failure> {
         let number = announcement.number.0.to_string();
-        let change = Change::Ddl(Ddl {
-            database: &table.database,
-            table: Some(&table.table),
-            kind: kind(announcement.kind),
-            statement: &announcement.statement,
-        });
+        let settings = self.encoder.settings();
+        let truncated = (announcement.is_rebuild && settings.has_truncate_event())
+            .then(|| TablePlan::without_columns(table, settings))
+            .transpose()?;
+        let change = match &truncated {
+            Some(table) => Change::Truncate { table },
+            None => Change::Ddl(Ddl {
+                database: &table.database,
+                table: Some(&table.table),
+                kind: kind(announcement.kind),
+                statement: &announcement.statement,
+            }),
+        };
         let seconds = announcement.source_time_us.div_euclid(1_000_000);
         let moment = ChangeMetadata {
             event_seconds: seconds,
@@ -179,6 +191,7 @@ impl ComposerContext {
             stream: Some(&self.stream),
             ordinal: 1,
             offset: offset(&announcement.position),
+            file: file(&announcement.position),
             message_id: (u128::from(announcement.number.0) << 64) | u128::from(announcement.number.1) << 48,
             ..ChangeMetadata::default()
         };
@@ -257,6 +270,8 @@ pub(crate) struct MessageComposer {
     id: Option<String>,
     /// Bytes that a change took last time.
     usual: usize,
+    /// Bytes of the largest change of each table in this transaction of the queue.
+    largest: BTreeMap<u32, usize>,
 }
 
 /// Messages in the making: their bytes in one buffer.
@@ -309,12 +324,30 @@ impl MessageComposer {
             number: "0".to_owned(),
             id: None,
             usual: 0,
+            largest: BTreeMap::new(),
         }
     }
 
     /// Forgets the last transaction: one that the source aborted has the number of the one behind it.
     pub(crate) fn forget(&mut self) {
         self.place = None;
+        self.largest.clear();
+    }
+
+    /// Names the table of a message that was too large, so that it can be parked. Brokers name at most the topic, and the
+    /// largest change sent there is taken for it.
+    pub(crate) fn with_table(&self, failure: Failure) -> Failure {
+        if failure.code() != codes::message::TOO_LARGE {
+            return failure;
+        }
+        let written = self.largest.iter();
+        let largest = written
+            .filter_map(|(number, bytes)| Some((self.subjects.table(*number).ok()?, *bytes)))
+            .max_by_key(|(table, bytes)| (failure.detail().contains(&format!("`{}`", table.topic)), *bytes));
+        match largest {
+            Some((table, _)) => failure.of_table(&table.source),
+            None => failure,
+        }
     }
 
     /// What it shares with others of its claim.
@@ -357,6 +390,7 @@ impl MessageComposer {
             })?;
             let next = ops.get(i + 1).or(behind).and_then(|next| next.origin.as_deref());
             let last = next.is_none_or(|next| next.number != origin.number);
+            let start = draft.bytes.len();
             match subjects.router.split(&change) {
                 None => {
                     let told = (origin, last, now_ms);
@@ -369,6 +403,8 @@ impl MessageComposer {
                     self.change(&subjects, subject, (&new, Some(&gone)), told, &mut draft)?;
                 }
             }
+            let largest = self.largest.entry(op.table).or_default();
+            *largest = (draft.bytes.len() - start).max(*largest);
             done += 1;
             if draft.bytes.len() >= PORTION {
                 break;

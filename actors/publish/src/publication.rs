@@ -104,9 +104,4 @@ impl Publication {
             )),
         }
     }
-
-    /// The table of this name in messages.
-    pub(crate) fn find(&self, published: &TableName) -> Option<&PublishedTable> {
-        self.tables.iter().find(|t| t.published == *published)
-    }
 }

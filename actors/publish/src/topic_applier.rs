@@ -37,7 +37,7 @@ impl TopicApplier {
                 composer.changes(rest, behind)
             };
             let (written, next) = tokio::join!(biased; write, compose);
-            written?;
+            written.map_err(|failure| composer.with_table(failure))?;
             let (messages, done) = next?;
             if done == 0 {
                 return Ok(());
@@ -73,7 +73,8 @@ impl Applier for TopicApplier {
 
     async fn tell_time(&mut self, source_time_us: i64) -> Result<(), Failure> {
         let messages = self.composer.heartbeats(source_time_us)?;
-        self.producer.write(messages).await
+        let written = self.producer.write(messages).await;
+        written.map_err(|failure| self.composer.with_table(failure))
     }
 
     /// A transaction of the queue ends where one of the source does, so what is held is the last of its own.
@@ -81,7 +82,8 @@ impl Applier for TopicApplier {
         if let Some(held) = self.held.take() {
             self.send(&[held], None).await?;
         }
-        self.producer.commit(state).await
+        let committed = self.producer.commit(state).await;
+        committed.map_err(|failure| self.composer.with_table(failure))
     }
 
     async fn rollback(&mut self) -> Result<(), Failure> {

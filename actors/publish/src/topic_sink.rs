@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use oms_core::{
     ApplyCheckpoint, Claim, ClaimToken, ComponentId, ComponentKind, Failure, LaneId, MessageSink,
-    RecordReader, Sink, SinkOptions, SnapshotReader, Source, TableName, TableSchema, codes,
+    RecordReader, Sink, SinkOptions, SnapshotReader, TableName, TableSchema, codes,
 };
 use parking_lot::Mutex;
 
@@ -16,11 +16,10 @@ pub type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
 
 /// A message queue as a destination. Cheap to share.
 ///
-/// Its tables have the source's schemas, since a message carries the row's columns. It never holds rows, and writes
+/// It has no definitions of its own, since a message carries the row's columns. It never holds rows, and writes
 /// cannot be undone: a change that is reapplied in safe mode becomes another message.
 pub struct TopicSink {
     pub(crate) queue: Arc<dyn MessageSink>,
-    source: Arc<dyn Source>,
     pub(crate) publication: Arc<Publication>,
     pub(crate) clock: Clock,
     pub(crate) forerunners: Vec<ComponentId>,
@@ -39,16 +38,10 @@ impl std::fmt::Debug for TopicSink {
 }
 
 impl TopicSink {
-    /// Messages about the tables of a source, which is asked for their definitions.
-    pub fn new(
-        queue: Arc<dyn MessageSink>,
-        source: Arc<dyn Source>,
-        publication: Publication,
-        clock: Clock,
-    ) -> Self {
+    /// Messages about the tables of a publication.
+    pub fn new(queue: Arc<dyn MessageSink>, publication: Publication, clock: Clock) -> Self {
         Self {
             queue,
-            source,
             publication: Arc::new(publication),
             clock,
             forerunners: Vec::new(),
@@ -70,7 +63,6 @@ impl TopicSink {
     pub fn with_copies(self, main: ComponentId, copies: ComponentId) -> (Self, Self) {
         let for_copies = Self {
             queue: self.queue.clone(),
-            source: self.source.clone(),
             publication: self.publication.clone(),
             clock: self.clock.clone(),
             forerunners: Vec::new(),
@@ -92,21 +84,11 @@ fn not_for_messages(what: &str) -> Failure {
 
 #[async_trait]
 impl Sink for TopicSink {
-    async fn load_tables(&self, names: &[TableName]) -> Result<Vec<Option<TableSchema>>, Failure> {
-        let found: Vec<_> = names.iter().map(|name| self.publication.find(name)).collect();
-        let wanted: Vec<_> = found.iter().flatten().map(|t| t.source.clone()).collect();
-        let mut schemas = self.source.load_tables(&wanted).await?.into_iter();
-        let loaded = found.into_iter().map(|table| {
-            let table = table?;
-            let mut schema = schemas.next()?;
-            schema.name = table.published.clone();
-            // Messages hold what the source computes, too.
-            for column in &mut schema.columns {
-                column.generated = None;
-            }
-            Some(schema)
-        });
-        Ok(loaded.collect())
+    async fn load_tables(&self, _names: &[TableName]) -> Result<Vec<Option<TableSchema>>, Failure> {
+        Err(Failure::new(
+            codes::apply::INTERNAL,
+            "a queue of messages has no tables",
+        ))
     }
 
     async fn has_rows(&self, _name: &TableName) -> Result<bool, Failure> {

@@ -5,6 +5,9 @@ use std::fmt;
 use oms_core::{Column, ColumnType, Key, TableSchema};
 use serde::{Deserialize, Serialize};
 
+/// The reason of the difference between tables whose columns are equal but for their order.
+pub const OTHER_COLUMN_ORDER: &str = "the columns have another order";
+
 /// One mismatch between two table definitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SchemaDifference {
@@ -85,7 +88,7 @@ pub fn differences(wanted: &TableSchema, existing: &TableSchema) -> Vec<SchemaDi
             .zip(&existing.columns)
             .all(|(a, b)| same_name(a, b))
     {
-        list.push(difference("", "the columns have another order"));
+        list.push(difference("", OTHER_COLUMN_ORDER));
     }
     let missing = wanted.keys.iter().filter(|key| !has_key(wanted, key, existing));
     list.extend(

@@ -15,6 +15,7 @@
 mod add_column;
 mod choose;
 mod compare;
+mod constant_default;
 mod convert;
 mod convert_ddl;
 mod definition;
@@ -27,7 +28,8 @@ mod traits;
 
 pub use add_column::{UNFINISHED_COLUMN, add_column, modify_column};
 pub use choose::ColumnProjection;
-pub use compare::{SchemaDifference, compatible, differences};
+pub use compare::{OTHER_COLUMN_ORDER, SchemaDifference, compatible, differences};
+pub use constant_default::constant_default;
 pub use convert::{
     CharsetRules, CheckPolicy, ConversionNote, ConversionOutcome, ConversionRefusal, ConvertOptions,
     ConvertedObject, DestinationStatement, ForeignKeyPolicy, IndexPolicy, NoteSeverity, convert_database,

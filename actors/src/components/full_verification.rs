@@ -14,7 +14,7 @@ use oms_verify::{
     Verifier, VerifyOptions, VerifyOutcome, VerifyPlan, VerifyProgress, VerifyResults,
 };
 
-use super::{pairs::load_pairs_each, plural::counted};
+use super::{ShardColumnWatch, pairs::load_pairs_each, plural::counted};
 use crate::{Behavior, Context, Live, ProgressCell, ReportedFact, RunCompletion};
 
 /// How often progress is published.
@@ -55,6 +55,7 @@ pub struct FullVerification {
     source: Arc<dyn Source>,
     sink: Arc<dyn Sink>,
     settings: FullVerificationSettings,
+    shards: Option<ShardColumnWatch>,
 }
 
 /// The result of a verification run that has completed and been reported.
@@ -71,7 +72,14 @@ impl FullVerification {
             source,
             sink,
             settings,
+            shards: None,
         }
+    }
+
+    /// The same, whose run expires if the columns of merged tables change under it.
+    #[must_use]
+    pub(crate) fn watching(self, shards: Option<ShardColumnWatch>) -> Self {
+        Self { shards, ..self }
     }
 
     /// Tables that the run before this one found equal; none where it is not kept, or nothing is applied between the two.
@@ -249,6 +257,15 @@ impl FullVerification {
         match ended {
             VerifyOutcome::Cancelled => Ok(None),
             VerifyOutcome::Completed(summary) => {
+                if let Some(shards) = &self.shards
+                    && let Some(table) = shards.changed().await?
+                {
+                    // The expiry queues a new run and raises the epoch, so the failure is not recorded.
+                    let reason = format!("the tables that are merged with {table} have other columns now");
+                    let expired = ReportedFact::VerificationExpired(reason.clone());
+                    context.reporter.facts(expired).await?;
+                    return Err(Failure::new(codes::verify::EXPIRED, reason));
+                }
                 let run = results.run(self.settings.run).await.map_err(Failure::from)?;
                 let tables = run.tables().await?;
                 let mut line = words(&summary, &tables);
@@ -399,6 +416,9 @@ impl Behavior for FullVerification {
             found = compared => found?,
             () = context.cancel.cancelled() => return Ok(RunCompletion::Stopped),
         };
+        if let Some(shards) = &self.shards {
+            shards.start().await?;
+        }
         let plan = self.plan(context, &found).await?;
         let is_resumed = plan.results.run(plan.run).await.is_ok();
         match self.verify(context, plan, &found).await {

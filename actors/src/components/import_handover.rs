@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_apply::ImportReport;
-use oms_connector::ColumnChanges;
+use oms_connector::{ColumnChanges, SchemaEffect};
 use oms_core::{Claim, ColumnType, Failure, Sink, Source, TableName, TableNameMapping, TablePair, codes};
 use oms_meta::MetaCommand;
 use oms_plan::qualified_name;
@@ -128,7 +128,7 @@ impl ImportHandover {
         let tables = catalog.captured_tables().await?;
         Ok(tables
             .iter()
-            .any(|t| t.name == *name && (t.redefined_at.is_some() || t.columns_changed_at.is_some())))
+            .any(|t| t.name == *name && t.redefinition().or(t.last(SchemaEffect::Columns)).is_some()))
     }
 
     /// Requests rebuilds of the `changed` tables, and copies of the other `unfinished` ones. Only those with a chunk checkpoint are

@@ -7,7 +7,7 @@ use oms_core::{
     Sink, SinkOptions, Source, TableNameMapping, Watermark, codes,
 };
 use oms_plan::server_charsets;
-use oms_verify::{Reconciler, ReconcilerOutput, SourceAndSink};
+use oms_verify::{Reconciler, RowCorrection, SourceAndSink};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -59,14 +59,14 @@ impl TableRepair {
     /// Claims, commits with this state, and gives the number of changes.
     pub(super) async fn run(self, table: &TableNameMapping, state: &LaneState) -> Result<u64, Failure> {
         let pairs = load_pairs(&*self.source, &*self.sink, std::slice::from_ref(table)).await?;
-        if pairs.iter().any(|pair| pair.key.is_none()) {
+        let Some(pair) = pairs.first().filter(|pair| pair.key.is_some()).cloned() else {
             return Err(Failure::new(
                 codes::schema::DEFINITION_DIFFERS,
                 format!("{} has lost its key", table.source),
             ));
-        }
+        };
         let options = SinkOptions {
-            tables: pairs.clone(),
+            tables: pairs,
             lanes: 1,
             conflicts: None,
         };
@@ -76,13 +76,12 @@ impl TableRepair {
             sink: self.sink,
         };
         let (sender, mut receiver) = mpsc::channel(REPAIR_ROWS);
-        let unordered = self.is_merged.then(|| table.source.clone()).into_iter().collect();
-        let reconciler = Reconciler::new(pairs, Arc::new(sides), server_charsets()).with_unordered(unordered);
+        let reconciler = Reconciler::new(pair, Arc::new(sides), server_charsets(), !self.is_merged);
         let comparing = AbortOnDropHandle::new(tokio::spawn(reconciler.run(sender)));
         let mut applier = claim.applier(LaneId(0)).await?;
         let (mut found, mut changes) = (Vec::new(), 0);
         while receiver.recv_many(&mut found, REPAIR_ROWS).await > 0 {
-            let mut ops: Vec<RowOp> = found.drain(..).filter_map(overwriting).collect();
+            let mut ops: Vec<RowOp> = found.drain(..).map(overwriting).collect();
             ops.retain(|op| op.after.is_some() || !self.keeps_rows);
             if ops.is_empty() {
                 continue;
@@ -99,17 +98,17 @@ impl TableRepair {
 }
 
 /// The change as one that is right whatever the destination holds.
-fn overwriting(found: ReconcilerOutput) -> Option<RowOp> {
-    // What was written before a comparison begins again is right, too.
-    let ReconcilerOutput::Change(change) = found else {
-        return None;
+fn overwriting(found: RowCorrection) -> RowOp {
+    let (before, after) = match found {
+        RowCorrection::Replace(row) => (None, Some(row)),
+        RowCorrection::Delete(row) => (Some(row), None),
     };
-    Some(RowOp {
-        table: change.table,
+    RowOp {
+        table: 0,
         mode: ApplyMode::Safe,
-        before: change.before.filter(|_| change.after.is_none()),
-        after: change.after,
+        before,
+        after,
         origin: None,
         cascades: false,
-    })
+    }
 }

@@ -8,6 +8,7 @@ use oms_core::{
     Claim, DdlAnnouncement, DdlStatementKind, Failure, LoggedDdl, Position, TableName, TablePair, Watermark,
     codes,
 };
+use oms_transform::MergedTables;
 
 use super::{
     incr_sync::{IncrSyncSettings, SafeModeTables},
@@ -30,6 +31,8 @@ pub(super) struct ClaimedTruncation {
     rules: Arc<Truncation>,
     claim: Arc<dyn Claim>,
     pairs: Arc<Vec<TablePair>>,
+    /// Under `incremental.ddl: follow`: the run's merged tables, which are rebuilt after a TRUNCATE.
+    merged: Arc<MergedTables>,
     /// Stops where the destination may hold other rows.
     manual: Arc<ManualDdl>,
 }
@@ -48,13 +51,14 @@ impl Truncation {
     pub(super) fn under(
         self: &Arc<Self>,
         claim: Arc<dyn Claim>,
-        pairs: Arc<Vec<TablePair>>,
+        (pairs, merged): (Arc<Vec<TablePair>>, Arc<MergedTables>),
         manual: Arc<ManualDdl>,
     ) -> ClaimedTruncation {
         ClaimedTruncation {
             rules: self.clone(),
             claim,
             pairs,
+            merged,
             manual,
         }
     }
@@ -77,8 +81,14 @@ impl DdlHandler for ClaimedTruncation {
             rules,
             claim,
             pairs,
+            merged,
             manual,
         } = self;
+        let is_merged = |table: &&TableName| merged.is_hidden(table) || merged.members(table).is_some();
+        if let Some(table) = ddl.context.truncated.iter().find(is_merged) {
+            let words = format!("{table} was truncated, and is merged with other tables");
+            return Err(Failure::new(codes::apply::DDL_NOT_FOLLOWED, words).of_table(table));
+        }
         let due = ddl
             .context
             .truncated
@@ -121,6 +131,7 @@ pub(super) async fn announce_truncation(
         number: (at.lsn, u64::from(at.part) << 32 | u64::from(number)),
         kind: DdlStatementKind::TruncateTable,
         statement: format!("TRUNCATE TABLE {}", pair.destination.name),
+        is_rebuild: false,
         tables: vec![(pair.source.name.clone(), pair.destination.name.clone())],
         position: ddl.position.clone(),
         source_time_us: ddl.source_time_us,

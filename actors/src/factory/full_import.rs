@@ -8,6 +8,7 @@ use std::{
 use oms_apply::{ExistingPolicy, ImportConfig, ImportTuning};
 use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Epoch, Failure, TableName, TableNameMapping};
+use oms_meta::copied_addition;
 use oms_plan::{
     Operation, captured_tables, facts, mappings, options::full, position, steps_include, table_name,
     transformed, transforms,
@@ -26,7 +27,8 @@ use crate::{
 };
 
 impl Assignment<'_> {
-    /// The workers and limits of copies, as the spec has them at any time.
+    /// The workers and limits of copies, as the spec has them at any time. While added tables are copied, that is their
+    /// sub-project's.
     pub(super) fn import_tuning(&self) -> Live<ImportTuning> {
         let (metadata, id, first) = (
             self.metadata(),
@@ -36,7 +38,9 @@ impl Assignment<'_> {
         Live::new(move || {
             let state = metadata.state().ok();
             let record = state.as_ref().and_then(|s| s.project(id.as_str()));
-            let spec = record.and_then(|r| r.public.as_ref()?.spec.as_ref());
+            let addition = record.and_then(copied_addition);
+            let sub = addition.and_then(|change| state.as_ref()?.project(&change.sub_project));
+            let spec = sub.or(record).and_then(|r| r.public.as_ref()?.spec.as_ref());
             spec.map_or(first, full::tuning)
         })
     }
@@ -63,6 +67,8 @@ impl Assignment<'_> {
             let (filtered, edited) = (transforms(spec, &project.selection), edited_objects(project));
             rebuildable.extend(mappings(project).into_iter().map(|table| table.source));
             rebuildable.retain(|name| !filtered.contains_key(name) && !edited.contains(name));
+            // Incremental synchronization judges their statements before it copies them.
+            rebuildable.extend(self.resendable_tables());
         }
         Ok(Some(ImportHandover {
             metadata: self.metadata(),
@@ -102,7 +108,7 @@ impl Assignment<'_> {
         })?;
         let baseline = self.import_baseline(&source)?;
         let (source, left_out) = transformed(source, project);
-        let sink = self.sink(&source)?;
+        let sink = self.sink()?;
         let import = FullImport::new(source.clone(), sink.clone(), settings)
             .with_baseline(baseline)
             .cascading(cascade_scope(spec, &project.selection))

@@ -13,7 +13,7 @@ use oms_proto::{
     meta::{ComponentFacts, ProjectRecord},
     v1::ProjectSpec,
 };
-use oms_transform::MergedSource;
+use oms_transform::{MergedSource, MergedTables};
 
 use super::{Assignment, ddl, shared_log};
 use crate::{
@@ -34,9 +34,10 @@ impl Assignment<'_> {
         })?;
         let history = self.history(&server)?;
         let (log, left_out) = filtered(history.source.clone(), project);
+        let follows_catalog = spec.replicates_ddl() && source.capabilities().column_changes;
         let merged = spec
             .merge_tables
-            .then(|| MergedSource::new(log.clone(), merged(project)));
+            .then(|| MergedSource::new(log.clone(), merged(project)).with_backfill(follows_catalog));
         let log = merged.clone().map_or(log, |merged| Arc::new(merged));
         let dialect = match self.obstacle(Operation::SkipTransaction) {
             None => Some(self.destination.as_destination()?.dialect()),
@@ -47,9 +48,8 @@ impl Assignment<'_> {
             true => source.as_source()?.column_changes(project),
             false => source.route_to(&self.destination)?.column_changes(project),
         };
-        let ([sink, copy_sink], settings) = (self.sync_sinks(&log)?, self.sync_settings()?);
+        let ([sink, copy_sink], settings) = (self.sync_sinks()?, self.sync_settings()?);
         let table_states = self.table_states([sink.clone(), copy_sink], columns.clone(), &settings)?;
-        let follows_catalog = spec.replicates_ddl() && source.capabilities().column_changes;
         let sync = IncrSync::new(log, sink, self.factory.log_registry.clone(), settings)
             .guarded(guard)
             .watching(self.new_table_watch()?)
@@ -57,6 +57,7 @@ impl Assignment<'_> {
             .leaving_out(left_out)
             .comparing_columns(columns, spec.follows_columns() || follows_catalog)
             .with_table_states(table_states, follows_catalog)
+            .regrouping(merged.clone().filter(|_| follows_catalog))
             .after(interventions(project)?)
             .diagnosing(dialect)
             .truncating(
@@ -187,7 +188,11 @@ fn interventions(project: &ProjectRecord) -> Result<UserInterventions, Failure> 
 /// The tables whose destination may hold other rows than theirs.
 fn shared_tables(project: &ProjectRecord, spec: &ProjectSpec) -> Vec<TableName> {
     let (all, shapes) = (all_mappings(project), transforms(spec, &project.selection));
-    let merged = merged(project);
+    // Where DDL is replicated, the merged tables are those of each run.
+    let merged = match spec.replicates_ddl() {
+        true => MergedTables::default(),
+        false => merged(project),
+    };
     let shared = all.iter().filter(|table| {
         let has_all_changes = shapes
             .get(&table.source)

@@ -222,19 +222,23 @@ impl Assignment<'_> {
     }
 }
 
-/// The tables that were added to the project and removed from it.
+/// The tables that were added to the project and removed from it. An addition that was aborted during its copy is both.
 fn selection_changes(project: &ProjectRecord) -> Vec<SelectionChange> {
     let changes = project.public.iter().flat_map(|project| &project.changes);
-    let change = |change: &ObjectChange| {
+    let change = |change: &ObjectChange, is_undone: bool| {
         let tables = change.objects.iter().filter(|object| !object.view);
         SelectionChange {
-            number: change.number,
-            adds: change.kind() == ObjectChangeKind::Add,
+            number: change.number.saturating_mul(2).saturating_add(is_undone.into()),
+            adds: change.kind() == ObjectChangeKind::Add && !is_undone,
             tables: tables.map(|o| TableName::new(&o.database, &o.table)).collect(),
         }
     };
-    changes
-        .filter(|c| c.state() == ObjectChangeState::Succeeded)
-        .map(change)
-        .collect()
+    let mut all = Vec::new();
+    for made in changes.filter(|c| c.selected || c.state() == ObjectChangeState::Succeeded) {
+        all.push(change(made, false));
+        if made.state() == ObjectChangeState::Aborted {
+            all.push(change(made, true));
+        }
+    }
+    all
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oms_connector::SinkSettings;
-use oms_core::{ComponentId, ComponentKind, Failure, ProjectId, Sink, Source};
+use oms_core::{ComponentId, ComponentKind, Failure, ProjectId, Sink};
 use oms_plan::{mappings, message_options, publication};
 use oms_proto::{
     Feature,
@@ -16,10 +16,10 @@ use super::Assignment;
 use crate::components::copy_component;
 
 impl Assignment<'_> {
-    /// The destination's tables, or the topics for the tables of `source`.
-    pub(super) fn sink(&self, source: &Arc<dyn Source>) -> Result<Arc<dyn Sink>, Failure> {
+    /// The destination's tables or topics.
+    pub(super) fn sink(&self) -> Result<Arc<dyn Sink>, Failure> {
         let spec = &self.spec;
-        let Some(topics) = self.topic_sink(source)? else {
+        let Some(topics) = self.topic_sink()? else {
             let settings = SinkSettings {
                 bidirectional: spec.is_bidirectional(),
                 protects_other_rows: spec.is_bidirectional() && self.source.capabilities().net_changes,
@@ -34,9 +34,9 @@ impl Assignment<'_> {
     }
 
     /// The sinks of the main stream and of the copies of single tables beside it.
-    pub(super) fn sync_sinks(&self, source: &Arc<dyn Source>) -> Result<[Arc<dyn Sink>; 2], Failure> {
-        let Some(topics) = self.topic_sink(source)? else {
-            let sink = self.sink(source)?;
+    pub(super) fn sync_sinks(&self) -> Result<[Arc<dyn Sink>; 2], Failure> {
+        let Some(topics) = self.topic_sink()? else {
+            let sink = self.sink()?;
             return Ok([sink.clone(), sink]);
         };
         let (main, copies) = topics.with_copies(self.id.clone(), copy_component(self.id.project())?);
@@ -44,7 +44,7 @@ impl Assignment<'_> {
     }
 
     /// `None` unless the destination is a queue.
-    fn topic_sink(&self, source: &Arc<dyn Source>) -> Result<Option<TopicSink>, Failure> {
+    fn topic_sink(&self) -> Result<Option<TopicSink>, Failure> {
         let spec = &self.spec;
         let Some(options) = message_options(spec) else {
             return Ok(None);
@@ -65,7 +65,7 @@ impl Assignment<'_> {
         publication.registry = queue.schema_registry(spec)?;
         let metadata = self.metadata();
         let clock = Arc::new(move || metadata.now_ms());
-        let sink = TopicSink::new(queue.sink(spec), source.clone(), publication, clock);
+        let sink = TopicSink::new(queue.sink(spec), publication, clock);
         Ok(Some(sink.after(predecessors(self.id, self.project))))
     }
 }

@@ -71,7 +71,7 @@ impl Assignment<'_> {
         // Otherwise full import moves the checkpoint.
         let sync = match project.recopy.as_ref().is_some_and(|recopy| recopy.capture_only) {
             true => Some((
-                self.sink(&source)?,
+                self.sink()?,
                 StoppedSync {
                     epoch: sync_epoch(project),
                     restart: None,

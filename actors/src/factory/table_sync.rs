@@ -1,11 +1,11 @@
 //! Builds the table states of a project's incremental synchronization.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use oms_connector::{ColumnChanges, SourceOptions};
-use oms_core::{Failure, LoopFilter, LoopPrevention, Sink};
+use oms_core::{Failure, LoopFilter, LoopPrevention, Sink, TableName};
 use oms_plan::{
-    NewTables, Operation, captured_tables, filtered,
+    MessageOrigin, NewTables, Operation, captured_tables, filtered, message_options, message_settings,
     options::{full, incremental},
     transforms,
 };
@@ -46,6 +46,7 @@ impl Assignment<'_> {
             None if is_sub_project => Err("it is being added to its project".to_owned()),
             None => Ok(incremental::max_rebuild_bytes(spec)),
         };
+        let messages = message_options(spec).map(|o| message_settings(&o, &MessageOrigin::default()));
         let settings = TableSyncSettings {
             metadata: self.metadata(),
             project: self.id.project().clone(),
@@ -71,9 +72,24 @@ impl Assignment<'_> {
             skips_bad_values: dialect.filter(|_| spec.skips_bad_values() && !is_sub_project),
             automatic_rebuild,
             filtered: transforms(spec, &project.selection).into_keys().collect(),
+            resendable: self.resendable_tables(),
+            format_without_truncate: messages.filter(|m| !m.can_truncate()).map(|m| m.format.name()),
             new_tables: spec.replicates_ddl().then(|| NewTables::of(spec)).transpose()?,
         };
         Ok(Some(Arc::new(TableStates::new(settings))))
+    }
+
+    /// The filtered tables that may be sent to a queue again: the source's log shows every rename, and no DML filter keeps rows
+    /// at consumers.
+    pub(super) fn resendable_tables(&self) -> BTreeSet<TableName> {
+        if !self.spec.publishes() || self.source.capabilities().column_changes {
+            return BTreeSet::new();
+        }
+        let filtered = transforms(&self.spec, &self.project.selection).into_iter();
+        filtered
+            .filter(|(_, transform)| transform.changes.is_all())
+            .map(|(name, _)| name)
+            .collect()
     }
 
     fn copy_source(&self) -> CopySourceFactory {

@@ -15,7 +15,7 @@ use oms_verify::RunScope;
 use super::Assignment;
 use crate::{
     Behavior, FullVerification, FullVerificationSettings, Live,
-    components::{ContinuousVerification, VerificationFactory},
+    components::{ContinuousVerification, ShardColumnWatch, VerificationFactory},
 };
 
 /// What of a verification stays the same while its component runs.
@@ -102,7 +102,10 @@ impl Sides {
             unordered: merged(project).iter().map(|(first, _)| first.clone()).collect(),
             schema: self.source.route_to(&self.destination)?.schema_check(project),
         };
-        let (source, _) = transformed(self.source.as_source()?.source(self.options.clone())?, project);
-        Ok(FullVerification::new(source, self.destination.sink()?, settings))
+        let server = self.source.as_source()?.source(self.options.clone())?;
+        let follows = spec_of(project).replicates_ddl();
+        let shards = follows.then(|| ShardColumnWatch::new(server.clone(), merged(project)));
+        let (source, _) = transformed(server, project);
+        Ok(FullVerification::new(source, self.destination.sink()?, settings).watching(shards))
     }
 }

@@ -10,7 +10,7 @@ mod merge;
 mod shape;
 
 pub use condition::{ComputedColumn, Condition, ExpressionError, check_syntax, uses_like};
-pub use merge::{MergedSource, MergedTables, merge_problems};
+pub use merge::{MergedSource, MergedTables, common_backfill, merge_problems, merged_schema};
 pub use shape::{
     AddedColumn, ChangeKinds, CompiledTransform, FilterCounters, FilterCounts, TableTransform,
     TableTransforms, TransformedSource, added_column_type,

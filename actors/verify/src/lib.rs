@@ -9,7 +9,7 @@
 //!   node can read;
 //! * [`Inspector`] reads recorded differences again, with values and correction statements.
 //! * [`ChangeTracker`] verifies the rows that change after a verification, so that few are left when writes stop;
-//! * [`Reconciler`] gives the changes that make a destination at rest equal to the source at one moment.
+//! * [`Reconciler`] gives the changes that repair a table.
 //!
 //! The crate knows databases only through [`oms_core::SnapshotReader`].
 
@@ -34,7 +34,7 @@ pub use inspect::{ColumnValues, InspectedDifference, Inspector, KeyValue};
 
 pub use options::{ReadRateLimit, RunScope, VerifyOptions, VerifyPreset};
 pub use progress::{TableProgress, TableStage, VerifyProgress};
-pub use reconciler::{Reconciler, ReconcilerOutput};
+pub use reconciler::{Reconciler, RowCorrection};
 pub use results::{
     Difference, DifferenceKey, DifferenceKind, DifferenceReader, RunResults, RunSummary, TableResult,
     TableVerdict, VerifyResults,

@@ -1,59 +1,44 @@
-//! Computes the row changes that make the destination equal to the source.
+//! Finds the rows to write and to delete so that a table at the destination equals the source's.
 //!
 //! Unlike in a verification, nothing is re-checked: a caller whose source changes meanwhile must replay those changes in safe
-//! mode. Changes are emitted in an order in which they can be applied sequentially.
+//! mode.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    sync::Arc,
-};
+use std::sync::Arc;
 
-use oms_core::{ChunkEnds, ChunkRange, Failure, Row, RowBuilder, RowChange, TableName, TablePair, Value};
+use oms_core::{ChunkEnds, ChunkRange, Failure, Row, RowBuilder, TablePair, Value};
 use tokio::sync::mpsc;
 
 use crate::{
-    Charsets, DifferenceKey, DifferenceKind, ReaderFactory, Side, TokioPause, VerifyError, VerifyOptions,
-    compare::{ComparisonForm, KeyRule, RowDigest, TableRule, is_utf8_family},
+    Charsets, DifferenceKey, ReaderFactory, Side, VerifyError, VerifyOptions,
+    compare::{ComparisonForm, KeyRule, TableRule, is_utf8_family},
     scan::{
         ChecksumHeuristic, ChunkScan, ChunkScanMethod, ChunkScanResult, FetchedRow, LookupKey, NextChunk,
-        ReadThrottle, ReaderPair, RecheckRounds, RowFetcher, RowStream, compare_multisets,
+        ReadThrottle, ReaderPair, RowFetcher,
     },
 };
 
 /// Bytes of rows that are looked up together, by their mean size.
 const TOGETHER: u64 = 8 << 20;
 
-/// An item of the [`Reconciler`]'s output.
+/// A change for the destination, in the columns of the source. It may be given twice.
 #[derive(Clone, Debug)]
-pub enum ReconcilerOutput {
-    /// A change for the destination, in the columns of the source. The table's number is its place among the pairs.
-    Change(RowChange),
-    /// Everything that was given is void: the comparison begins anew.
-    Anew,
+pub enum RowCorrection {
+    /// Write this row in place of those that have its key or another of its unique values.
+    Replace(Row),
+    /// Delete the row with this one's key.
+    Delete(Row),
 }
 
-/// Compares all rows of tables that change on neither side, and emits the changes that correct the destination.
+/// Compares all rows of a table with a key, and gives the changes that correct the destination.
 pub struct Reconciler {
-    tables: Arc<Vec<TablePair>>,
+    pair: TablePair,
     sides: Arc<dyn ReaderFactory>,
     charsets: Arc<dyn Charsets>,
     options: VerifyOptions,
-    /// Tables whose keys come in an order that we do not know.
-    unordered: BTreeSet<TableName>,
+    is_ordered: bool,
 }
 
-/// Which changes of a table are given.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Pass {
-    /// All: no value that only one row may have can be in the way, besides the key.
-    Whole,
-    /// Rows that are not as they should be go.
-    Free,
-    /// And then come as they should be: every value that is to be taken is free.
-    Fill,
-}
-
-/// How a table ended.
+/// How a scan ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ended {
     Compared,
@@ -62,14 +47,15 @@ enum Ended {
 }
 
 impl Reconciler {
-    /// Of these tables. The source's readers must see one moment, and the destination must be at rest.
+    /// `is_ordered`: the source can give the keys in order, which it cannot of merged tables.
     pub fn new(
-        tables: Arc<Vec<TablePair>>,
+        pair: TablePair,
         sides: Arc<dyn ReaderFactory>,
         charsets: Arc<dyn Charsets>,
+        is_ordered: bool,
     ) -> Self {
         Self {
-            tables,
+            pair,
             sides,
             charsets,
             options: VerifyOptions {
@@ -77,14 +63,8 @@ impl Reconciler {
                 recheck_rounds: 1,
                 ..VerifyOptions::default()
             },
-            unordered: BTreeSet::new(),
+            is_ordered,
         }
-    }
-
-    /// The same for a source that cannot give the keys of these tables in order, such as merged ones.
-    #[must_use]
-    pub fn with_unordered(self, unordered: BTreeSet<TableName>) -> Self {
-        Self { unordered, ..self }
     }
 
     /// The same with other settings of how much is read at once.
@@ -99,99 +79,70 @@ impl Reconciler {
         self
     }
 
-    /// Compares all tables. Ends early, without an error, when nobody takes the changes any more.
+    /// Compares the table. Ends early, without an error, when nobody takes the changes any more.
     ///
     /// # Errors
-    /// Those of the databases; `OMS-VERIFY-0003` for a table that cannot be compared.
-    pub async fn run(mut self, changes: mpsc::Sender<ReconcilerOutput>) -> Result<(), Failure> {
-        loop {
-            match self.compare(&changes).await {
-                Ok(None) | Err(VerifyError::Cancelled) => return Ok(()),
-                Ok(Some(disordered)) => {
-                    tracing::info!(table = %disordered, "keys are ordered differently: looking keys up");
-                    self.unordered.insert(disordered);
-                    if changes.send(ReconcilerOutput::Anew).await.is_err() {
-                        return Ok(());
-                    }
-                }
-                Err(error) => return Err(error.into()),
-            }
+    /// Those of the databases; `OMS-VERIFY-0003` for a table that cannot be compared, or has no key.
+    pub async fn run(self, changes: mpsc::Sender<RowCorrection>) -> Result<(), Failure> {
+        match self.compare(&changes).await {
+            Ok(()) | Err(VerifyError::Cancelled) => Ok(()),
+            Err(error) => Err(error.into()),
         }
     }
 
-    /// Gives the changes of all tables, or the table whose keys are disordered.
-    async fn compare(
-        &self,
-        changes: &mpsc::Sender<ReconcilerOutput>,
-    ) -> Result<Option<TableName>, VerifyError> {
+    async fn compare(&self, changes: &mpsc::Sender<RowCorrection>) -> Result<(), VerifyError> {
+        let rule = TableRule::new(self.pair.clone(), self.charsets.clone(), true)?;
+        let Some(key) = &rule.key else {
+            return Err(VerifyError::NotComparable {
+                table: self.pair.source.name.clone(),
+                detail: "it has no key by which rows could be repaired; copy it again".to_owned(),
+            });
+        };
+        let table = Table {
+            rule: &rule,
+            options: &self.options,
+            pace: ReadThrottle::new(self.options.pacing, Arc::default()),
+            changes,
+        };
         let mut readers = ReaderPair::open(self.sides.as_ref()).await?;
-        for (number, pair) in self.tables.iter().enumerate() {
-            let rule = TableRule::new(pair.clone(), self.charsets.clone(), true)?;
-            let table = Table {
-                number: u32::try_from(number).map_err(|_| VerifyError::Internal("too many tables"))?,
-                rule: &rule,
-                options: &self.options,
-                pace: ReadThrottle::new(self.options.pacing, Arc::default()),
-                changes,
-            };
-            let ordered = !self.unordered.contains(&pair.source.name);
-            let ended = match &rule.key {
-                Some(key) => table.keyed(key, ordered, &mut readers).await?,
-                None => table.keyless(&mut readers).await?,
-            };
-            if ended == Ended::Disordered {
-                return Ok(Some(pair.source.name.clone()));
+        if self.is_ordered && key.is_ordered() {
+            if table
+                .scan(key, ChunkScanMethod::Merge, Side::Source, &mut readers)
+                .await?
+                == Ended::Compared
+            {
+                return Ok(());
+            }
+            tracing::info!(table = %self.pair.source.name, "keys are ordered differently: looking keys up");
+            readers = ReaderPair::open(self.sides.as_ref()).await?;
+        }
+        for side in [Side::Source, Side::Destination] {
+            if table
+                .scan(key, ChunkScanMethod::LookUp, side, &mut readers)
+                .await?
+                == Ended::Disordered
+            {
+                return Err(VerifyError::Internal("looking keys up depends on their order"));
             }
         }
-        Ok(None)
+        Ok(())
     }
 }
 
 /// A table that is compared.
 struct Table<'t> {
-    number: u32,
     rule: &'t TableRule,
     options: &'t VerifyOptions,
     pace: ReadThrottle,
-    changes: &'t mpsc::Sender<ReconcilerOutput>,
+    changes: &'t mpsc::Sender<RowCorrection>,
 }
 
 impl Table<'_> {
-    async fn give(&self, before: Option<Row>, after: Option<Row>) -> Result<(), VerifyError> {
-        let change = RowChange {
-            table: self.number,
-            before,
-            after,
-            cascades: false,
-        };
-        let given = self.changes.send(ReconcilerOutput::Change(change)).await;
-        given.map_err(|_| VerifyError::Cancelled)
-    }
-
-    async fn keyed(
-        &self,
-        key: &KeyRule,
-        ordered: bool,
-        readers: &mut ReaderPair,
-    ) -> Result<Ended, VerifyError> {
-        let passes: &[Pass] = if self.rule.pair.destination.keys.len() > 1 {
-            &[Pass::Free, Pass::Fill]
-        } else {
-            &[Pass::Whole]
-        };
-        let (way, sides): (ChunkScanMethod, &[Side]) = if ordered && key.is_ordered() {
-            (ChunkScanMethod::Merge, &[Side::Source])
-        } else {
-            (ChunkScanMethod::LookUp, &[Side::Source, Side::Destination])
-        };
-        for pass in passes {
-            for side in sides {
-                if self.scan(key, way, *side, *pass, readers).await? == Ended::Disordered {
-                    return Ok(Ended::Disordered);
-                }
-            }
-        }
-        Ok(Ended::Compared)
+    async fn give(&self, correction: RowCorrection) -> Result<(), VerifyError> {
+        self.changes
+            .send(correction)
+            .await
+            .map_err(|_| VerifyError::Cancelled)
     }
 
     /// Compares chunk after chunk along the keys of a side.
@@ -200,7 +151,6 @@ impl Table<'_> {
         key: &KeyRule,
         way: ChunkScanMethod,
         side: Side,
-        pass: Pass,
         readers: &mut ReaderPair,
     ) -> Result<Ended, VerifyError> {
         let view = key.scan_view(side);
@@ -230,7 +180,7 @@ impl Table<'_> {
             };
             ends.saw(&chunk.range, outcome.held);
             for some in outcome.candidates.chunks(self.at_once()) {
-                self.give_some(key, some, pass, readers).await?;
+                self.give_some(key, some, readers).await?;
             }
             number += 1;
             after = through;
@@ -253,7 +203,6 @@ impl Table<'_> {
         &self,
         key: &KeyRule,
         differing: &[DifferenceKey],
-        pass: Pass,
         readers: &mut ReaderPair,
     ) -> Result<(), VerifyError> {
         let wanted = |at: Side| -> Result<Vec<LookupKey>, VerifyError> {
@@ -274,27 +223,16 @@ impl Table<'_> {
         for ((of, source), destination) in differing.iter().zip(source).zip(destination) {
             let of_source = matches!(of, DifferenceKey::Key { side, .. } if *side == Side::Source);
             match (of_source, source, destination) {
-                (true, Some(s), Some(d)) => {
-                    let (now, then) = (row_of(&s)?, row_of(&d)?);
-                    let before = || self.as_at_source(then, Some(now)).map(Some);
-                    match pass {
-                        Pass::Whole => self.give(before()?, Some(now.clone())).await?,
-                        Pass::Free => self.give(before()?, None).await?,
-                        Pass::Fill => self.give(None, Some(now.clone())).await?,
-                    }
-                }
-                (true, Some(s), None) if pass != Pass::Free => {
-                    self.give(None, Some(row_of(&s)?.clone())).await?;
-                }
-                (false, source, Some(d)) if pass != Pass::Fill => {
+                (true, Some(s), _) => self.give(RowCorrection::Replace(row_of(&s)?.clone())).await?,
+                (false, source, Some(d)) => {
                     // One that the destination finds under the key of another row is changed with that row.
                     let is_pair = match &source {
                         Some(s) => self.is_pair(key, s, &d, readers).await?,
                         None => false,
                     };
                     if !is_pair {
-                        let before = self.as_at_source(row_of(&d)?, None)?;
-                        self.give(Some(before), None).await?;
+                        let row = self.as_at_source(row_of(&d)?)?;
+                        self.give(RowCorrection::Delete(row)).await?;
                     }
                 }
                 _ => {}
@@ -333,9 +271,8 @@ impl Table<'_> {
             .any(|f| f.identity == destination.identity))
     }
 
-    /// The destination's row in the columns of the source. What the source cannot hold is absent. `now`: the source's row with the
-    /// same key.
-    fn as_at_source(&self, row: &Row, now: Option<&Row>) -> Result<Row, VerifyError> {
+    /// The destination's row in the columns of the source. What the source cannot hold is absent.
+    fn as_at_source(&self, row: &Row) -> Result<Row, VerifyError> {
         let rule = self.rule;
         let columns = rule.pair.source.columns.len();
         let key = rule.pair.source_key().unwrap_or_default();
@@ -350,103 +287,26 @@ impl Table<'_> {
                 let value = row.get(c.destination);
                 !foreign && c.convert(Side::Destination, value, rule.charsets.as_ref(), &mut builder)
             });
-            match now {
-                _ if converted => {}
-                Some(now) if key.contains(&index) => builder.push_cell(now.cell(index)),
-                None if key.contains(&index) || key.is_empty() => {
-                    let name = column.map_or("", |c| c.name.as_str());
-                    return Err(VerifyError::NotComparable {
-                        table: rule.pair.source.name.clone(),
-                        detail: format!(
-                            "rows that only the destination has cannot be removed, because the source's type of column \
-                             `{name}` cannot tell them; remove them by hand"
-                        ),
-                    });
-                }
-                _ => builder.push(Value::Absent),
+            if converted {
+                continue;
             }
+            if key.contains(&index) {
+                let name = column.map_or("", |c| c.name.as_str());
+                return Err(VerifyError::NotComparable {
+                    table: rule.pair.source.name.clone(),
+                    detail: format!(
+                        "rows that only the destination has cannot be removed, because the source's type of column \
+                         `{name}` cannot tell them; remove them by hand"
+                    ),
+                });
+            }
+            builder.push(Value::Absent);
         }
         Ok(builder.finish()?)
-    }
-
-    async fn keyless(&self, readers: &mut ReaderPair) -> Result<Ended, VerifyError> {
-        let rounds = RecheckRounds {
-            options: self.options,
-            barrier: None,
-            pause: &TokioPause,
-        };
-        let compared =
-            compare_multisets(self.rule, &self.pace, rounds, readers, None, u64::MAX, &|_| ()).await;
-        let excess = match compared {
-            Ok(outcome) if outcome.differences.is_empty() => return Ok(Ended::Compared),
-            Ok(outcome) => {
-                let mut excess = Excess::default();
-                for difference in outcome.differences {
-                    let DifferenceKey::Digest(digest) = difference.key else {
-                        return Err(VerifyError::Internal("a key in a table without one"));
-                    };
-                    let (s, d) = (difference.source_count, difference.destination_count);
-                    match difference.kind {
-                        DifferenceKind::DestinationOnly => excess.gone.insert(digest, d - s.min(d)),
-                        _ => excess.missing.insert(digest, s - d.min(s)),
-                    };
-                }
-                Some(excess)
-            }
-            // So many that telling them apart takes longer than writing all rows again.
-            Err(VerifyError::TooMany { .. }) => None,
-            Err(error) => return Err(error),
-        };
-        let (gone, missing) = match excess {
-            Some(Excess { gone, missing }) => (Some(gone), Some(missing)),
-            None => (None, None),
-        };
-        self.give_rows(Side::Destination, gone, readers).await?;
-        self.give_rows(Side::Source, missing, readers).await?;
-        Ok(Ended::Compared)
-    }
-
-    /// Gives rows of a table without a key: those of the destination as deleted, those of the source as inserted. `counts`:
-    /// how many of which; `None`: all.
-    async fn give_rows(
-        &self,
-        side: Side,
-        mut counts: Option<HashMap<RowDigest, u64>>,
-        readers: &mut ReaderPair,
-    ) -> Result<(), VerifyError> {
-        let table = match side {
-            Side::Source => self.rule.pair.source.clone(),
-            Side::Destination => self.rule.pair.destination.clone(),
-        };
-        let reader = readers.get(side);
-        reader.read_all(table).await?;
-        let mut rows = RowStream::new(reader, self.rule, side, &self.pace, self.options.batch_bytes());
-        let mut scratch = Vec::new();
-        while let Some(row) = rows.next().await? {
-            if let Some(counts) = &mut counts {
-                let digest = self.rule.digest(side, &row, &mut scratch);
-                match counts.get_mut(&digest) {
-                    Some(left) if *left > 0 => *left -= 1,
-                    _ => continue,
-                }
-            }
-            match side {
-                Side::Source => self.give(None, Some(row)).await?,
-                Side::Destination => self.give(Some(self.as_at_source(&row, None)?), None).await?,
-            }
-        }
-        Ok(())
     }
 }
 
 fn row_of(found: &FetchedRow) -> Result<&Row, VerifyError> {
     let missing = VerifyError::Internal("a row was read without its values");
     found.row.as_ref().ok_or(missing)
-}
-
-/// Rows of a table without a key that are too often, or not often enough, at the destination.
-#[derive(Default)]
-struct Excess {
-    gone: HashMap<RowDigest, u64>,
-    missing: HashMap<RowDigest, u64>,
 }

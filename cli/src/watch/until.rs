@@ -1,6 +1,7 @@
 //! The stop conditions of a watch (`--until`) and its outcome.
 
-use oms_proto::v1::{ErrorInfo, Project, ProjectState, Step, StepKind, StepState};
+use oms_proto::v1::{ErrorInfo, ObjectChangeState, Project, ProjectState, Step, StepKind, StepState};
+use oms_types::codes;
 
 /// Where to stop watching.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -38,6 +39,27 @@ pub(crate) fn verdict(until: Until, project: &Project) -> Option<WatchOutcome> {
     }
     if state == ProjectState::Released {
         return Some(ended(until, project));
+    }
+    // The project's steps do not speak for tables that are being added.
+    if let Some(change) = project
+        .changes
+        .last()
+        .filter(|_| matches!(until, Until::Monitoring | Until::Verified))
+    {
+        match change.state() {
+            ObjectChangeState::Pending | ObjectChangeState::Running | ObjectChangeState::Integrating => {
+                return None;
+            }
+            ObjectChangeState::Failed => {
+                let cause = change.error.clone().unwrap_or_default();
+                return Some(WatchOutcome::Failed(ErrorInfo {
+                    code: codes::api::ADDITION_FAILED.as_str().to_owned(),
+                    message: format!("adding objects: {} {}", cause.code, cause.message),
+                    ..cause
+                }));
+            }
+            _ => {}
+        }
     }
     let step = |kind: StepKind| project.steps.iter().find(|s| s.kind() == kind).map(Step::state);
     match until {
@@ -88,7 +110,7 @@ fn verified(project: &Project) -> WatchOutcome {
 
 #[cfg(test)]
 mod tests {
-    use oms_proto::v1::VerificationResult;
+    use oms_proto::v1::{ObjectChange, VerificationResult};
 
     use super::*;
 
@@ -145,6 +167,18 @@ mod tests {
         let finished_differs = project(P::Finished, &[(K::FullVerifier, S::Finished)], Some(false));
         let released = project(P::Released, &[], None);
         let suspended = project(P::Suspend, &[(K::IncrTransfer, S::Running)], None);
+        let [adding, not_added, added] = [
+            ObjectChangeState::Running,
+            ObjectChangeState::Failed,
+            ObjectChangeState::Succeeded,
+        ]
+        .map(|state| Project {
+            changes: vec![ObjectChange {
+                state: state as i32,
+                ..Default::default()
+            }],
+            ..equal.clone()
+        });
         let is = |until, p: &Project| match verdict(until, p) {
             None => "goes on",
             Some(WatchOutcome::Reached(_)) => "reached",
@@ -152,6 +186,11 @@ mod tests {
             Some(WatchOutcome::Failed(_)) => "failed",
         };
         for (until, p, expected) in [
+            (Until::Monitoring, &adding, "goes on"),
+            (Until::Verified, &adding, "goes on"),
+            (Until::Monitoring, &not_added, "failed"),
+            (Until::Finished, &not_added, "goes on"),
+            (Until::Verified, &added, "reached"),
             (Until::Monitoring, &running, "goes on"),
             (Until::Monitoring, &caught_up, "reached"),
             (Until::Monitoring, &differs, "reached"),

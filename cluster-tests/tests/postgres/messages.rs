@@ -122,7 +122,7 @@ fn judge_deployment(messages: &[Value]) {
         "INSERT t old",
         "ROW t longer",
         "ROW t old",
-        "DDL t DROP TABLE `app`.`t`",
+        "DDL t DROP TABLE IF EXISTS `app`.`t`",
         "DDL u TRUNCATE TABLE `app`.`u`",
         "ROW u longer",
         "ROW u old",

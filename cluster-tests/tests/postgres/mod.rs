@@ -10,6 +10,7 @@ mod prechecks;
 mod reverse;
 mod rewound;
 mod schema;
+mod shards;
 mod slot;
 
 use std::time::{Duration, Instant};

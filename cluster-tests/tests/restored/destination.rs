@@ -200,6 +200,7 @@ async fn no_replay_passes_what_the_log_did_not_bring() {
     run(&s.node, "project objects add p --table e.more");
     let joined = |p: &Project| p.changes[0].state() == ObjectChangeState::Succeeded;
     project().wait(&s.node, "the join", joined).await.unwrap();
+    run(&s.node, "project watch p --until verified --timeout 2m");
     assert_equal(&s).await;
     before.load(&s.destination).await;
     sql(&s.destination, &["DELETE FROM e.more"]).await;

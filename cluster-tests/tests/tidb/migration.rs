@@ -14,7 +14,7 @@ use super::{
 };
 use crate::kafka_bed::committed;
 
-const TABLES: [&str; 5] = ["accounts", "ledger", "orders", "kinds", "seats"];
+const TABLES: [&str; 6] = ["accounts", "ledger", "orders", "kinds", "seats", "measured"];
 const SEATS: [&str; 5] = [
     "`id` int(11) NOT NULL",
     "`was` int(11) NOT NULL",
@@ -58,7 +58,15 @@ async fn create(bed: &Bed) {
         "`stored` int(11) GENERATED ALWAYS AS (`tiny` + 2) STORED",
         "PRIMARY KEY (`id`) /*T![clustered_index] CLUSTERED */",
     ];
+    let measured = [
+        "`f` float NOT NULL",
+        "`d` double NOT NULL",
+        "`n` int(11) NOT NULL",
+        "`words` mediumtext DEFAULT NULL",
+        "PRIMARY KEY (`f`,`d`) /*T![clustered_index] CLUSTERED */",
+    ];
     bank::create(&bed.tidb).await;
+    bed.tidb.create(&table("measured", &measured, "")).await;
     bed.tidb.create(&table("orders", &orders, options)).await;
     bed.tidb.create(&table("kinds", &kinds, "")).await;
     bed.tidb
@@ -77,6 +85,7 @@ async fn create(bed: &Bed) {
         "INSERT INTO orders (id) SELECT (seq % 32) << 58 | seq FROM seq_1_to_6000".to_owned(),
         "INSERT INTO seats SELECT seq, seq, CONCAT('p', seq) FROM seq_1_to_6".to_owned(),
         of_all_kinds("1"),
+        "INSERT INTO measured (f, d, n) VALUES (0.1, 0.1, 1), (1.5e10, 1e20, 2), (-0.3, 0.7, 3), (0.1, 0.3, 4)".to_owned(),
     ];
     bed.tidb.commit(&rows).await;
 }
@@ -92,7 +101,8 @@ fn of_all_kinds(id: &str) -> String {
 /// Changes of all types, of large rows, and of keys.
 async fn change(bed: &Bed) {
     let large = format!("UPDATE kinds SET words = REPEAT('é', {LARGE}) WHERE id IN (1, 3)");
-    let transactions: [&[&str]; 7] = [
+    let by_floats = format!("UPDATE measured SET words = REPEAT('é', {LARGE}) WHERE n = 4");
+    let transactions: [&[&str]; 9] = [
         &[
             &of_all_kinds("18446744073709551615"),
             "INSERT INTO kinds (id) VALUES (2), (3)",
@@ -116,6 +126,12 @@ async fn change(bed: &Bed) {
             "INSERT INTO seats VALUES (0, 7, 'p6')",
         ],
         &["UPDATE orders SET at = '2020-01-01' WHERE id % 1000 = 0"],
+        &[
+            "UPDATE measured SET n = 10 WHERE n = 1",
+            "UPDATE measured SET f = 0.7 WHERE n = 2",
+            "DELETE FROM measured WHERE n = 3",
+        ],
+        &[&by_floats],
     ];
     for statements in transactions {
         bed.tidb.commit(statements).await;

@@ -17,6 +17,8 @@ test("a project to Kafka is made", async ({ page }) => {
   await page.getByRole("link", { name: "Continue" }).click();
   await page.getByLabel("shop", { exact: true }).check();
   await page.getByRole("link", { name: "Continue" }).click();
+  await expect(page.getByLabel("DDL of the source").locator("option:checked")).toHaveText("Replicate");
+  await expect(page.getByLabel("After an error of one table").locator("option:checked")).toHaveText(/^Park/);
   await fill(page, { Format: "canal", Topic: "changes", Compression: "lz4" });
   await page.getByRole("link", { name: "Continue" }).click();
   await expect(row(region(page, "Preview"), "shop.items")).toContainText("changes");

@@ -43,6 +43,7 @@ mod view;
 mod voters;
 
 pub use capabilities::capabilities_of;
+pub use changes::copied_addition;
 pub use command::{MetaCommand, command, command_of};
 pub use destination::{direction_ended, may_have_ended};
 pub use leadership::{FollowerProgress, HandoverTarget, LeaderTenure, LeadershipPolicy, successor};

@@ -12,7 +12,7 @@ use oms_types::{ComponentKind, codes};
 
 use crate::{
     capabilities_of,
-    changes::is_open,
+    changes::{copied_addition, is_open},
     component_of, not_streaming,
     project::{bump, resume},
     state::{CommandResult, MetaState, project_name, refuse},
@@ -78,6 +78,13 @@ pub(crate) fn filters_dml(project: &Project) -> bool {
     })
 }
 
+/// Whether the user has loaded the destination from a backup.
+fn was_loaded(project: &Project) -> bool {
+    project.spec.as_ref().is_some_and(|spec| {
+        !spec.start_position.is_empty() || spec.incremental.is_some_and(|i| i.start_at != 0)
+    })
+}
+
 impl MetaState {
     /// Whether a project without full import may get that step, to replace logged rows that cannot be decoded.
     fn may_add_import(&self, project: &Project, wanted: &Recopy) -> bool {
@@ -102,7 +109,9 @@ impl MetaState {
         forward_stopped(forward)
             && !filters_dml(project)
             && !filters_dml(forward)
-            && (state_of(forward, StepKind::FullTransfer).is_some() || self.reverses_full_copy(forward))
+            && (state_of(forward, StepKind::FullTransfer).is_some()
+                || was_loaded(forward)
+                || self.reverses_full_copy(forward))
     }
 
     /// Keeps [`Self::reverses_full_copy`] true for the reverse projects of one that is deleted.
@@ -130,15 +139,13 @@ impl MetaState {
             record,
             wanted,
             self.may_add_import(record.public.as_ref()?, wanted),
+            false,
         )
     }
 
     /// The same for a copy that incremental synchronization does, which needs no step `full`.
     pub fn table_copy_obstacle(&self, record: &ProjectRecord) -> Option<String> {
         let project = record.public.as_ref()?;
-        let was_loaded = project.spec.as_ref().is_some_and(|spec| {
-            !spec.start_position.is_empty() || spec.incremental.is_some_and(|i| i.start_at != 0)
-        });
         let is_queue = self.is_to_queue(record);
         let wanted = Recopy {
             resend: is_queue,
@@ -147,7 +154,8 @@ impl MetaState {
         self.copy_obstacle(
             record,
             &wanted,
-            is_queue || was_loaded || self.reverses_full_copy(project),
+            is_queue || was_loaded(project) || self.reverses_full_copy(project),
+            copied_addition(record).is_some(),
         )
     }
 
@@ -156,6 +164,7 @@ impl MetaState {
         record: &ProjectRecord,
         wanted: &Recopy,
         needs_no_import: bool,
+        is_beside_addition: bool,
     ) -> Option<String> {
         use ProjectState as S;
         const RESTART: &str =
@@ -168,13 +177,19 @@ impl MetaState {
             record.recopy.as_ref().is_some_and(|r| r.capture_only) && !is_done(StepKind::TransferIncrLogPull);
         Some(if !project.parent.is_empty() || record.keeps_log {
             "it works for another project".to_owned()
-        } else if let Some(change) = project.changes.last().filter(|c| is_open(c)) {
+        } else if let Some(change) = project
+            .changes
+            .last()
+            .filter(|c| is_open(c) && !is_beside_addition)
+        {
             format!(
                 "change {} of its objects is {}; wait for it, cancel it or abort it",
                 change.number,
                 change.state().name()
             )
-        } else if ![S::Running, S::Suspend, S::Failed, S::Finished].contains(&project.state()) {
+        } else if !is_beside_addition
+            && ![S::Running, S::Suspend, S::Failed, S::Finished].contains(&project.state())
+        {
             format!(
                 "the project is {}; this is possible in RUNNING, SUSPEND, FAILED, FINISHED",
                 project.state().name()

@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 
 use oms_proto::{
-    meta::{ProjectRecord, ReportNewTables, ReportTableStates, RequestTableCopy, TableRequest},
+    meta::{
+        ProjectChange, ProjectRecord, ReportNewTables, ReportTableStates, RequestTableCopy, TableRequest,
+    },
     v1::{InterventionKind, ObjectName, Project, TableState, TableStatus},
 };
 use oms_types::{ComponentKind, codes};
@@ -88,7 +90,9 @@ impl MetaState {
         record.verified_tables.clear();
         stops::forget_blocker(record);
         add_request(record, request, now);
-        bump(record, now)
+        let version = bump(record, now);
+        self.follow_parent(now, &c.project, ProjectChange::Resume, false);
+        version
     }
 
     pub(crate) fn report_table_states(&mut self, now: i64, c: &ReportTableStates) -> CommandResult {

@@ -93,6 +93,7 @@ fn change() -> v1::ObjectChange {
         finished_at_ms: 2,
         error: Some(error()),
         position: "x".into(),
+        selected: false,
     }
 }
 
@@ -243,6 +244,7 @@ fn project() -> ProjectRecord {
         taken_table_request: 0,
         source_has_all_rows: false,
         copied_by_parent: false,
+        parent_databases: Vec::new(),
         public: Some(v1::Project {
             owner: String::new(),
             department: String::new(),

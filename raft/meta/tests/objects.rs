@@ -6,16 +6,17 @@ use crate::made;
 use std::collections::BTreeMap;
 
 use made::{Cluster, project};
+use oms_meta::FEATURE_LEVEL;
 use oms_proto::{
     meta::{
         AddObjects, ChangeProject, ComponentFacts, ComponentRecord, CreateProject, DecideObjectChange,
         DeleteProject, Desired, ProjectChange, ProjectRecord, QualifiedName, RemoveObjects, ReportComponent,
-        SelectedObject, SetProject, command::Body,
+        ReportTableStates, SelectedObject, SetProject, command::Body,
     },
     v1::{
-        ComponentState, DatabaseSelection, DdlSynchronization, IncrementalOptions, JoinPhase,
-        ObjectChangeDecision, ObjectChangeState as C, Project, ProjectSpec, ProjectState as P,
-        TableSelection,
+        ComponentState, DatabaseSelection, DdlSynchronization, ErrorInfo, IncrementalOptions, JoinPhase,
+        ObjectChangeDecision, ObjectChangeState as C, ObjectName, Project, ProjectSpec, ProjectState as P,
+        TableSelection, TableState, TableStatus,
     },
 };
 use oms_types::ComponentKind;
@@ -51,11 +52,11 @@ fn tables(names: &[&str]) -> Vec<DatabaseSelection> {
 
 /// A cluster with the project `p` that moves `a`, not started.
 fn with_project() -> Cluster {
-    with_options(IncrementalOptions::default())
+    with_options(FEATURE_LEVEL, IncrementalOptions::default())
 }
 
-fn with_options(incremental: IncrementalOptions) -> Cluster {
-    let mut c = Cluster::of("r", "z");
+fn with_options(level: u32, incremental: IncrementalOptions) -> Cluster {
+    let mut c = Cluster::at_level("r", "z", level);
     c.data_source("s", "r");
     c.data_source("t", "r");
     let mut record = project("p", "s", "t");
@@ -215,6 +216,113 @@ fn objects_join_by_hold_drain_and_join() {
     assert_eq!(c.project_state("p"), P::RunningModifying);
 }
 
+fn add_for_copy(c: &mut Cluster, sub: ProjectRecord) -> Result<u64, String> {
+    c.propose(Body::AddObjects(AddObjects {
+        project: "p".into(),
+        sub_project: Some(ProjectRecord {
+            copied_by_parent: true,
+            ..sub
+        }),
+    }))
+}
+
+/// Incremental synchronization has taken all requests, and these tables are not streaming.
+fn reports(c: &mut Cluster, tables: &[(&str, TableState)]) {
+    let status = |(table, state): &(&str, TableState)| TableStatus {
+        table: Some(ObjectName {
+            database: "d".into(),
+            table: (*table).into(),
+        }),
+        state: *state as i32,
+        error: (*state == TableState::Parked).then(|| ErrorInfo {
+            code: "OMS-IMPORT-0001".into(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let report = ReportTableStates {
+        project: "p".into(),
+        epoch: c.component("p.incr-sync").epoch,
+        tables: tables.iter().map(status).collect(),
+        unlisted: 0,
+        taken_request: c
+            .state
+            .project("p")
+            .unwrap()
+            .table_requests
+            .last()
+            .unwrap()
+            .number,
+    };
+    c.propose(Body::ReportTableStates(report)).unwrap();
+    c.settle();
+}
+
+#[test]
+fn an_addition_follows_the_states_of_its_tables() {
+    let mut old = with_options(7, IncrementalOptions::default());
+    let refused = add_for_copy(&mut old, sub("n", &["b"])).unwrap_err();
+    assert!(refused.contains("OMS-CLUSTER-0020"), "{refused}");
+
+    let mut c = running();
+    add_for_copy(&mut c, sub("n", &["b", "c"])).unwrap();
+    c.settle();
+    let state = |c: &Cluster| (c.project_state("p"), last(c).0);
+    assert_eq!(state(&c), (P::RunningModifying, C::Running));
+    assert_eq!(moved(&c, "p"), ["a", "b", "c"]);
+    for kind in [
+        ComponentKind::Store,
+        ComponentKind::FullImport,
+        ComponentKind::IncrSync,
+    ] {
+        assert!(c.state.component("n", kind).is_none(), "{kind}");
+    }
+
+    reports(&mut c, &[("b", TableState::Copying), ("c", TableState::Parked)]);
+    assert_eq!(state(&c), (P::RunningModifying, C::Failed));
+    decide(&mut c, ObjectChangeDecision::Retry).unwrap();
+    c.settle();
+    assert_eq!(state(&c), (P::RunningModifying, C::Running));
+    assert!(c.state.project("n").unwrap().existing_rows_accepted);
+    let record = c.state.project("p").unwrap();
+    assert_eq!(record.table_requests.last().unwrap().added, [name("c")]);
+
+    // It also goes on when something else has let the table wait again.
+    reports(&mut c, &[("c", TableState::Parked)]);
+    assert_eq!(last(&c).0, C::Failed);
+    reports(&mut c, &[("c", TableState::CatchingUp)]);
+    assert_eq!(last(&c).0, C::Running);
+
+    settles(&mut c, "p", "j");
+    reports(&mut c, &[("a", TableState::Parked)]);
+    assert_eq!(state(&c), (P::Running, C::Succeeded));
+    assert!(c.state.project("n").is_none());
+    let record = c.state.project("p").unwrap();
+    assert_eq!(record.public.as_ref().unwrap().changes[0].position, "j");
+    assert!(record.table_requests.iter().all(|r| r.added.is_empty()));
+}
+
+#[test]
+fn an_abort_during_the_copy_takes_the_tables_out_again() {
+    let mut c = running();
+    let public = |c: &Cluster| c.state.project("p").unwrap().public.clone().unwrap();
+    let before = public(&c).spec;
+    let mut whole = sub("n", &["b"]);
+    whole.public.as_mut().unwrap().spec.as_mut().unwrap().databases[0].all_tables = true;
+    add_for_copy(&mut c, whole).unwrap();
+    c.settle();
+    reports(&mut c, &[("b", TableState::Copying)]);
+    let epoch = c.component("p.incr-sync").epoch;
+    decide(&mut c, ObjectChangeDecision::Abort).unwrap();
+    c.settle();
+    assert_eq!((c.project_state("p"), last(&c).0), (P::Running, C::Aborted));
+    assert_eq!(moved(&c, "p"), ["a"]);
+    assert_eq!(public(&c).spec, before);
+    assert!(public(&c).table_states.is_empty());
+    assert_eq!(c.component("p.incr-sync").epoch, epoch + 1);
+    add_for_copy(&mut c, sub("n", &["b"])).unwrap();
+}
+
 #[test]
 fn a_project_without_changes_takes_objects_in_when_its_sub_project_is_finished() {
     let mut c = with_project();
@@ -304,10 +412,13 @@ fn not_started_projects_change_at_once_and_paused_ones_when_they_go_on() {
 
 #[test]
 fn projects_that_follow_statements_take_objects_of_databases_that_they_know() {
-    let mut c = with_options(IncrementalOptions {
-        ddl: DdlSynchronization::Follow as i32,
-        ..Default::default()
-    });
+    let mut c = with_options(
+        FEATURE_LEVEL,
+        IncrementalOptions {
+            ddl: DdlSynchronization::Follow as i32,
+            ..Default::default()
+        },
+    );
     add(&mut c, "q", &["b"]).unwrap();
     assert_eq!(moved(&c, "p"), ["a", "b"]);
     c.change("p", ProjectChange::Start).unwrap();
@@ -754,8 +865,9 @@ proptest! {
 
     /// Whatever stops, crashes, lingers or is paused while objects join: each change of each table is applied once.
     #[test]
-    fn every_change_is_applied_once(moves in proptest::collection::vec((0u8..12, 0usize..8), 50..400)) {
-        let mut w = World { c: with_project(), d: Destination::default(), owners: Vec::new(), end: 5 };
+    fn every_change_is_applied_once(level in 7..=FEATURE_LEVEL, moves in proptest::collection::vec((0u8..12, 0usize..8), 50..400)) {
+        let c = with_options(level, IncrementalOptions::default());
+        let mut w = World { c, d: Destination::default(), owners: Vec::new(), end: 5 };
         w.c.change("p", ProjectChange::Start).unwrap();
         let mut added = false;
         for (what, which) in moves {

@@ -57,6 +57,7 @@ pub(crate) fn dataworks(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> Envelop
             Change::Full { .. } | Change::Insert { .. } => "INSERT",
             Change::Update { .. } => "UPDATE",
             Change::Delete { .. } => "DELETE",
+            Change::Truncate { .. } => DdlKind::TruncateTable.event_name(),
             Change::Ddl(ddl) => ddl.kind.event_name(),
             Change::Heartbeat => "HEARTBEAT",
         },

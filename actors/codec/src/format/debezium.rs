@@ -70,6 +70,7 @@ pub(crate) fn debezium(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> Envelope
         match change {
             Change::Update { .. } => "u",
             Change::Delete { .. } => "d",
+            Change::Truncate { .. } => "t",
             _ => "c",
         },
         out,

@@ -2,7 +2,7 @@
 
 use super::{EnvelopeInput, EnvelopeResult, RowImages, as_ms, optional_row, seconds_text};
 use crate::{
-    Change, CodecError, EncodeOutcome, json, number,
+    Change, CodecError, DdlKind, EncodeOutcome, json, number,
     value::{ValueForm, ValueStyle, sheet},
 };
 
@@ -36,6 +36,7 @@ pub(crate) fn maxwell(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeR
             Change::Full { .. } | Change::Insert { .. } => "insert",
             Change::Update { .. } => "update",
             Change::Delete { .. } => "delete",
+            Change::Truncate { .. } => DdlKind::TruncateTable.maxwell_name(),
             Change::Ddl(ddl) => ddl.kind.maxwell_name(),
             Change::Heartbeat => "heartbeat",
         },

@@ -45,6 +45,7 @@ impl<'a> RowImages<'a> {
             Change::Insert { table, after } => (table, None, Some(after), false),
             Change::Update { table, before, after } => (table, Some(before), Some(after), false),
             Change::Delete { table, before } => (table, Some(before), None, false),
+            Change::Truncate { table } => (table, None, None, false),
             Change::Ddl(_) | Change::Heartbeat => return None,
         };
         Some(Self {

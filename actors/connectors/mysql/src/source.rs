@@ -12,8 +12,8 @@ use std::{
 use async_trait::async_trait;
 use mysql_async::Conn;
 use oms_core::{
-    Capture, Failure, GtidState, LogDecoder, LogRetention, Position, SnapshotReader, Source, TableMap,
-    TableName, TableSchema, codes,
+    BackfillValues, Capture, Failure, GtidState, LogDecoder, LogRetention, Position, SnapshotReader, Source,
+    TableMap, TableName, TableSchema, codes,
 };
 
 use crate::{
@@ -192,6 +192,16 @@ impl Source for MysqlSource {
         }
         close(conn).await;
         Ok(tables)
+    }
+
+    async fn backfill_values(&self, tables: &[TableSchema]) -> Result<BackfillValues, Failure> {
+        let (mut conn, info) = self.open().await?;
+        let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
+        let values = self
+            .asked(catalog.backfill_values(tables, std::convert::identity))
+            .await?;
+        close(conn).await;
+        Ok(values)
     }
 
     async fn logs_cascades(&self) -> Result<bool, Failure> {

@@ -12,8 +12,8 @@ use std::{
 use async_trait::async_trait;
 use oms_connector::SourceOptions;
 use oms_core::{
-    Capture, Failure, LogDecoder, LogRetention, LsnPosition, Position, SnapshotReader, Source, TableMap,
-    TableName, TableSchema, codes,
+    BackfillValues, Capture, Failure, LogDecoder, LogRetention, LsnPosition, Position, SnapshotReader,
+    Source, TableMap, TableName, TableSchema, codes,
 };
 use parking_lot::Mutex;
 
@@ -91,6 +91,12 @@ impl Source for PostgresSource {
         self.loaded.lock().extend(decoded);
         self.loaded_at.store(read_at, Ordering::Relaxed);
         Ok(tables.iter().map(catalog::Table::schema).collect())
+    }
+
+    async fn backfill_values(&self, tables: &[TableSchema]) -> Result<BackfillValues, Failure> {
+        let loaded = self.loaded.lock();
+        let tables = tables.iter().filter_map(|table| loaded.get(&table.name));
+        Ok(tables.flat_map(|table| table.backfill_values()).collect())
     }
 
     fn decoder_state(&self, table: &TableName) -> Option<String> {

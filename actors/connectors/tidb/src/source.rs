@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use mysql_async::Conn;
 use oms_connector::SourceOptions;
 use oms_core::{
-    Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, LogRetention, Position, SnapshotReader,
-    Source, TableMap, TableName, TableSchema, TsoPosition, codes,
+    BackfillValues, Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, LogRetention, Position,
+    SnapshotReader, Source, TableMap, TableName, TableSchema, TsoPosition, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -94,6 +94,13 @@ impl Source for TidbSource {
         let mut conn = open(&self.endpoint).await?;
         Catalog::new(&mut conn, Flavor::TiDb, Side::Source)
             .load_tables(names)
+            .await
+    }
+
+    async fn backfill_values(&self, tables: &[TableSchema]) -> Result<BackfillValues, Failure> {
+        let mut conn = open(&self.endpoint).await?;
+        Catalog::new(&mut conn, Flavor::TiDb, Side::Source)
+            .backfill_values(tables, |shown| crate::schema::translate(&shown, "table").text)
             .await
     }
 

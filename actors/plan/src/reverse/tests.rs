@@ -457,6 +457,46 @@ fn conflicts_are_decided_alike_in_both_directions() {
 }
 
 #[test]
+fn rules_that_keep_all_names_hold_in_the_reverse_project() {
+    let reverse = |rule: &str, to: &str| {
+        let spec = ProjectSpec {
+            rules: Some(MatchRules {
+                include: vec![rule.to_owned()],
+                exclude: vec!["a1.tmp*".to_owned()],
+            }),
+            ..Default::default()
+        };
+        let request = ReverseProjectRequest {
+            present_tables: Some(["t", "foreign"].map(|table| TableName::new(to, table)).into()),
+            ..wanted(at())
+        };
+        let record = forward(spec, vec![object(("a1", "t"), (to, "t"))]);
+        let spec = crate::spec_of(&reverse_record(&record, KINDS, request).unwrap());
+        check_spec(&spec, &WITH_LOG).unwrap();
+        crate::NewTables::of(&spec).unwrap()
+    };
+    let inherited = reverse("a?.*", "a1");
+    for (database, table, comes_back) in [
+        ("a1", "new", true),
+        ("a2", "new", true),
+        ("a1", "tmp1", false),
+        ("a1", "foreign", false),
+        ("b", "new", false),
+    ] {
+        let name = TableName::new(database, table);
+        assert_eq!(
+            inherited.destination(&name).as_ref(),
+            comes_back.then_some(&name),
+            "{name}"
+        );
+    }
+    assert_eq!(
+        reverse("a1.t=x.t", "x").destination(&TableName::new("x", "new")),
+        None
+    );
+}
+
+#[test]
 fn without_loop_prevention_changes_come_back_only_after_a_switchover() {
     let record = forward(ProjectSpec::default(), vec![object(("a", "t"), ("a", "t"))]);
     let kinds = (&Capabilities::NONE, &WITH_LOG);

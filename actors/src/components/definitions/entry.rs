@@ -166,6 +166,9 @@ pub struct DdlEntry {
     /// Set where it was not replicated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) manual: Option<ManualEntry>,
+    /// The definitions that were read first include it, so it was only sent to a queue.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_early: bool,
 }
 
 /// The part of an entry that only `incremental.ddl: stop` has.
@@ -210,6 +213,7 @@ impl DdlEntry {
             ended_at_ms: 0,
             checkpoint: Some(checkpoint.clone()),
             manual: None,
+            is_early: false,
         }
     }
 

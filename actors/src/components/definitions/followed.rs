@@ -89,7 +89,9 @@ impl HistoryState {
     /// `OMS-APPLY-0013` when a closed entry does not fit the definitions.
     pub(super) fn advance(&mut self, entry: DdlEntry) -> Result<(), Failure> {
         if entry.state.is_closed() && entry.number > self.snapshot.number {
-            self.take(&entry)?;
+            if !entry.is_early {
+                self.take(&entry)?;
+            }
             self.snapshot.number = entry.number;
             if entry.state != EntryState::Passed {
                 self.snapshot.valid_from.clone_from(&entry.checkpoint);

@@ -1,5 +1,6 @@
 //! Replicates DDL statements to the destination, each exactly once.
 
+mod detached;
 mod fallback;
 mod reading;
 mod steps;
@@ -16,7 +17,7 @@ use oms_core::{
     Claim, Column, Failure, LoggedDdl, Position, RecordReader, Sink, TableName, TablePair, TableSchema,
     Watermark, codes,
 };
-use oms_schema::{DdlStatement, OTHER_FILL_TIME, StatementContext};
+use oms_schema::{DdlStatement, OTHER_FILL_TIME, StatementContext, constant_default};
 use oms_transform::MergedSource;
 use parking_lot::Mutex;
 
@@ -27,7 +28,6 @@ use super::{
     entry::{DdlDecision, DdlEntry, EntryState, EntryStep},
     followed::{HistoryPlacement, HistoryState, is_under_way, without_phase},
     selection::FollowedSelection,
-    shards::constant_default,
     verdict::{DdlAction, DdlPlanner, DdlVerdict, is_about, shortened, unusable_key},
 };
 use crate::{
@@ -275,10 +275,10 @@ impl DdlReplicator {
         let targets: Vec<TableName> = shapes.iter().map(|(_, to, _)| to.clone()).collect();
         let found = if self.judge.announces {
             // What is told is told as it is.
-            shapes
-                .iter()
-                .map(|(_, to, shape)| Arc::new(as_published(shape, to)))
-                .collect()
+            let published = |(_, to, shape): &Shape| {
+                (self.parts.seen)(TableSchema::clone(shape)).map(|seen| Arc::new(as_published(&seen, to)))
+            };
+            shapes.iter().map(published).collect::<Result<Vec<_>, _>>()?
         } else {
             self.found.load(&*self.parts.sink, &targets).await?
         };
@@ -436,6 +436,9 @@ impl DdlReplicator {
             match verdict.verdict {
                 DdlAction::Pass(why) => {
                     entry.forgotten = verdict.forgotten;
+                    if !self.detached_concerned(&entry).is_empty() {
+                        return Box::pin(self.announce_as_logged(entry, None)).await;
+                    }
                     entry.outcome = why;
                     return self.close(entry, EntryState::Passed).await;
                 }
@@ -600,7 +603,10 @@ impl DdlHandler for DdlReplicator {
                 .is_ok_and(|statement| !is_about(&statement, &before.snapshot.born));
         let entry = match (place, before.last.clone()) {
             (HistoryPlacement::Closed, _) => return Ok(AfterDdl::Continue),
-            _ if skipped => return Ok(AfterDdl::Continue),
+            _ if skipped => {
+                Box::pin(self.announce_early(ddl, context, checkpoint)).await?;
+                return Ok(AfterDdl::Continue);
+            }
             (HistoryPlacement::Open, Some(open)) => DdlEntry {
                 context: self.with_time_zone(ddl, context).await?,
                 forgotten: Vec::new(),

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_core::{
-    Capture, CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, Position, SnapshotReader, Source,
-    TableMap, TableName, TableSchema, codes,
+    BackfillValues, Capture, CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, Position,
+    SnapshotReader, Source, TableMap, TableName, TableSchema, codes,
 };
 use oms_types::ErrorCode;
 use parking_lot::Mutex;
@@ -62,6 +62,10 @@ impl Source for HistorySource {
             None => Err(Failure::new(codes::schema::DEFINITION_UNKNOWN, name.to_string())),
         };
         names.iter().map(schema).collect()
+    }
+
+    async fn backfill_values(&self, tables: &[TableSchema]) -> Result<BackfillValues, Failure> {
+        self.server.backfill_values(tables).await
     }
 
     fn seen(&self, table: TableSchema) -> Result<TableSchema, Failure> {

@@ -1,6 +1,8 @@
 //! The effect of a logged statement on table definitions. Pure.
 
-use oms_connector::SourceFacts;
+use std::collections::BTreeSet;
+
+use oms_connector::{SchemaChange, SchemaEffect, SourceFacts};
 use oms_core::{ColumnType, LoggedDdl, TableName, TableSchema};
 use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext, TableOption};
 
@@ -111,6 +113,43 @@ impl ParsedDdl {
             ) => true,
             Some(statement) => statement.objects().len() > 1,
             None => false,
+        }
+    }
+
+    /// Whether a table's rows or a column's values may have another name after it.
+    pub(crate) fn may_rename(&self) -> bool {
+        let renames = |clause: &AlterClause| match clause {
+            AlterClause::ChangeColumn { old, spec, .. } => *old != spec.column.name,
+            other => matches!(other, AlterClause::RenameColumn { .. }),
+        };
+        match &self.statement {
+            Some(statement @ DdlStatement::AlterTable(alter)) => {
+                statement.objects().len() > 1 || alter.clauses.iter().any(renames)
+            }
+            Some(statement) => matches!(statement, DdlStatement::RenameTable { .. }),
+            None => ["RENAME", "CHANGE", "EXCHANGE", "CONVERT"]
+                .iter()
+                .any(|word| mentions(&self.logged.statement, word)),
+        }
+    }
+
+    /// The statement as a change of these objects.
+    pub(crate) fn schema_change(
+        &self,
+        objects: BTreeSet<TableName>,
+        are_views: bool,
+        description: String,
+    ) -> SchemaChange {
+        SchemaChange {
+            objects,
+            are_views,
+            effect: match self.may_remove() {
+                true => SchemaEffect::Removal,
+                false => SchemaEffect::Definition,
+            },
+            may_rename: self.may_rename(),
+            position: Some(self.logged.position.clone()),
+            description,
         }
     }
 
@@ -270,6 +309,23 @@ mod tests {
                 wanted,
                 "{statement}"
             );
+        }
+    }
+
+    #[test]
+    fn statements_that_may_get_past_a_filter() {
+        for (statement, wanted) in [
+            ("ALTER TABLE t RENAME COLUMN v TO w", true),
+            ("ALTER TABLE t CHANGE v w TEXT", true),
+            ("ALTER TABLE t RENAME TO u", true),
+            ("ALTER TABLE t EXCHANGE PARTITION p WITH TABLE u", true),
+            ("RENAME TABLE t TO u", true),
+            ("ALTER TABLE t NO SUCH CLAUSE, CHANGE v w TEXT", true),
+            ("ALTER TABLE t NO SUCH CLAUSE", false),
+            ("ALTER TABLE t CHANGE v v TEXT, ADD w INT", false),
+            ("DROP TABLE t, u", false),
+        ] {
+            assert_eq!(parsed(statement).may_rename(), wanted, "{statement}");
         }
     }
 

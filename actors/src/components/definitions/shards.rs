@@ -3,61 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{ColumnType, Row, RowBuilder, TableName, TableSchema, Value, codes};
-use oms_schema::{AlterClause, ColumnDefinition, DdlStatement, DefaultValue, SchemaTracker};
+use oms_core::{TableName, TableSchema, codes};
+use oms_schema::{AlterClause, ColumnDefinition, DdlStatement, SchemaTracker, constant_default};
 use oms_transform::merge_problems;
 
 use super::{
     followed::HistoryState,
     verdict::{DdlAction, DdlPlanner, refuse},
 };
-
-/// The value that adding this column gives all rows, as a row of its own. `None` unless that is a plain constant.
-pub(super) fn constant_default(definition: &ColumnDefinition, ty: &ColumnType) -> Option<Row> {
-    use ColumnType as T;
-    if definition.generated.is_some() || definition.auto_increment || definition.on_update_now.is_some() {
-        return None;
-    }
-    let decimal;
-    let value = match (&definition.default, ty) {
-        (None | Some(DefaultValue::Null), _) if definition.nullable => Value::Null,
-        (Some(DefaultValue::Number(text) | DefaultValue::Text(text)), T::Integer { unsigned, .. }) => {
-            match unsigned {
-                true => Value::UInt(text.parse().ok()?),
-                false => Value::Int(text.parse().ok()?),
-            }
-        }
-        (Some(DefaultValue::Number(text) | DefaultValue::Text(text)), T::Decimal { scale, .. }) => {
-            decimal = with_scale(text, usize::from(*scale))?;
-            Value::Decimal(&decimal)
-        }
-        (Some(DefaultValue::Text(text)), T::Char { charset, .. } | T::VarChar { charset, .. })
-            if !text.ends_with(' ')
-                && (charset.starts_with("utf8") || charset == "latin1" && text.is_ascii()) =>
-        {
-            Value::Text(text.as_bytes())
-        }
-        (Some(DefaultValue::Text(text)), T::Enum { members, .. }) => {
-            Value::Enum((1..).zip(members).find(|(_, member)| *member == text)?.0)
-        }
-        _ => return None,
-    };
-    let mut row = RowBuilder::new();
-    row.begin(1);
-    row.push(value);
-    row.finish().ok()
-}
-
-/// A plain number that is not negative, with exactly so many digits after its point.
-fn with_scale(text: &str, scale: usize) -> Option<String> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let whole: u128 = whole.parse().ok()?;
-    let fits = fraction.len() <= scale && fraction.bytes().all(|digit| digit.is_ascii_digit());
-    fits.then(|| match scale {
-        0 => whole.to_string(),
-        _ => format!("{whole}.{fraction:0<scale$}"),
-    })
-}
 
 /// Whether a clause changes no row, provided that it leaves the types and unique keys as they are.
 fn keeps_rows(clause: &AlterClause) -> bool {
@@ -157,14 +110,21 @@ impl Shard<'_> {
             .filter(|c| before.column(&c.name).is_none());
         let mut are_known = BTreeSet::new();
         for column in added {
+            let column_of =
+                |table: &TableSchema| table.columns.get(table.column_index(&column.name)?).cloned();
+            let own = column_of(after)?;
+            let default = constant_default(column, &own.ty)?;
             let theirs = self
                 .others
                 .iter()
-                .filter_map(|other| self.before.table(other)?.column(&column.name));
-            let theirs: Vec<&ColumnDefinition> = theirs.collect();
-            let ty = &after.columns.get(after.column_index(&column.name)?)?.ty;
-            if constant_default(column, ty).is_none() || theirs.iter().any(|other| *other != column) {
-                return None;
+                .filter_map(|other| Some((other, self.before.table(other)?.column(&column.name)?)));
+            let theirs: Vec<(&TableName, &ColumnDefinition)> = theirs.collect();
+            // After a copy a shard's definition is the server's text, which need not be spelled like the statement.
+            for (other, definition) in &theirs {
+                let is_same = column_of(&self.schema(self.before, other)?)? == own;
+                if !is_same || constant_default(definition, &own.ty)? != default {
+                    return None;
+                }
             }
             are_known.insert(!theirs.is_empty());
         }
@@ -233,20 +193,5 @@ impl DdlPlanner {
             );
             refuse(codes::schema::CONSTRUCT_NOT_SUPPORTED.as_str(), reason)
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_decimal_default_gets_the_scale_of_its_column() {
-        let scaled = [("0", 2), ("01.5", 2), ("7", 0), ("1.234", 2), ("1e3", 2)]
-            .map(|(text, scale)| with_scale(text, scale));
-        assert_eq!(
-            scaled.each_ref().map(Option::as_deref),
-            [Some("0.00"), Some("1.50"), Some("7"), None, None]
-        );
     }
 }

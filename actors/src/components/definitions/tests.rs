@@ -278,8 +278,13 @@ impl DdlPorts for FakePorts {
         Ok(vec!["d".to_owned()])
     }
 
-    async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure> {
-        Ok(self.0.source.lock().table(table).is_some())
+    async fn existing(&self, tables: &BTreeSet<TableName>) -> Result<BTreeSet<TableName>, Failure> {
+        let source = self.0.source.lock();
+        Ok(tables
+            .iter()
+            .filter(|t| source.table(t).is_some())
+            .cloned()
+            .collect())
     }
 
     async fn time_zone(&self, _: &str, _: &[String]) -> Result<ZoneFacts, Failure> {

@@ -26,7 +26,9 @@ impl IncrSync {
         let Some(columns) = self.columns.as_deref().filter(|_| self.follows_columns) else {
             return Ok(false);
         };
-        let plan = self.due(context, columns).await?;
+        let Some(plan) = self.due(context, columns).await? else {
+            return Ok(true);
+        };
         if plan.changes.is_empty() {
             return Ok(false);
         }
@@ -44,7 +46,7 @@ impl IncrSync {
         let changing = async {
             // A former owner's statement may have been under way when the plan was made.
             definer.settle(&databases).await?;
-            for change in self.due(context, columns).await?.changes {
+            for change in self.due(context, columns).await?.unwrap_or_default().changes {
                 let made = make(context, &change, &*claim, &mut *definer).await;
                 match (
                     made.map_err(|failure| failure.of_table(&change.source)),
@@ -79,7 +81,12 @@ impl IncrSync {
         }
     }
 
-    async fn due(&self, context: &Context, columns: &dyn ColumnChanges) -> Result<ColumnPlan, Failure> {
+    /// `None`: the state of merged tables has changed.
+    async fn due(
+        &self,
+        context: &Context,
+        columns: &dyn ColumnChanges,
+    ) -> Result<Option<ColumnPlan>, Failure> {
         let mut tables = self.listed_tables()?;
         if let Some(states) = &self.table_states {
             tables.retain(|table| states.takes_columns(&table.source));
@@ -97,7 +104,12 @@ impl IncrSync {
             };
             plan.changes.extend(is_due.then_some(change));
         }
-        Ok(plan)
+        if let Some(states) = self.table_states.as_ref().filter(|_| self.merged.is_some())
+            && Box::pin(states.follow_shards(&mut plan.changes)).await?
+        {
+            return Ok(None);
+        }
+        Ok(Some(plan))
     }
 }
 

@@ -146,6 +146,8 @@ pub struct IncrSync {
     follows_columns: bool,
     /// `incremental.ddl: follow` from a source that logs no DDL.
     follows_catalog: bool,
+    /// With `follows_catalog`: the source, if it merges tables.
+    merged: Option<MergedSource>,
     table_states: Option<Arc<TableStates>>,
     new_tables: Option<NewTableWatch>,
     left_out: Option<Arc<FilterCounters>>,
@@ -183,6 +185,7 @@ impl IncrSync {
             columns: None,
             follows_columns: false,
             follows_catalog: false,
+            merged: None,
             table_states: None,
             new_tables: None,
             left_out: None,
@@ -243,6 +246,12 @@ impl IncrSync {
             follows_catalog,
             ..self
         }
+    }
+
+    /// The same, which tells its source before each run what tables to merge.
+    #[must_use]
+    pub(crate) fn regrouping(self, merged: Option<MergedSource>) -> Self {
+        Self { merged, ..self }
     }
 
     /// The same, which reports new tables that it does not replicate.

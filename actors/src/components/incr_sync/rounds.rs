@@ -3,8 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use oms_apply::{DdlHandler, SyncEnd, SyncPlan, Synchronizer};
-use oms_core::{ApplyCheckpoint, Failure, codes};
+use oms_core::{Failure, TableName, codes};
 use oms_plan::server_charsets;
+use oms_transform::MergedSource;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -50,7 +51,9 @@ impl IncrSync {
                 (history.clone(), history.facts())
             }
             (SchemaOrigin::Catalog, Some(truncation)) => {
-                return Arc::new(truncation.under(round.claim.clone(), round.pairs.clone(), manual.clone()));
+                let merged = self.merged.as_ref().map(MergedSource::tables).unwrap_or_default();
+                let tables = (round.pairs.clone(), merged);
+                return Arc::new(truncation.under(round.claim.clone(), tables, manual.clone()));
             }
             (SchemaOrigin::Catalog, None) => return manual.clone(),
         };
@@ -70,8 +73,9 @@ impl IncrSync {
         context: &Context,
         coordinator: &mut TableCoordinator,
         definitions: &SchemaOrigin,
-        checkpoint: &ApplyCheckpoint,
+        round: &Round,
     ) -> Result<bool, Failure> {
+        let checkpoint = &round.checkpoint;
         let at = &checkpoint.watermark.position;
         let has_begun = coordinator.start(context, at).await?;
         let holds_log = coordinator.needs_log_after().is_some();
@@ -94,10 +98,35 @@ impl IncrSync {
             SchemaOrigin::Catalog => Vec::new(),
         };
         match changed.is_empty() {
-            true => coordinator.join().await?,
+            true => {
+                Box::pin(self.note_added(context, round, &tables)).await?;
+                coordinator.join().await?;
+            }
             false => coordinator.restart(&changed).await?,
         }
         Ok(true)
+    }
+
+    /// Records that added tables are about to join, and where. With an idle source the checkpoint would not show that the
+    /// destination went back to before their copy.
+    async fn note_added(
+        &self,
+        context: &Context,
+        round: &Round,
+        tables: &[TableName],
+    ) -> Result<(), Failure> {
+        let Some(states) = &self.table_states else {
+            return Ok(());
+        };
+        let added = states.being_added()?;
+        if !tables.iter().any(|name| added.contains(name)) {
+            return Ok(());
+        }
+        if let Some(guard) = &self.guard {
+            guard.mark(context, &*round.claim, None).await?;
+        }
+        let at = round.checkpoint.watermark.position.clone();
+        context.reporter.facts(ReportedFact::Settled(at)).await
     }
 
     /// Gets past a failure without stopping the project, where tables can be repaired, rebuilt or parked.
@@ -255,8 +284,7 @@ impl IncrSync {
                 list.report().await?;
             }
             if let Some(coordinator) = coordinator {
-                let advancing =
-                    Box::pin(self.advance_copies(context, coordinator, &definitions, &round.checkpoint));
+                let advancing = Box::pin(self.advance_copies(context, coordinator, &definitions, &round));
                 match context.cancel.run_until_cancelled(advancing).await.transpose()? {
                     None => return Ok(Some(RunCompletion::Stopped)),
                     Some(true) => continue,

@@ -7,6 +7,7 @@ use oms_core::{
     Claim, Failure, LogEvent, Position, RecordReader, TableMap, TableName, TableNameMapping, TablePair,
     Watermark, codes,
 };
+use oms_transform::MergedTables;
 
 use super::{DdlReplicationSettings, IncrSync, table_map};
 use crate::{
@@ -85,7 +86,7 @@ impl IncrSync {
             .unwrap_or_default()
     }
 
-    /// The project's tables. Without DDL in the log, the metadata tells which have come and gone.
+    /// The project's tables. Without DDL in the log, the metadata tells which have come and gone, and lists all that are merged.
     pub(super) fn listed_tables(&self) -> Result<Vec<TableNameMapping>, Failure> {
         match self.table_states.as_ref().filter(|_| self.follows_catalog) {
             Some(states) => states.listed_tables(),
@@ -291,7 +292,7 @@ impl IncrSync {
         let is_present = |table: &&TableNameMapping| {
             !waiting.contains_key(&table.source) && !detached.contains(&table.source)
         };
-        let tables: Vec<TableNameMapping> =
+        let mut tables: Vec<TableNameMapping> =
             self.listed_tables()?.iter().filter(is_present).cloned().collect();
         let members = if self.follows_catalog {
             &tables
@@ -304,6 +305,11 @@ impl IncrSync {
             .map(|table| table.source.clone())
             .collect();
         let until = earliest(waiting.into_values());
+        if let Some(source) = &self.merged {
+            let merged = MergedTables::of(tables.iter().map(|table| (&table.source, &table.destination)));
+            tables.retain(|table| !merged.is_hidden(&table.source));
+            source.regroup(merged);
+        }
 
         let stored = CatalogTables::load(&*self.records(context)?).await?;
         let present = CatalogTables::read(&history.source, &names).await;

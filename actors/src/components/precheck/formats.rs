@@ -10,9 +10,10 @@ use oms_core::{
 use oms_plan::{MessageOrigin, message_settings, published_tables};
 use oms_proto::v1::KafkaOptions;
 
-/// Whether the format can hold the tables' columns.
+/// Whether the format can hold the tables' columns, and can begin a rebuild where the project `rebuilds` unasked.
 pub(super) async fn item(
     options: &KafkaOptions,
+    rebuilds: bool,
     source: &dyn Source,
     seen: &Projection,
     mappings: &[TableNameMapping],
@@ -45,6 +46,19 @@ pub(super) async fn item(
         if let Err(failure) = made {
             refused.push(failure.detail().to_owned());
         }
+    }
+    if refused.is_empty() && rebuilds && !settings.can_truncate() {
+        let message = format!(
+            "{} has no TRUNCATE message: when a table is sent again after DDL or lost changes, consumers keep rows that the source \
+             no longer has",
+            settings.format.name()
+        );
+        return PrecheckItem {
+            status: PrecheckStatus::Warning,
+            action: "Choose another format or encoding, or set `incremental.rebuild: ask` and `incremental.lost_changes: stop`."
+                .to_owned(),
+            ..PrecheckItem::passed(key, PrecheckSide::Destination, message)
+        };
     }
     if refused.is_empty() {
         return PrecheckItem::passed(

@@ -9,16 +9,16 @@ use oms_core::{
 };
 use oms_meta::has_step;
 use oms_plan::{
-    label, losses, message_options,
+    Operation, label, losses, message_options,
     options::{
         incremental::{applies_partial_rows, start_at_us},
         schema::stops_at_losses,
     },
-    server_charsets, server_id, table_name, transforms,
+    route_obstacle, server_charsets, server_id, table_name, transforms,
 };
 use oms_proto::{
     meta::SelectedObject,
-    v1::{self, ProjectSpec, StepKind},
+    v1::{self, LostChanges, ProjectSpec, StepKind},
 };
 use oms_transform::CompiledTransform;
 
@@ -68,7 +68,12 @@ async fn check_once(
                 |(source, destination): (TableName, TableName)| TableNameMapping { source, destination };
             let tables: Vec<TableNameMapping> = plan.tables.iter().cloned().map(mapping).collect();
             let mut items = database.precheck(&plan).await;
-            items.push(formats::item(&options, &*reader, &plan.seen, &tables).await);
+            let ends = (source.capabilities(), destination.capabilities());
+            let rebuilds = route_obstacle(Operation::AutomaticRebuild, spec, ends).is_none()
+                || spec
+                    .incremental
+                    .is_some_and(|i| i.lost_changes() == LostChanges::Reconcile);
+            items.push(formats::item(&options, rebuilds, &*reader, &plan.seen, &tables).await);
             items.extend(destination.as_queue()?.precheck(spec, tables).await);
             items
         }

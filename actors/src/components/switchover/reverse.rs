@@ -125,7 +125,12 @@ async fn made(
     let catalog = ends.destination.as_source()?.catalog();
     let lower_case = catalog.folds_names().await?;
     let inherits = state.supports(Feature::WholeDatabaseSelection);
-    let whole = NewTables::of(&spec)?.databases(&[]).into_values();
+    let selection = NewTables::of(&spec)?;
+    let databases = match selection.has_database_patterns() {
+        true => ends.destination.user_databases().await?,
+        false => Vec::new(),
+    };
+    let whole = selection.databases(&databases).into_values();
     let whole: Vec<String> = whole
         .map(|name| if lower_case { name.to_lowercase() } else { name })
         .collect();

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{Failure, Position, Source, TableName, TableSchema, codes};
-use oms_transform::merge_problems;
 
 use super::{
     TableStates, edited_objects,
@@ -34,7 +33,7 @@ impl TableStates {
     /// Says whether a state has changed.
     pub(super) async fn detach_tied(&self, ties: &[CascadeTie]) -> Result<bool, Failure> {
         let (record, now_ms) = (self.record(), self.settings.metadata.now_ms());
-        let listed = self.settings.selection()?.listed;
+        let (listed, added) = (self.settings.selection()?.listed, self.being_added()?);
         let tied = self.settings.with_project(|project| {
             let edited = edited_objects(project);
             let follower = |name: &TableName, (other, leader): (&TableName, &DetachedTable)| {
@@ -72,50 +71,25 @@ impl TableStates {
                     }
                     _ => None,
                 };
-            ties.iter().filter_map(tied).collect::<Vec<_>>()
+            // The precheck of an addition has named the keys that tie it to older tables, which must not be emptied for it.
+            let is_within = |(child, parent): &&CascadeTie| added.contains(child) == added.contains(parent);
+            ties.iter().filter(is_within).filter_map(tied).collect::<Vec<_>>()
         })?;
         self.detach_all(tied).await
     }
 
-    /// Parks the merged tables whose definitions differ: a schema change has not reached all of them. Says whether there are any.
-    async fn park_unequal_shards(&self, present: &[TableSchema]) -> Result<bool, Failure> {
-        let record = self.record();
-        let mut groups: BTreeMap<&TableName, Vec<TableSchema>> = BTreeMap::new();
-        for schema in present.iter().filter(|_| self.settings.merges) {
-            if let Some(table) = record.tables.get(&schema.name) {
-                groups.entry(&table.destination).or_default().push(schema.clone());
-            }
-        }
-        let parked = groups
-            .values()
-            .filter(|shards| shards.len() > 1)
-            .filter_map(|shards| {
-                let (problem, name) = (merge_problems(shards).into_iter().next()?, &shards.first()?.name);
-                let words =
-                    format!("the merged tables are copied once all have the same definition: {problem}");
-                let table = DetachedTable {
-                    phase: TablePhase::Parked(ParkCause::from(&Failure::new(
-                        codes::schema::DEFINITION_DIFFERS,
-                        words,
-                    ))),
-                    ..record.tables.get(name)?.clone()
-                };
-                Some((name.clone(), table))
-            });
-        self.detach_all(parked.collect()).await
-    }
-
-    /// Those of the waiting tables that the destination lacks.
+    /// Those of the waiting tables that the destination lacks, and the added ones whose rows there are accepted.
     ///
     /// # Errors
     /// With [`Failure::table`] for a new one whose name is taken, or an added one that has rows there.
     async fn missing_tables(
         &self,
         waiting: &[(&TableName, &DetachedTable)],
-    ) -> Result<BTreeSet<TableName>, Failure> {
+    ) -> Result<(BTreeSet<TableName>, Vec<TableName>), Failure> {
+        let mut kept = Vec::new();
         let (sink, mut missing, mut taken) = (&self.settings.sink, BTreeSet::new(), BTreeSet::new());
         if self.settings.publishes() {
-            return Ok(missing);
+            return Ok((missing, kept));
         }
         let destinations: Vec<TableName> = waiting
             .iter()
@@ -123,23 +97,22 @@ impl TableStates {
             .collect();
         for ((name, table), existing) in waiting.iter().zip(sink.load_tables(&destinations).await?) {
             let to = &table.destination;
-            let refuse =
-                |words: String| Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, words).of_table(name));
             let is_twin =
                 table.is_new && !self.settings.merges && !taken.insert(to.to_string().to_lowercase());
             if table.is_new && (existing.is_some() || is_twin) {
-                return refuse(format!(
-                    "{name} is new, and its name at the destination, {to}, is taken"
-                ));
+                let words = format!("{name} is new, and its name at the destination, {to}, is taken");
+                return Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, words).of_table(name));
             } else if existing.is_none() {
                 missing.insert(TableName::clone(name));
             } else if table.must_be_empty && sink.has_rows(to).await? {
-                return refuse(format!(
-                    "{name} is copied for the first time, and {to} has rows already"
-                ));
+                if !self.accepts_rows()? {
+                    let words = format!("{to} holds rows");
+                    return Err(Failure::new(codes::import::DESTINATION_NOT_EMPTY, words).of_table(name));
+                }
+                kept.push(TableName::clone(name));
             }
         }
-        Ok(missing)
+        Ok((missing, kept))
     }
 
     /// Makes the waiting tables a batch from the main stream's position, or first detaches tables that are tied to them.
@@ -177,7 +150,7 @@ impl TableStates {
             .map(|t| (t.name.clone(), t.row_key().is_some()))
             .collect();
         let (present, absent): (Vec<_>, Vec<_>) = waiting().partition(|(name, _)| has_key.contains_key(name));
-        let created = self.missing_tables(&present).await?;
+        let (created, kept) = self.missing_tables(&present).await?;
         let (mut dropped, mut unborn, mut given_back) = (BTreeSet::new(), Vec::new(), Vec::new());
         for (name, table) in &absent {
             let name = TableName::clone(name);
@@ -208,17 +181,23 @@ impl TableStates {
             record
                 .tables
                 .retain(|name, _| !unborn.contains(name) && !given_back.contains(name));
+            record.kept.extend(kept);
             let is_member = |name: &TableName| has_key.contains_key(name) || dropped.contains(name);
             for (name, table) in record.tables.iter_mut().filter(|(name, _)| is_member(name)) {
                 let has_key = has_key.get(name) == Some(&true);
-                // Consumers can match rows only by a key, and only if they have got all changes.
-                let needs_truncate = publishes && !(has_key && table.is_streamed);
+                // Consumers can match rows only by a key, and only if they have got all changes. Of an added table they
+                // have none.
+                let needs_truncate = publishes && !(table.must_be_empty || has_key && table.is_streamed);
                 if dropped.contains(name) || created.contains(name) || needs_truncate {
                     table.mode = CopyMode::Rebuild;
                 } else if !has_key {
                     table.mode = table.mode.max(CopyMode::Recopy);
+                } else if table.mode == CopyMode::Recopy && record.kept.contains(name) {
+                    table.mode = CopyMode::Repair;
                 }
                 (table.phase, table.is_streamed, table.must_be_empty) = (TablePhase::Copying, false, false);
+                // Consumers get rows of it now, so they must be told if it is dropped.
+                table.is_new &= !publishes;
             }
             if !has_key.is_empty() || !dropped.is_empty() {
                 record.last_batch += 1;

@@ -2,25 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_connector::{CapturedTable, ColumnChanges};
+use oms_connector::{CapturedTable, ColumnChanges, SchemaChange, SchemaEffect};
 use oms_core::{Failure, Position, TableName, TableNameMapping, codes};
-use oms_plan::mappings;
+use oms_plan::all_mappings;
 
 use super::{
-    SchemaChange, TableStates,
+    Refusal, TableStates,
     policy::{edited_objects, not_rebuilt},
     record::{CopyMode, DetachedTable, ParkCause, TablePhase, TableStateRecord},
     selection::TableSelection,
 };
 
-fn is_after(change: Option<&Position>, known: Option<&Position>) -> bool {
-    change.is_some_and(|change| known.is_none_or(|known| change > known))
-}
-
 impl TableStates {
     /// The project's tables as the metadata lists them now.
     pub(crate) fn listed_tables(&self) -> Result<Vec<TableNameMapping>, Failure> {
-        self.settings.with_project(mappings)
+        self.settings.with_project(all_mappings)
     }
 
     /// Whether the destination's table is going to be replaced, so that its definition no longer matters.
@@ -61,8 +57,9 @@ impl TableStates {
             let is_new = !table.is_gone && selection.destination(&table.name).is_some();
             if is_listed || is_new || before.tables.get(&table.name).is_some_and(|t| !t.is_view) {
                 self.follow_table(table, &before, (is_listed, may_expose)).await?;
-                let changes = [&table.redefined_at, &table.adjusted_at].into_iter().flatten();
-                let last = changes.reduce(|a, b| if a < b { b } else { a });
+                let changes = [table.redefinition(), table.last(SchemaEffect::Constraints)];
+                let positions = changes.into_iter().filter_map(|change| change?.position.as_ref());
+                let last = positions.reduce(|a, b| if a < b { b } else { a });
                 seen.extend(last.map(|at| (table.name.clone(), at.clone())));
             }
         }
@@ -88,16 +85,12 @@ impl TableStates {
         // A table of its name must go first.
         let is_table =
             selection.listed.contains_key(name) || record.tables.get(name).is_some_and(|t| !t.is_view);
-        if is_table || selection.destination(name).is_none() || !is_after(view.redefined_at.as_ref(), seen) {
+        let is_followed = !is_table && selection.destination(name).is_some();
+        let Some(change) = view
+            .redefinition()
+            .filter(|change| is_followed && change.is_after(seen))
+        else {
             return Ok(seen.cloned());
-        }
-        let change = SchemaChange {
-            objects: BTreeSet::from([name.clone()]),
-            are_views: true,
-            may_remove: view.is_gone,
-            obstacle: None,
-            code: codes::apply::TABLE_NOT_STREAMING,
-            reason: format!("the view {name} {}", view.how),
         };
         let is_edited = self.settings.with_project(edited_objects)?.contains(name);
         let edited = is_edited.then(|| "it was edited by hand".to_owned());
@@ -106,10 +99,10 @@ impl TableStates {
                 .owner()?
                 .0
                 .log
-                .warn(format!("{}; it is not replaced: {obstacle}", change.reason)),
-            None => self.detach(&change, None).await?,
+                .warn(format!("{}; it is not replaced: {obstacle}", change.description)),
+            None => self.detach(change, None).await?,
         }
-        Ok(view.redefined_at.clone())
+        Ok(change.position.clone())
     }
 
     /// Has the rows of a changed table sent to a queue again, while its changes go on. Says whether that is allowed.
@@ -124,7 +117,7 @@ impl TableStates {
         let table = DetachedTable::waiting(
             destination,
             mode,
-            change.reason.clone(),
+            change.description.clone(),
             self.settings.metadata.now_ms(),
         );
         self.update(|record| record.resend(name, table)).await?;
@@ -138,71 +131,77 @@ impl TableStates {
         (is_listed, may_expose): (bool, bool),
     ) -> Result<(), Failure> {
         let (name, detached) = (&table.name, record.tables.get(&table.name));
-        let is_due = |at: &Option<Position>| {
-            let is_known = |at: &Position| detached.is_some_and(|t| t.was_requested_after(at));
-            is_after(at.as_ref(), record.seen_changes.get(name))
-                && (table.is_gone || table.obstacle.is_some() || !at.as_ref().is_some_and(is_known))
+        let seen = record.seen_changes.get(name);
+        let is_requested = |change: &SchemaChange| {
+            let known = detached.zip(change.position.as_ref());
+            known.is_some_and(|(table, at)| table.was_requested_after(at))
         };
+        let is_due =
+            |change: &SchemaChange| change.is_after(seen) && (table.is_gone || !is_requested(change));
         let is_new = detached.map_or(!is_listed, |t| t.is_new);
-        let mut change = SchemaChange {
-            objects: BTreeSet::from([name.clone()]),
-            are_views: false,
-            may_remove: table.is_gone,
+        let change = table.redefinition().cloned().unwrap_or_else(|| {
+            let effect = match table.is_gone {
+                true => SchemaEffect::Removal,
+                false => SchemaEffect::Definition,
+            };
+            SchemaChange::of_table(name, effect, format!("{name} is new"))
+        });
+        let refusal = Refusal {
             obstacle: (is_new && may_expose && !table.is_gone)
                 .then_some("it may be a renamed table that had a filter"),
-            code: codes::apply::TABLE_NOT_STREAMING,
-            reason: format!(
-                "{name} {}",
-                if table.how.is_empty() {
-                    "is new"
-                } else {
-                    &table.how
-                }
-            ),
+            ..Refusal::default()
         };
         if let Some(obstacle) = table.obstacle.as_ref().filter(|_| !table.is_gone) {
             // Whatever the policy: it comes back by itself once the cause is removed.
             let words = format!("its changes cannot be captured: {obstacle}");
             return self
-                .detach(&change, Some(ParkCause::from(&Failure::new(change.code, words))))
+                .detach(&change, Some(ParkCause::from(&Failure::new(refusal.code, words))))
                 .await;
         }
-        if is_due(&table.redefined_at) || !is_listed && detached.is_none() {
-            let is_requested = detached
-                .zip(table.redefined_at.as_ref())
-                .is_some_and(|(t, at)| t.was_requested_after(at));
-            let mode = match is_after(table.replaced_at.as_ref(), record.seen_changes.get(name)) {
+        if is_due(&change) || !is_listed && detached.is_none() {
+            let mode = match table
+                .last(SchemaEffect::Rows)
+                .is_some_and(|rows| rows.is_after(seen))
+            {
                 true => CopyMode::Rebuild,
                 false => CopyMode::Recopy,
             };
             if is_listed && !table.is_gone && self.resend(&change, name, mode).await? {
                 return Ok(());
             }
+            if !is_listed && detached.is_none() && Box::pin(self.add_shard(name, &change, refusal)).await? {
+                return Ok(());
+            }
             // A new table replaces nothing.
-            if is_requested || is_new && change.obstacle.is_none() {
+            if is_requested(&change) || is_new && refusal.obstacle.is_none() {
                 return self.detach(&change, None).await;
             }
-            return match self.take_over(&change).await? {
+            return match self.take_over(&change, refusal).await? {
                 Some(obstacle) => Err(not_rebuilt(&change, &obstacle)),
                 None => Ok(()),
             };
         }
-        if is_due(&table.adjusted_at) {
-            change.reason = format!("{name} has other defaults, indexes or constraints");
+        if let Some(change) = table
+            .last(SchemaEffect::Constraints)
+            .filter(|change| is_due(change))
+        {
             match self.rebuild_obstacle(&change.objects).await? {
                 Some(obstacle) if !is_new => {
                     let words = format!(
                         "{}, which the destination lacks; it is not rebuilt: {obstacle}",
-                        change.reason
+                        change.description
                     );
                     self.owner()?.0.log.warn(words);
                 }
-                _ => return self.detach(&change, None).await,
+                _ => return self.detach(change, None).await,
             }
         }
         let from = record.batch.as_ref().map(|batch| &batch.from);
         // To a queue the worker goes on with the new columns.
-        if from.is_some() && !self.settings.publishes() && is_after(table.columns_changed_at.as_ref(), from) {
+        let columns = table
+            .last(SchemaEffect::Columns)
+            .filter(|_| !self.settings.publishes());
+        if from.is_some() && columns.is_some_and(|change| change.is_after(from)) {
             self.update(|record| record.restart(name)).await?;
         }
         Ok(())

@@ -216,11 +216,14 @@ impl TableCoordinator {
                     .await?;
             }
             Err(failure) => {
+                let added = self.states.being_added()?;
+                let are_added = tables.iter().all(|name| added.contains(name));
                 let failure = match (failure.table(), tables.as_slice()) {
-                    (None, [only]) => failure.of_table(only),
+                    (None, [first, others @ ..]) if others.is_empty() || are_added => failure.of_table(first),
                     _ => failure,
                 };
-                let words = failure.table().map(|name| format!("copying {name} again"));
+                let again = failure.table().filter(|name| !added.contains(*name));
+                let words = again.map(|name| format!("copying {name} again"));
                 self.states
                     .park(words.into_iter().fold(failure, Failure::context))
                     .await?;

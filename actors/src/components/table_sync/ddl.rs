@@ -4,10 +4,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler};
-use oms_connector::SourceFacts;
-use oms_core::{Failure, LoggedDdl, TableName, Watermark, codes};
+use oms_connector::{SchemaChange, SourceFacts};
+use oms_core::{Failure, LoggedDdl, TableName, Watermark};
 
-use super::{SchemaChange, TableStates, policy::not_rebuilt};
+use super::{Refusal, TableStates, policy::not_rebuilt};
 use crate::components::definitions::{ParsedDdl, shortened};
 
 /// Wraps the handler of a schema history, which treats detached tables as not selected.
@@ -34,21 +34,14 @@ impl DetachedTableDdl {
         // A dropped table must be known as such, whatever was requested.
         touched.retain(|(_, table)| parsed.may_remove() || !table.was_requested_after(&ddl.position));
         let objects: BTreeSet<TableName> = touched.iter().map(|(name, _)| (*name).clone()).collect();
-        (!objects.is_empty()).then(|| SchemaChange {
-            objects,
-            are_views: touched.iter().all(|(_, table)| table.is_view),
-            may_remove: parsed.may_remove(),
-            obstacle: None,
-            code: codes::apply::TABLE_NOT_STREAMING,
-            reason: format!(
-                "DDL has changed a table that was not streaming: {}",
-                shortened(&ddl.statement)
-            ),
-        })
+        let are_views = touched.iter().all(|(_, table)| table.is_view);
+        let statement = shortened(&ddl.statement);
+        let description = format!("DDL has changed a table that was not streaming: {statement}");
+        (!objects.is_empty()).then(|| parsed.schema_change(objects, are_views, description))
     }
 
     async fn restart_copies(&self, mut change: SchemaChange, ddl: &LoggedDdl) -> Result<(), Failure> {
-        let may_be_gone = change.may_remove && self.states.settings.new_tables.is_some();
+        let may_be_gone = change.may_remove() && self.states.settings.new_tables.is_some();
         let noted = |record: &mut super::record::TableStateRecord| {
             for (_, table) in record
                 .tables
@@ -70,7 +63,7 @@ impl DetachedTableDdl {
         if change.objects.is_empty() {
             return Ok(());
         }
-        let Some(obstacle) = self.states.take_over(&change).await? else {
+        let Some(obstacle) = self.states.take_over(&change, Refusal::default()).await? else {
             return Ok(());
         };
         // Resuming is the user's consent to copy the tables as was requested before.

@@ -1,6 +1,7 @@
 //! Parks, copies and rebuilds single tables while incremental synchronization applies the others
 //! (`node/docs/design/table-states.md`).
 
+mod addition;
 mod bad_values;
 mod batch;
 mod catalog;
@@ -10,18 +11,20 @@ mod ddl;
 mod join;
 mod lost_changes;
 mod policy;
+mod queue;
 mod record;
 mod replay;
 mod requests;
 mod selection;
 mod settings;
+mod shards;
 mod states;
 mod worker;
 
 pub use bad_values::SkippedChange;
 pub(crate) use coordinator::TableCoordinator;
 pub(crate) use ddl::DetachedTableDdl;
-pub(crate) use policy::{SchemaChange, edited_objects};
+pub(crate) use policy::{Refusal, edited_objects};
 pub(crate) use record::restart_table_copies;
 pub(crate) use settings::{CopySourceFactory, TableSyncSettings, copy_component};
 pub(crate) use states::TableStates;

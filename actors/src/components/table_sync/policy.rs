@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::{ErrorCode, Failure, Position, TableName, TablePair, codes};
+use oms_connector::{SchemaChange, SchemaEffect};
+use oms_core::{ErrorCode, Failure, TableName, TablePair, codes};
 use oms_proto::{
     Feature,
     meta::ProjectRecord,
@@ -15,19 +16,21 @@ use super::{
     record::{CascadeTie, CopyMode, DetachedTable, ParkCause, TablePhase, add_tied},
 };
 
-/// A schema change that cannot be executed at the destination.
-#[derive(Clone, Debug)]
-pub(crate) struct SchemaChange {
-    /// The tables or views that it names. Those that are not selected are ignored.
-    pub(crate) objects: BTreeSet<TableName>,
-    pub(crate) are_views: bool,
-    /// It may have dropped or renamed them.
-    pub(crate) may_remove: bool,
+/// Why a schema change is not executed at the destination.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Refusal {
+    pub(crate) code: ErrorCode,
     /// Why a rebuild would not help, or is not safe.
     pub(crate) obstacle: Option<&'static str>,
-    pub(crate) code: ErrorCode,
-    /// For people.
-    pub(crate) reason: String,
+}
+
+impl Default for Refusal {
+    fn default() -> Self {
+        Self {
+            code: codes::apply::TABLE_NOT_STREAMING,
+            obstacle: None,
+        }
+    }
 }
 
 /// What the last run of the main stream knew of its tables.
@@ -85,7 +88,7 @@ impl TableStates {
         edited: &BTreeSet<TableName>,
         name: &TableName,
     ) -> Option<String> {
-        let what = if self.settings.filtered.contains(name) {
+        let what = if self.settings.filtered.contains(name) && !self.settings.resendable.contains(name) {
             "has a filter or a choice of columns"
         } else if edited.contains(name) {
             "was created or edited by hand at the destination"
@@ -139,26 +142,38 @@ impl TableStates {
         }))
     }
 
-    /// Whether the user has asked for copies of all these tables since a schema change at this position.
-    pub(crate) fn were_requested_after(&self, tables: &BTreeSet<TableName>, change: &Position) -> bool {
+    /// Whether the user has asked for copies of all its tables since the change.
+    pub(crate) fn were_requested_after(&self, change: &SchemaChange) -> bool {
         let record = self.record();
-        tables.iter().all(|name| {
-            record
-                .tables
-                .get(name)
-                .is_some_and(|t| t.was_requested_after(change))
+        change.objects.iter().all(|name| {
+            let table = record.tables.get(name).zip(change.position.as_ref());
+            table.is_some_and(|(table, at)| table.was_requested_after(at))
         })
     }
 
+    /// Whether a filter may no longer hide what it should, after this change or an earlier one: filters name tables and columns.
+    fn may_expose(&self, change: &SchemaChange) -> bool {
+        let record = self.record();
+        let is_marked = |name: &TableName| record.tables.get(name).is_some_and(|table| table.may_expose);
+        change.may_rename && !self.settings.filtered.is_disjoint(&change.objects)
+            || change.objects.iter().any(is_marked)
+    }
+
     /// Rebuilds or parks the tables of a change. If neither is allowed, gives why they are not rebuilt: the project must stop.
-    pub(crate) async fn take_over(&self, change: &SchemaChange) -> Result<Option<String>, Failure> {
+    pub(crate) async fn take_over(
+        &self,
+        change: &SchemaChange,
+        refusal: Refusal,
+    ) -> Result<Option<String>, Failure> {
         let record = self.record();
         let is_queued = |name: &TableName| {
             let table = record.tables.get(name);
             table.is_some_and(|t| t.mode == CopyMode::Rebuild && !t.is_parked() && t.requested_at.is_none())
         };
-        let obstacle = if let Some(obstacle) = change.obstacle {
+        let obstacle = if let Some(obstacle) = refusal.obstacle {
             Some(obstacle.to_owned())
+        } else if self.may_expose(change) {
+            Some("a filter or a choice of columns may no longer hide what it should".to_owned())
         } else if change.objects.iter().all(is_queued) {
             None
         } else if change.are_views {
@@ -167,11 +182,12 @@ impl TableStates {
             self.rebuild_obstacle(&change.objects).await?
         };
         let is_parked = |name: &TableName| record.tables.get(name).is_some_and(DetachedTable::is_parked);
+        let parks = self.settings.parks || change.objects.is_subset(&self.being_added()?);
         let cause = match obstacle {
             None => None,
-            Some(obstacle) if self.settings.parks || change.objects.iter().all(is_parked) => {
-                let words = format!("{}; it is not rebuilt: {obstacle}", change.reason);
-                Some(ParkCause::from(&Failure::new(change.code, words)))
+            Some(obstacle) if parks || change.objects.iter().all(is_parked) => {
+                let words = format!("{}; it is not rebuilt: {obstacle}", change.description);
+                Some(ParkCause::from(&Failure::new(refusal.code, words)))
             }
             obstacle => return Ok(obstacle),
         };
@@ -187,14 +203,16 @@ impl TableStates {
     ) -> Result<(), Failure> {
         let now_ms = self.settings.metadata.now_ms();
         let selection = self.settings.selection()?;
+        let may_expose = cause.is_some() && self.may_expose(change);
         let table = |name: &TableName| {
             let destination = selection.destination(name)?;
             let table = DetachedTable {
                 is_view: change.are_views,
                 is_new: !change.are_views && !selection.listed.contains_key(name),
-                may_be_gone: change.may_remove && self.settings.new_tables.is_some(),
+                may_expose,
+                may_be_gone: change.may_remove() && self.settings.new_tables.is_some(),
                 phase: cause.clone().map_or(TablePhase::Waiting, TablePhase::Parked),
-                ..DetachedTable::waiting(destination, CopyMode::Rebuild, change.reason.clone(), now_ms)
+                ..DetachedTable::waiting(destination, CopyMode::Rebuild, change.description.clone(), now_ms)
             };
             Some((name.clone(), table))
         };
@@ -203,10 +221,14 @@ impl TableStates {
             .map(drop)
     }
 
-    /// Parks the table of a failure if the project asks for that. Otherwise gives the failure back.
+    /// Parks the table of a failure if the project asks for that, or it is being added. Otherwise gives the failure back.
     pub(crate) async fn park(&self, failure: Failure) -> Result<(), Failure> {
         let (record, passes) = (self.record(), failure.is_transient() || failure.is_fenced());
-        let Some(name) = failure.table().filter(|_| self.settings.parks && !passes) else {
+        let added = self.being_added()?;
+        let parks = |name: &TableName| {
+            self.settings.parks || added.contains(name) && record.tables.contains_key(name)
+        };
+        let Some(name) = failure.table().filter(|name| !passes && parks(name)) else {
             return Err(failure);
         };
         let known = record.tables.get(name).cloned();
@@ -237,15 +259,12 @@ impl TableStates {
         let Some(name) = failure.table().filter(|name| !passes && !is_left_out(name)) else {
             return self.park(failure).await;
         };
-        let change = SchemaChange {
-            objects: BTreeSet::from([name.clone()]),
-            are_views: false,
-            may_remove: false,
-            obstacle: (failure.code() == codes::dst::PRIVILEGE_MISSING).then_some("that would not help"),
+        let change = SchemaChange::of_table(name, SchemaEffect::Definition, failure.detail().to_owned());
+        let refusal = Refusal {
             code: failure.code(),
-            reason: failure.detail().to_owned(),
+            obstacle: (failure.code() == codes::dst::PRIVILEGE_MISSING).then_some("that would not help"),
         };
-        match self.take_over(&change).await? {
+        match self.take_over(&change, refusal).await? {
             Some(obstacle) => Err(not_rebuilt(&change, &obstacle)),
             None => Ok(()),
         }
@@ -254,6 +273,6 @@ impl TableStates {
 
 /// The stop for a change that needs the user's decision.
 pub(super) fn not_rebuilt(change: &SchemaChange, obstacle: &str) -> Failure {
-    let words = format!("{}; it is not rebuilt: {obstacle}", change.reason);
+    let words = format!("{}; it is not rebuilt: {obstacle}", change.description);
     Failure::new(codes::apply::TABLE_NOT_STREAMING, words)
 }

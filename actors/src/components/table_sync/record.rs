@@ -76,6 +76,9 @@ pub(super) struct DetachedTable {
     /// To a queue: it has changed in its batch. That only sends its changes, and it then waits for this copy.
     #[serde(default)]
     pub(super) next_copy: Option<CopyMode>,
+    /// It may hold what a filter hid under another name, so only a request copies it.
+    #[serde(default)]
+    pub(super) may_expose: bool,
 }
 
 impl DetachedTable {
@@ -93,6 +96,7 @@ impl DetachedTable {
             must_be_empty: false,
             is_streamed: false,
             next_copy: None,
+            may_expose: false,
         }
     }
 
@@ -155,6 +159,12 @@ pub(super) struct TableStateRecord {
     /// Under `incremental.start_at`: the end of the source's log at the first run. The backup holds no later change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) replay_end: Option<Position>,
+    /// Added tables that had rows at the destination, which the user accepted. Only a request deletes rows of these.
+    #[serde(default)]
+    pub(super) kept: BTreeSet<TableName>,
+    /// For a source that logs no DDL: the columns that only some of the merged tables have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) backfills: Vec<super::shards::Backfill>,
 }
 
 impl TableStateRecord {
@@ -321,6 +331,7 @@ pub(crate) async fn restart_table_copies(
     record.batch = None;
     record.seen_changes.clear();
     record.seen_views.clear();
+    record.kept.clear();
     for table in record.tables.values_mut() {
         (table.phase, table.requested_at, table.is_new) = (TablePhase::Waiting, None, false);
         (table.must_be_empty, table.next_copy) = (false, None);

@@ -88,7 +88,8 @@ impl TableStates {
             let table = DetachedTable {
                 is_view: record.tables.get(&name).is_some_and(|table| table.is_view),
                 requested_at: Some(now.clone()),
-                must_be_empty: is_added,
+                // The rows that a failed attempt has left are the project's own.
+                must_be_empty: is_added && record.tables.get(&name).is_none_or(|table| table.must_be_empty),
                 ..DetachedTable::waiting(selection.destination(&name)?, mode, reason.to_owned(), now_ms)
             };
             Some((name, table))
@@ -106,6 +107,11 @@ impl TableStates {
             .collect();
         self.update(|record| {
             record.last_request = last;
+            for (name, table) in &requested {
+                if table.must_be_empty || !added.contains(name) {
+                    record.kept.remove(name);
+                }
+            }
             selection.detach(record, requested);
             for (name, table) in resent {
                 record.resend(&name, table);

@@ -51,6 +51,10 @@ pub(crate) struct TableSyncSettings {
     pub(crate) automatic_rebuild: Result<u64, String>,
     /// Tables with a filter or a choice of columns. These name columns, so after a change they may no longer hide what they should.
     pub(crate) filtered: BTreeSet<TableName>,
+    /// Those of them that are sent to a queue again unasked, unless a statement may have renamed something.
+    pub(crate) resendable: BTreeSet<TableName>,
+    /// The name of the queue's format, if it has no message that makes consumers forget a table's rows.
+    pub(crate) format_without_truncate: Option<&'static str>,
     /// `None` unless DDL is replicated.
     pub(crate) new_tables: Option<NewTables>,
 }

@@ -160,7 +160,8 @@ impl TableWorker {
         let members = self.record.in_phase(TablePhase::Copying);
         let present = members.filter(|(name, _)| !self.batch.dropped.contains(name));
         let merged = MergedTables::of(present.map(|(name, table)| (name, &table.destination)));
-        Ok(Arc::new(MergedSource::new(source, merged)))
+        let follows = self.states.settings.new_tables.is_some();
+        Ok(Arc::new(MergedSource::new(source, merged).with_backfill(follows)))
     }
 
     fn token(&self) -> Result<ClaimToken, Failure> {
@@ -207,6 +208,7 @@ impl TableWorker {
         drop(claim);
         let pairs = load_pairs(&*source, &*settings.sink, &self.targets(|_| true)).await?;
         let pairs = with_reproduced_keys(pairs, &*source, Some(&settings.cascades)).await?;
+        self.await_main_stream(&*source).await?;
         let is_copied =
             |pair: &&TablePair| self.record.tables.get(&pair.source.name).is_some_and(is_imported);
         let imported = pairs.iter().filter(is_copied).cloned().collect();
@@ -273,7 +275,8 @@ impl TableWorker {
                 source: source.clone(),
                 sink: settings.copy_sink.clone(),
                 token: self.token()?,
-                keeps_rows: settings.import.existing == ExistingPolicy::Ignore,
+                keeps_rows: settings.import.existing == ExistingPolicy::Ignore
+                    || self.record.kept.contains(&table.source),
                 is_merged: self
                     .batch
                     .hidden
@@ -308,13 +311,21 @@ impl TableWorker {
         claim.forget_announcements().await?;
         for (part, RebuiltTable { names, is_dropped }) in (0..).zip(tables) {
             let (kind, verb) = match is_dropped {
-                true => (DdlStatementKind::DropTable, "DROP"),
-                false => (DdlStatementKind::TruncateTable, "TRUNCATE"),
+                // The source's own statement may have been sent before.
+                true => (DdlStatementKind::DropTable, "DROP TABLE IF EXISTS"),
+                false => (DdlStatementKind::TruncateTable, "TRUNCATE TABLE"),
             };
+            if let Some(format) = self.states.settings.format_without_truncate {
+                self.context.log.warn(format!(
+                    "{} is rebuilt without a TRUNCATE message, which {format} lacks: consumers keep rows that the source no longer has",
+                    names.source
+                ));
+            }
             let announcement = DdlAnnouncement {
                 number: (self.batch.number, part),
                 kind,
-                statement: format!("{verb} TABLE {}", names.destination),
+                statement: format!("{verb} {}", names.destination),
+                is_rebuild: true,
                 tables: vec![(names.source.clone(), names.destination.clone())],
                 position: self.batch.from.clone(),
                 source_time_us: self.states.settings.metadata.now_ms().saturating_mul(1_000),

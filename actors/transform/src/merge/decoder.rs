@@ -1,37 +1,13 @@
 //! A log decoder that attributes the changes of merged tables to their group's representative table.
 
-use oms_core::{
-    CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, Row, RowBuilder, TableSchema, codes,
-};
+use oms_core::{CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, RowBuilder};
+
+use super::layout::RowLayout;
 
 /// How the rows of a table become those of its group.
 pub(super) struct MergedMember {
-    group: u32,
-    /// Its place of each of the group's columns, and a row with the values of those that it lacks. `None` if it has just those.
-    layout: Option<(Vec<Option<usize>>, Row)>,
-}
-
-impl MergedMember {
-    pub(super) fn of(
-        member: &TableSchema,
-        (group, table): (u32, &TableSchema),
-        defaults: Option<&Row>,
-    ) -> Self {
-        let names = |table: &TableSchema| table.columns.iter().map(|c| c.name.clone()).collect::<Vec<_>>();
-        let places = || {
-            table
-                .columns
-                .iter()
-                .map(|c| member.column_index(&c.name))
-                .collect()
-        };
-        Self {
-            group,
-            layout: defaults
-                .filter(|_| names(member) != names(table))
-                .map(|row| (places(), row.clone())),
-        }
-    }
+    pub(super) group: u32,
+    pub(super) layout: Option<RowLayout>,
 }
 
 /// Gives changes the number and the columns of their group's representative table.
@@ -57,26 +33,16 @@ impl MergedDecoder {
                 && let Some(member) = self.members.get(change.table as usize)
             {
                 change.table = member.group;
-                let Some((places, defaults)) = &member.layout else {
+                let Some(layout) = &member.layout else {
                     continue;
                 };
                 for row in [&mut change.before, &mut change.after].into_iter().flatten() {
-                    let too_large =
-                        || Failure::new(codes::apply::INTERNAL, "a row of a merged table is too large");
-                    *row = rearranged(row, places, defaults, &mut self.builder).ok_or_else(too_large)?;
+                    layout.convert(row, &mut self.builder)?;
                 }
             }
         }
         Ok(())
     }
-}
-
-fn rearranged(row: &Row, places: &[Option<usize>], defaults: &Row, builder: &mut RowBuilder) -> Option<Row> {
-    builder.begin(places.len().try_into().ok()?);
-    for (column, place) in places.iter().enumerate() {
-        builder.push(place.map_or_else(|| defaults.get(column), |at| row.get(at)));
-    }
-    builder.finish().ok()
 }
 
 impl LogDecoder for MergedDecoder {

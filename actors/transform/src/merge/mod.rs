@@ -8,8 +8,11 @@
 mod decoder;
 mod groups;
 mod keys;
+mod layout;
 mod reader;
 mod source;
+mod union;
 
 pub use groups::{MergedTables, merge_problems};
 pub use source::MergedSource;
+pub use union::{common_backfill, merged_schema};

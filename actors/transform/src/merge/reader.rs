@@ -9,7 +9,7 @@ use std::{
 use async_trait::async_trait;
 use oms_core::{
     ChunkDigest, ChunkRange, ColumnType, DigestColumn, Failure, KeyOrder, Position, Row, RowBatch,
-    RowCondition, RowDigest, RowError, SnapshotReader, TableName, TableRead, TableSchema, codes,
+    RowBuilder, RowCondition, RowDigest, RowError, SnapshotReader, TableName, TableRead, TableSchema, codes,
 };
 use tokio::sync::Semaphore;
 
@@ -49,6 +49,19 @@ enum What {
 
 fn unreadable(error: RowError) -> Failure {
     Failure::new(codes::apply::INTERNAL, "a key of merged tables").with_source(error)
+}
+
+/// Gives the rows of the table at this place of a group the group's columns.
+fn convert(members: &MergeGroupSchemas, place: usize, batch: &mut RowBatch) -> Result<(), Failure> {
+    let Some(Some(layout)) = members.layouts.get(place) else {
+        return Ok(());
+    };
+    let mut builder = RowBuilder::new();
+    for row in &mut batch.rows {
+        layout.convert(row, &mut builder)?;
+    }
+    batch.bytes = batch.rows.iter().map(|row| row.size() as u64).sum();
+    Ok(())
 }
 
 fn key_is_one_integer(table: &TableSchema) -> bool {
@@ -119,7 +132,8 @@ impl MergedReader {
                     continue;
                 };
                 self.inner.read_keys(member.clone(), &keys).await?;
-                while let Some(batch) = self.inner.next_batch(BATCH).await? {
+                while let Some(mut batch) = self.inner.next_batch(BATCH).await? {
+                    convert(&reading.members, number, &mut batch)?;
                     for row in &batch.rows {
                         found
                             .entry(key_bytes(row, &reading.key))
@@ -349,7 +363,8 @@ impl SnapshotReader for MergedReader {
             let Some(reading) = &mut self.reading else {
                 return Ok(batch);
             };
-            if let Some(batch) = batch {
+            if let Some(mut batch) = batch {
+                convert(&reading.members, reading.next.saturating_sub(1), &mut batch)?;
                 for row in &batch.rows {
                     reading.seen.see(row, &reading.key).map_err(unreadable)?;
                 }

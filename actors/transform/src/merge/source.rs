@@ -8,15 +8,17 @@ use std::{
 
 use async_trait::async_trait;
 use oms_core::{
-    Capture, Column, Failure, LogDecoder, Position, Row, RowBuilder, SnapshotReader, Source, TableMap,
-    TableName, TableSchema, Value, codes,
+    BackfillValues, Capture, Column, Failure, LogDecoder, Position, Row, RowBuilder, SnapshotReader, Source,
+    TableMap, TableName, TableSchema, Value, codes,
 };
 
 use super::{
-    MergedTables,
+    MergedTables, common_backfill,
     decoder::{MergedDecoder, MergedMember},
-    merge_problems,
+    layout::RowLayout,
+    merge_problems, merged_schema,
     reader::MergedReader,
+    union::{column_of, key_names, keys_in},
 };
 
 /// A source that presents each group of merged tables as its first table, with the rows and changes of the whole group.
@@ -28,6 +30,7 @@ use super::{
 pub struct MergedSource {
     inner: Arc<dyn Source>,
     known: Arc<MergeGroupRegistry>,
+    backfills: bool,
 }
 
 /// Definitions of tables that are seen as one, the first first.
@@ -41,22 +44,93 @@ pub(super) struct MergeGroupSchemas {
     /// As they are to be read: verification reads by views, which have one key and maybe take its values in another
     /// character set.
     pub(super) read: Definitions,
+    pub(super) layouts: Arc<Vec<Option<RowLayout>>>,
+}
+
+/// Tables, and the one that they are presented as.
+#[derive(Clone)]
+struct MergeGroup {
+    table: Arc<TableSchema>,
+    members: Definitions,
+    /// Of each member.
+    layouts: Arc<Vec<Option<RowLayout>>>,
+}
+
+impl MergeGroup {
+    /// `default` gives a member's backfill value of a column.
+    fn new(
+        table: &TableSchema,
+        members: Vec<TableSchema>,
+        default: &dyn Fn(&TableName, &Column) -> Option<Row>,
+    ) -> Result<Self, Failure> {
+        let differs = |why: &str| {
+            let words = format!(
+                "the tables that are merged with {} have different columns{why}",
+                table.name
+            );
+            Failure::new(codes::schema::DEFINITION_DIFFERS, words).of_table(&table.name)
+        };
+        let mut defaults = RowBuilder::new();
+        defaults.begin(
+            table
+                .columns
+                .len()
+                .try_into()
+                .map_err(|_| differs(", too many"))?,
+        );
+        for column in &table.columns {
+            if members
+                .iter()
+                .all(|member| member.column_index(&column.name).is_some())
+            {
+                defaults.push(Value::Absent);
+                continue;
+            }
+            let value = common_backfill(&members, column, default)
+                .ok_or_else(|| differs(&format!(", and `{}` has no common constant default", column.name)))?;
+            defaults.push(value.get(0));
+        }
+        let defaults = defaults.finish().map_err(|_| differs(", with large defaults"))?;
+        let layouts = members
+            .iter()
+            .map(|member| RowLayout::of(member, table, &defaults));
+        let layouts = Arc::new(layouts.collect());
+        Ok(Self {
+            table: Arc::new(table.clone()),
+            members: Arc::new(members.into_iter().map(Arc::new).collect()),
+            layouts,
+        })
+    }
+
+    /// A member with the keys and the altered columns of a view of the group's table.
+    fn viewed(&self, member: &TableSchema, view: &TableSchema) -> TableSchema {
+        let column = |own: &Column| {
+            let altered =
+                column_of(view, &own.name).filter(|c| Some(*c) != column_of(&self.table, &own.name));
+            altered.unwrap_or(own).clone()
+        };
+        TableSchema {
+            name: member.name.clone(),
+            columns: member.columns.iter().map(column).collect(),
+            keys: keys_in(view, member),
+            ..view.clone()
+        }
+    }
 }
 
 /// The member schemas of each merge group, recorded when the representative's schema was returned.
 pub(super) struct MergeGroupRegistry {
-    tables: MergedTables,
-    /// The members' own, the first first.
-    known: Mutex<BTreeMap<TableName, Definitions>>,
-    /// Those given to [`MergedSource::follow`], with the defaults of their columns. Decoders prefer them.
-    followed: Mutex<BTreeMap<TableName, (Definitions, Row)>>,
+    tables: Mutex<Arc<MergedTables>>,
+    known: Mutex<BTreeMap<TableName, MergeGroup>>,
+    /// Those given to [`MergedSource::follow`]. Decoders prefer them.
+    followed: Mutex<BTreeMap<TableName, MergeGroup>>,
 }
 
 impl fmt::Debug for MergedSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MergedSource")
             .field("inner", &self.inner)
-            .field("tables", &self.known.tables)
+            .field("tables", &self.tables())
             .finish()
     }
 }
@@ -67,11 +141,29 @@ impl MergedSource {
         Self {
             inner,
             known: Arc::new(MergeGroupRegistry {
-                tables,
+                tables: Mutex::new(Arc::new(tables)),
                 known: Mutex::default(),
                 followed: Mutex::default(),
             }),
+            backfills: false,
         }
+    }
+
+    /// With `backfills` a group is presented by its [`merged_schema`], and a row gets the [`common_backfill`] of each column that its
+    /// own table lacks. That is what DDL replication leaves at the destination. Without, the tables must be equal.
+    #[must_use]
+    pub fn with_backfill(self, backfills: bool) -> Self {
+        Self { backfills, ..self }
+    }
+
+    /// The present groups.
+    pub fn tables(&self) -> Arc<MergedTables> {
+        self.known.tables()
+    }
+
+    /// Merges these tables from now on. They must be loaded again.
+    pub fn regroup(&self, tables: MergedTables) {
+        *self.known.tables.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(tables);
     }
 
     /// Has later decoders take tables of these definitions as one, whatever the source has now. Gives that table: the first, with
@@ -87,14 +179,8 @@ impl MergedSource {
         let Some(mut union) = members.first().cloned() else {
             return Ok(None);
         };
-        let key = |table: &TableSchema| -> Vec<String> {
-            let columns = table.row_key_columns().unwrap_or_default().into_iter();
-            columns
-                .filter_map(|at| Some(table.columns.get(at)?.name.clone()))
-                .collect()
-        };
         for member in members.iter().skip(1) {
-            let mut fits = key(member) == key(&union);
+            let mut fits = key_names(member) == key_names(&union);
             for column in &member.columns {
                 match union.columns.iter().find(|known| known.name == column.name) {
                     Some(known) => fits &= known.ty == column.ty,
@@ -109,114 +195,97 @@ impl MergedSource {
                 return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, words).of_table(&member.name));
             }
         }
-        let differs = |why: &str| {
-            let words = format!(
-                "the tables that are merged with {} have different columns{why}",
-                union.name
-            );
-            Failure::new(codes::schema::DEFINITION_DIFFERS, words).of_table(&union.name)
-        };
-        let mut defaults = RowBuilder::new();
-        defaults.begin(
-            union
-                .columns
-                .len()
-                .try_into()
-                .map_err(|_| differs(", too many"))?,
-        );
-        for column in &union.columns {
-            let mut owners = members
-                .iter()
-                .filter(|member| member.column_index(&column.name).is_some());
-            if owners.clone().count() == members.len() {
-                defaults.push(Value::Absent);
-                continue;
-            }
-            let value = owners.find_map(|owner| default(&owner.name, column));
-            let value =
-                value.ok_or_else(|| differs(&format!(", and `{}` has no constant default", column.name)))?;
-            defaults.push(value.get(0));
-        }
-        let defaults = defaults.finish().map_err(|_| differs(", with large defaults"))?;
-        let members = Arc::new(members.into_iter().map(Arc::new).collect());
-        self.known
-            .followed()
-            .insert(union.name.clone(), (members, defaults));
+        let group = MergeGroup::new(&union, members, default)?;
+        self.known.followed().insert(union.name.clone(), group);
         Ok(Some(union))
+    }
+
+    /// The table that stands for these, or why there is none.
+    fn representative(&self, members: &[TableSchema]) -> Result<TableSchema, Vec<String>> {
+        let mut table = if self.backfills {
+            merged_schema(members)?
+        } else {
+            let problems = merge_problems(members);
+            members
+                .first()
+                .filter(|_| problems.is_empty())
+                .cloned()
+                .ok_or(problems)?
+        };
+        let sum = |of: fn(&TableSchema) -> u64| members.iter().map(of).fold(0, u64::saturating_add);
+        (table.estimated_rows, table.estimated_bytes) =
+            (sum(|t| t.estimated_rows), sum(|t| t.estimated_bytes));
+        Ok(table)
+    }
+
+    /// Remembers the tables that a representative stands for.
+    async fn remember(&self, table: &TableSchema, members: Vec<TableSchema>) -> Result<(), Failure> {
+        let values = match members.iter().any(|m| m.columns.len() < table.columns.len()) {
+            true => self.inner.backfill_values(&members).await?,
+            false => BackfillValues::new(),
+        };
+        let default =
+            |name: &TableName, column: &Column| values.get(&(name.clone(), column.name.clone())).cloned();
+        let group = MergeGroup::new(table, members, &default)?;
+        self.known.known().insert(table.name.clone(), group);
+        Ok(())
     }
 }
 
 impl MergeGroupRegistry {
-    fn known(&self) -> MutexGuard<'_, BTreeMap<TableName, Definitions>> {
+    fn tables(&self) -> Arc<MergedTables> {
+        self.tables.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn known(&self) -> MutexGuard<'_, BTreeMap<TableName, MergeGroup>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn followed(&self) -> MutexGuard<'_, BTreeMap<TableName, (Definitions, Row)>> {
+    fn followed(&self) -> MutexGuard<'_, BTreeMap<TableName, MergeGroup>> {
         self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What of the inner source the table stands for; `None`: only for itself.
     pub(super) fn find(&self, table: &TableSchema) -> Result<Option<MergeGroupSchemas>, Failure> {
-        if self.tables.members(&table.name).is_none() {
+        if self.tables().members(&table.name).is_none() {
             return Ok(None);
         }
-        let members = self.known().get(&table.name).cloned();
-        let alike = |first: &Arc<TableSchema>| {
-            let names =
-                |table: &TableSchema| table.columns.iter().map(|c| c.name.clone()).collect::<Vec<_>>();
-            names(first) == names(table)
+        let group = self.known().get(&table.name).cloned();
+        let alike = |group: &MergeGroup| {
+            let names = group.table.columns.iter().map(|c| &c.name);
+            names.eq(table.columns.iter().map(|c| &c.name))
         };
-        let Some(own) = members.filter(|all| all.first().is_some_and(alike)) else {
+        let Some(group) = group.filter(alike) else {
             let words = format!(
                 "{} is defined otherwise than when its tables were compared",
                 table.name
             );
             return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, words));
         };
-        let is_plain = own
-            .first()
-            .is_some_and(|first| first.columns == table.columns && first.keys == table.keys);
-        let read = if is_plain {
-            own.clone()
+        let read = if group.table.columns == table.columns && group.table.keys == table.keys {
+            group.members.clone()
         } else {
-            let view = |member: &Arc<TableSchema>| TableSchema {
-                name: member.name.clone(),
-                ..table.clone()
-            };
-            Arc::new(own.iter().map(|member| Arc::new(view(member))).collect())
+            let views = group
+                .members
+                .iter()
+                .map(|member| Arc::new(group.viewed(member, table)));
+            Arc::new(views.collect())
         };
-        Ok(Some(MergeGroupSchemas { own, read }))
-    }
-
-    /// The table that stands for these, and remembers them.
-    fn make(&self, members: Vec<TableSchema>) -> Result<Option<TableSchema>, Vec<String>> {
-        let problems = merge_problems(&members);
-        if !problems.is_empty() {
-            return Err(problems);
-        }
-        let sum = |of: fn(&TableSchema) -> u64| members.iter().map(of).fold(0, u64::saturating_add);
-        let (rows, bytes) = (sum(|t| t.estimated_rows), sum(|t| t.estimated_bytes));
-        let Some(mut seen) = members.first().cloned() else {
-            return Ok(None);
-        };
-        (seen.estimated_rows, seen.estimated_bytes) = (rows, bytes);
-        let members = members.into_iter().map(Arc::new).collect();
-        self.known().insert(seen.name.clone(), Arc::new(members));
-        Ok(Some(seen))
+        Ok(Some(MergeGroupSchemas {
+            own: group.members,
+            read,
+            layouts: group.layouts,
+        }))
     }
 }
 
 #[async_trait]
 impl Source for MergedSource {
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
+        let tables = self.tables();
         let groups: Vec<&[TableName]> = names
             .iter()
-            .map(|name| {
-                self.known
-                    .tables
-                    .members(name)
-                    .unwrap_or(std::slice::from_ref(name))
-            })
+            .map(|name| tables.members(name).unwrap_or(std::slice::from_ref(name)))
             .collect();
         let all: Vec<TableName> = groups.iter().flat_map(|g| g.iter().cloned()).collect();
         let mut loaded = self.inner.load_tables(&all).await?.into_iter();
@@ -228,8 +297,12 @@ impl Source for MergedSource {
                 seen.extend(members);
                 continue;
             }
-            match self.known.make(members) {
-                Ok(table) => seen.extend(table),
+            let representative = self.representative(&members);
+            match representative {
+                Ok(table) => {
+                    self.remember(&table, members).await?;
+                    seen.push(table);
+                }
                 Err(found) => problems.extend(found),
             }
         }
@@ -295,20 +368,19 @@ impl Source for MergedSource {
         // The first table of each group keeps the group's number; the others follow.
         let (mut all, mut hidden) = (Vec::with_capacity(tables.len()), Vec::new());
         for (number, table) in (0u32..).zip(tables.iter()) {
-            let (followed, defaults) = self.known.followed().get(&table.name).cloned().unzip();
-            let members = match followed {
-                Some(members) => members,
-                None => self
-                    .known
-                    .find(table)?
-                    .map_or_else(|| Arc::new(vec![table.clone()]), |group| group.own),
+            let followed = self.known.followed().get(&table.name).cloned();
+            let (members, layouts) = match followed {
+                Some(group) => (group.members, group.layouts),
+                None => match self.known.find(table)? {
+                    Some(group) => (group.own, group.layouts),
+                    None => (Arc::new(vec![table.clone()]), Arc::new(vec![None])),
+                },
             };
-            let mut members = members.iter().map(|member| {
-                (
-                    member.clone(),
-                    MergedMember::of(member, (number, table), defaults.as_ref()),
-                )
+            let layouts = layouts.iter().map(|layout| MergedMember {
+                group: number,
+                layout: layout.clone(),
             });
+            let mut members = members.iter().cloned().zip(layouts);
             all.extend(members.next());
             hidden.extend(members);
         }

@@ -8,8 +8,8 @@ use std::{
 
 use async_trait::async_trait;
 use oms_core::{
-    Capture, Failure, Key, KeyPart, LogDecoder, Position, SnapshotReader, Source, TableMap, TableName,
-    TableSchema, codes,
+    BackfillValues, Capture, Failure, Key, KeyPart, LogDecoder, Position, SnapshotReader, Source, TableMap,
+    TableName, TableSchema, codes,
 };
 
 use super::{
@@ -206,6 +206,10 @@ impl Source for TransformedSource {
                 Err(Failure::new(codes::filter::NOT_USABLE, words.join("; ")))
             }
         }
+    }
+
+    async fn backfill_values(&self, tables: &[TableSchema]) -> Result<BackfillValues, Failure> {
+        self.inner.backfill_values(tables).await
     }
 
     fn seen(&self, table: TableSchema) -> Result<TableSchema, Failure> {

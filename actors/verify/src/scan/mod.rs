@@ -16,5 +16,5 @@ pub(crate) use digesting::ChecksumHeuristic;
 pub(crate) use fetch::{FetchedRow, LookupKey, RowFetcher};
 pub(crate) use multiset::compare_multisets;
 pub(crate) use pace::ReadThrottle;
-pub(crate) use readers::{ReaderPair, RowStream};
+pub(crate) use readers::ReaderPair;
 pub(crate) use recheck::{CandidateRechecker, RecheckRounds};

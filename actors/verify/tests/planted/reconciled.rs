@@ -2,28 +2,21 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use oms_core::{Row, RowChange, TablePair, Value, codes, testing::MemoryRecords};
-use oms_verify::{Reconciler, ReconcilerOutput, Side, testing::MemoryDatabases};
+use oms_core::{Row, TablePair, Value, codes, testing::MemoryRecords};
+use oms_verify::{Reconciler, RowCorrection, Side, testing::MemoryDatabases};
 use proptest::prelude::*;
 use rand::Rng as _;
 
 use super::planted::*;
 
-/// The changes of one comparison, with those of comparisons that began anew left out.
-async fn changes(
-    world: &MemoryDatabases,
-    pairs: Vec<TablePair>,
-) -> Result<Vec<RowChange>, oms_core::Failure> {
-    let reconciler = Reconciler::new(Arc::new(pairs), Arc::new(world.clone()), Arc::new(Latin1))
+async fn changes(world: &MemoryDatabases, pair: &TablePair) -> Result<Vec<RowCorrection>, oms_core::Failure> {
+    let reconciler = Reconciler::new(pair.clone(), Arc::new(world.clone()), Arc::new(Latin1), true)
         .with_options(Setup::new().options);
     let (sender, mut given) = tokio::sync::mpsc::channel(1);
     let taking = async {
         let mut all = Vec::new();
         while let Some(next) = given.recv().await {
-            match next {
-                ReconcilerOutput::Change(change) => all.push(change),
-                ReconcilerOutput::Anew => all.clear(),
-            }
+            all.push(next);
         }
         all
     };
@@ -41,7 +34,12 @@ fn numbers(kind: Kind, key: usize) -> BTreeMap<Vec<u8>, i64> {
 }
 
 /// Applies a change strictly: what it expects must be there.
-fn apply(world: &MemoryDatabases, planted: &Planted, numbers: &BTreeMap<Vec<u8>, i64>, change: &RowChange) {
+fn apply(
+    world: &MemoryDatabases,
+    planted: &Planted,
+    numbers: &BTreeMap<Vec<u8>, i64>,
+    change: &RowCorrection,
+) {
     let key = planted.pair.source.row_key_columns().map_or(1, |k| k.len());
     let there = |image: &Row| {
         let cells: Vec<u8> = (0..key).flat_map(|i| [image.cell(i), b"/"].concat()).collect();
@@ -52,14 +50,16 @@ fn apply(world: &MemoryDatabases, planted: &Planted, numbers: &BTreeMap<Vec<u8>,
         };
         row(planted.kind, n, v, true)
     };
-    world.change(Side::Destination, &planted.pair.destination.name, |table| {
-        if let Some(before) = &change.before {
-            assert!(table.remove(&there(before)), "{:?}: no such row", planted.kind);
-        }
-        if let Some(after) = &change.after {
-            table.put(there(after));
-        }
-    });
+    world.change(
+        Side::Destination,
+        &planted.pair.destination.name,
+        |table| match change {
+            RowCorrection::Delete(image) => {
+                assert!(table.remove(&there(image)), "{:?}: no such row", planted.kind)
+            }
+            RowCorrection::Replace(image) => table.put(there(image)),
+        },
+    );
 }
 
 proptest! {
@@ -69,32 +69,26 @@ proptest! {
     fn the_destination_becomes_equal(seed in any::<u64>(), rows in 0usize..150, share in 0.0f64..1.0) {
         let mut rng = rng(seed);
         let share = if rng.random_bool(0.1) { 0.0 } else { share };
-        let kinds = KINDS.into_iter().filter(|kind| *kind != Kind::Latin1Text);
+        let kinds = KINDS.into_iter().filter(|kind| ![Kind::Latin1Text, Kind::Keyless].contains(kind));
         let planted: Vec<Planted> = kinds.enumerate().map(|(i, k)| plant(k, i, &mut rng, rows, share)).collect();
         let tables = planted.iter().map(|p| (p.source.clone(), p.destination.clone())).collect();
         let world = MemoryDatabases::new(tables);
         let pairs: Vec<TablePair> = planted.iter().map(|p| p.pair.clone()).collect();
         world.set_digests(rng.random_bool(0.5));
         runtime().block_on(async {
-            let given = changes(&world, pairs.clone()).await.unwrap();
-            let wanted: usize = planted
-                .iter()
-                .map(|p| {
-                    let both = if p.kind == Kind::Keyless { 2 } else { 1 };
-                    p.source_only.len() + p.destination_only.len() + both * p.mismatched.len()
-                })
-                .sum();
-            assert_eq!(given.len(), wanted);
-            for (number, planted) in planted.iter().enumerate() {
+            for planted in &planted {
+                let given = changes(&world, &planted.pair).await.unwrap();
+                let wanted = planted.source_only.len() + planted.destination_only.len() + planted.mismatched.len();
+                assert_eq!(given.len(), wanted, "{:?}", planted.kind);
                 let key = planted.pair.source.row_key_columns().map_or(1, |k| k.len());
                 let numbers = numbers(planted.kind, key);
-                for change in given.iter().filter(|c| c.table as usize == number) {
+                for change in &given {
                     apply(&world, planted, &numbers, change);
                 }
+                assert!(changes(&world, &planted.pair).await.unwrap().is_empty());
             }
-            let (summary, _) = verify(&MemoryRecords::default(), &world, pairs.clone(), &Setup::new()).await;
+            let (summary, _) = verify(&MemoryRecords::default(), &world, pairs, &Setup::new()).await;
             assert!(summary.consistent, "{summary:?}");
-            assert!(changes(&world, pairs).await.unwrap().is_empty());
         });
     }
 }
@@ -102,12 +96,11 @@ proptest! {
 /// A key that the source writes in a character set of its own can be found by a row of the source, but not without one.
 #[test]
 fn rows_that_cannot_be_named_are_not_passed_over() {
-    let mut rng = rng(7);
-    let planted = plant(Kind::Latin1Text, 0, &mut rng, 100, 0.5);
-    assert!(!planted.destination_only.is_empty());
-    let world = MemoryDatabases::new(vec![(planted.source.clone(), planted.destination.clone())]);
-    let refused = runtime()
-        .block_on(changes(&world, vec![planted.pair.clone()]))
-        .unwrap_err();
-    assert_eq!(refused.code(), codes::verify::TABLE_NOT_COMPARABLE, "{refused}");
+    for kind in [Kind::Latin1Text, Kind::Keyless] {
+        let planted = plant(kind, 0, &mut rng(7), 100, 0.5);
+        assert!(!planted.destination_only.is_empty());
+        let world = MemoryDatabases::new(vec![(planted.source.clone(), planted.destination.clone())]);
+        let refused = runtime().block_on(changes(&world, &planted.pair)).unwrap_err();
+        assert_eq!(refused.code(), codes::verify::TABLE_NOT_COMPARABLE, "{refused}");
+    }
 }

@@ -16,11 +16,13 @@ use crate::{
     error::CliError,
     exit::Exit,
     output::{Table, TimeFormatter, amount},
+    timeout::Timeout,
+    watch::{FollowArgs, Until, follow},
 };
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ObjectsCommand {
-    /// Add tables and views. While the project runs a sub-project moves them and joins it when it has caught up
+    /// Add tables and views. They are created and copied while the other tables flow
     Add(AddArgs),
     /// Take tables and views out of the project, at once and for good; what is at the destination stays
     Remove(RemoveArgs),
@@ -58,6 +60,11 @@ pub(crate) struct AddArgs {
     /// File with `databases`, as in a spec; `-`: standard input
     #[arg(short, long, group = "what", value_name = "FILE")]
     file: Option<PathBuf>,
+    /// Watch the project until the addition has ended; exit code 1 if it fails
+    #[arg(short, long)]
+    watch: bool,
+    #[command(flatten)]
+    timeout: Timeout,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -173,7 +180,17 @@ async fn add(context: &Context, arguments: AddArgs) -> Result<Exit, CliError> {
         .await
         .map_err(context.failed())?
         .into_inner();
-    done(context, &project)
+    // A project that has not started has the objects at once.
+    let is_open = project.changes.last().is_some_and(|c| c.finished_at_ms == 0);
+    if !(arguments.watch && is_open) {
+        return done(context, &project);
+    }
+    let until = FollowArgs {
+        until: Until::Monitoring,
+        ..FollowArgs::default()
+    };
+    let following = follow(context, &project.id, project.version, &until);
+    arguments.timeout.limit(name_of(&project), following).await
 }
 
 /// The tables that `--table` names at the source.

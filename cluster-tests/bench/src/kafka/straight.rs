@@ -8,7 +8,7 @@ use bytes::Bytes;
 use oms_codec::{DbType, Format, MessageSettings, PartitionRule};
 use oms_core::{
     ApplyMode, BinlogPosition, ClaimToken, ContinuityProof, Epoch, GtidState, LaneId, LaneState, LogEvent,
-    Message, MessageSink as _, Position, RowOp, Sink as _, SinkOptions, Source, TableMap, TableName,
+    Message, MessageSink as _, Position, RowOp, Sink as _, SinkOptions, Source as _, TableMap, TableName,
     TablePair, TableSchema, TransactionOrigin, Watermark,
 };
 use oms_kafka::{BareSink, KafkaSettings};
@@ -31,7 +31,6 @@ const WAITING: usize = 8;
 /// its message, and librdkafka sends it. The log is in memory when it begins; there is no copy of it on disk, no look for conflicts, no
 /// transaction and no position. The three have a thread each.
 pub(super) struct Straight {
-    source: Arc<dyn Source>,
     tables: Vec<Arc<TableSchema>>,
     log: Vec<Bytes>,
     bootstrap: String,
@@ -44,10 +43,7 @@ impl Straight {
         files: &[PathBuf],
         bootstrap: String,
     ) -> anyhow::Result<Self> {
-        let source = Arc::new(MysqlSource::new(
-            BenchServer::endpoint(server),
-            CaptureOptions::default(),
-        ));
+        let source = MysqlSource::new(BenchServer::endpoint(server), CaptureOptions::default());
         let names: Vec<_> = tables
             .iter()
             .map(|table| TableName::new(DATABASE, table))
@@ -59,7 +55,6 @@ impl Straight {
             .map(Arc::new)
             .collect();
         Ok(Self {
-            source,
             tables,
             log: files
                 .iter()
@@ -93,7 +88,7 @@ impl Straight {
             import_lanes: 1,
         };
         let queue = Arc::new(self.queue());
-        let sink = TopicSink::new(queue, self.source.clone(), publication, Arc::new(|| 0));
+        let sink = TopicSink::new(queue, publication, Arc::new(|| 0));
         let pairs = self
             .tables
             .iter()

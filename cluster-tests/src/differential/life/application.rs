@@ -46,7 +46,7 @@ impl Life<'_> {
     }
 
     pub(super) async fn change_schema(&mut self, kind: DdlKind) -> anyhow::Result<()> {
-        if self.is_copying && self.no_restores && !self.route.is_to_kafka() {
+        if self.is_copying && (self.no_restores || self.route.is_to_kafka()) {
             // The copy may go on with the columns that it began with.
             self.judge.allow_other_columns();
         } else if self.is_copying {

@@ -74,6 +74,8 @@ pub enum Operation {
     SwitchOver,
     /// The same with reverse replication
     SwitchOverWithReverse,
+    /// Switch over, write at the destination, and switch back
+    SwitchOverAndBack,
 }
 
 impl Operation {
@@ -85,7 +87,7 @@ impl Operation {
             | RestoreDestination | BackUpMetadata | RestoreMetadata => {
                 route.is_mysql_family() && !no_restores
             }
-            SwitchOverWithReverse => route.is_mysql_family(),
+            SwitchOverWithReverse | SwitchOverAndBack => route.is_mysql_family(),
             // The broker is shared, so it is never killed.
             Verify | SwitchOver | CrashDestination => !route.is_to_kafka(),
             Write | Alter | MoveColumn | ChangeTables | Pause | Resume | CatchUp | AwaitStop | Recopy
@@ -142,7 +144,7 @@ pub struct Plan {
     pub seed: u64,
     /// The project's `incremental.ddl`.
     pub ddl: DdlMode,
-    /// Nothing is restored, DDL does not wait for a copy to a database, and any stop is counted instead of judged.
+    /// Nothing is restored, DDL does not wait for a copy, as it never does to Kafka, and any stop is counted instead of judged.
     pub no_restores: bool,
     /// Performed in order, from the start of the full import on.
     pub operations: Vec<Operation>,
@@ -188,7 +190,12 @@ impl Plan {
                     false => Operation::SwitchOverWithReverse,
                 },
             );
-            operations.extend(has_restores.then_some(Operation::RestoreMetadata));
+            if operations.last() == Some(&Operation::SwitchOverWithReverse) && random.random_bool(0.5) {
+                operations.pop();
+                operations.push(Operation::SwitchOverAndBack);
+            } else {
+                operations.extend(has_restores.then_some(Operation::RestoreMetadata));
+            }
         }
         let ddl = if has_restores && seed.is_multiple_of(2) {
             DdlMode::Stop
@@ -280,6 +287,7 @@ impl Life<'_> {
             RestoreMetadata => self.restore_metadata().await?,
             SwitchOver => self.switch_over(false).await?,
             SwitchOverWithReverse => self.switch_over(true).await?,
+            SwitchOverAndBack => Box::pin(self.switch_over_and_back()).await?,
         }
         Ok(())
     }

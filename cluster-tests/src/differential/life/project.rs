@@ -239,7 +239,7 @@ impl<'s> Life<'s> {
         self.write().await?;
         let tables = self.source_tables().await?;
         let table = self.workload.table(&tables).name.clone();
-        // Under `follow`, DDL during the copy of a single table to a database makes it begin again, so it need not wait.
+        // Under `follow`, DDL during the copy of a single table makes it begin again, so it need not wait.
         self.is_copying |= self.ddl == DdlMode::Stop || self.route.is_to_kafka() || self.no_restores;
         let verb = if self.timing.random_bool(0.5) {
             "recopy"
@@ -254,7 +254,7 @@ impl<'s> Life<'s> {
         self.node.pid().map_or(Ok(()), |_| self.node.kill())
     }
 
-    async fn start_node(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn start_node(&mut self) -> anyhow::Result<()> {
         if self.node.pid().is_none() {
             self.trace.add("omsnode start");
             Box::pin(self.node.restart()).await?;

@@ -1,4 +1,4 @@
-//! The end of a life: a switchover, and a restore of the metadata from before it.
+//! The end of a life: a switchover, and then switching back or a restore of the metadata from before it.
 
 use anyhow::{Context, bail};
 use oms_proto::v1::{ProjectState, SwitchStepKind, SwitchStepState, SwitchoverState};
@@ -6,10 +6,19 @@ use oms_testbed::ProjectClient;
 use rand::Rng;
 
 use super::{
+    NAME,
     judge::{check_claim, check_destination, content},
     project::{Deadline, Life},
     stops::NoWayOut,
 };
+
+const REVERSE: &str = "life (reverse)";
+
+fn named(name: &str) -> ProjectClient {
+    ProjectClient {
+        name: name.to_owned(),
+    }
+}
 
 impl Life<'_> {
     pub(super) async fn switch_over(&mut self, with_reverse: bool) -> anyhow::Result<()> {
@@ -19,15 +28,44 @@ impl Life<'_> {
         } else {
             " --no-reverse unwanted"
         };
-        self.command(&format!("project switchover start life{options}"))
+        Box::pin(self.run_switchover(NAME, options)).await?;
+        self.check_equal("done").await?;
+        self.is_switched_over = true;
+        self.write().await?;
+        if with_reverse {
+            named(REVERSE).wait_caught_up(&self.node).await?;
+            let production = content(&mut self.destination.database()?.client().await?).await?;
+            check_claim("caught up in reverse", &production, self.source.mysql()?).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends with the application at the source again, whose writes reach the destination. Nothing may follow.
+    pub(super) async fn switch_over_and_back(&mut self) -> anyhow::Result<()> {
+        Box::pin(self.switch_over(true)).await?;
+        let reverse = named(REVERSE).get(&self.node).await?.id;
+        Box::pin(self.run_switchover(&reverse, "")).await?;
+        let production = content(&mut self.destination.database()?.client().await?).await?;
+        check_claim("switched back", &production, self.source.mysql()?).await?;
+        self.is_switched_over = false;
+        self.write().await?;
+        self.is_switched_over = true;
+        named("life (forward)").wait_caught_up(&self.node).await?;
+        self.check_equal("caught up after switching back").await
+    }
+
+    /// Takes a switchover of this project to its end, with writes until they must stop.
+    async fn run_switchover(&mut self, name: &str, options: &str) -> anyhow::Result<()> {
+        self.command(&format!("project switchover start {name}{options}"))
             .await?;
         self.write().await?;
         let deadline = Deadline::new();
         loop {
-            let mut project = self.project().await?;
+            self.start_node().await?;
+            let mut project = Box::pin(named(name).get(&self.node)).await?;
             let switchover = project.switchovers.pop().context("the switchover is gone")?;
             if switchover.state() == SwitchoverState::Done {
-                break;
+                return Ok(());
             }
             let in_state = |state: SwitchStepState| switchover.steps.iter().find(|s| s.state() == state);
             if let Some(error) = project
@@ -44,7 +82,7 @@ impl Life<'_> {
             if in_state(SwitchStepState::NeedsUser).is_some_and(|s| s.kind() == SwitchStepKind::WritesStopped)
             {
                 self.write().await?;
-                self.command("project switchover confirm life writes-stopped")
+                self.command(&format!("project switchover confirm {name} writes-stopped"))
                     .await?;
                 if self.timing.random_bool(0.3) {
                     self.trace.add("the node is killed");
@@ -53,18 +91,6 @@ impl Life<'_> {
             }
             deadline.retry("the switchover").await?;
         }
-        self.check_equal("done").await?;
-        self.is_switched_over = true;
-        self.write().await?;
-        if with_reverse {
-            let reverse = ProjectClient {
-                name: "life (reverse)".to_owned(),
-            };
-            reverse.wait_caught_up(&self.node).await?;
-            let production = content(&mut self.destination.database()?.client().await?).await?;
-            check_claim("caught up in reverse", &production, self.source.mysql()?).await?;
-        }
-        Ok(())
     }
 
     /// The old database is cleared out, and the project returns from a backup. No command may let it touch production.

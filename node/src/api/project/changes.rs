@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use oms_core::{Failure, codes};
 use oms_meta::MetaCommand;
-use oms_plan::{Operation, check_expression_level, check_spec, copies_added_tables};
+use oms_plan::{
+    Operation, can_copy_added_tables, check_expression_level, check_spec, must_copy_added_tables,
+};
 use oms_proto::{
     Feature,
     meta::{AddObjects, DecideObjectChange, ProjectRecord, QualifiedName, RemoveObjects},
@@ -64,9 +66,11 @@ impl ProjectApi {
         let mut added = selection.iter().filter_map(|o| key(&o.source));
         let extends_history = spec.replicates_ddl()
             && added.any(|(database, _)| !known.contains(database))
-            && state.supports(Feature::TableStates)
             && obstacle(&state, record, Operation::CopyTable).is_none();
-        let copied_by_parent = extends_history || copies_added_tables(&spec, source.capabilities());
+        let is_wanted = extends_history || can_copy_added_tables(&spec, source.capabilities());
+        let copied_by_parent = must_copy_added_tables(&spec, source.capabilities())
+            || is_wanted && state.supports(Feature::TableStates);
+        // The tables stream as soon as they are copied, and replicated DDL must find their indexes.
         if let Some(schema) = names.schema.as_mut().filter(|_| copied_by_parent) {
             schema.postpone_indexes = false;
         }

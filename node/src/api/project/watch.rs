@@ -7,7 +7,8 @@ use oms_actors::ProjectDestination;
 use oms_connector::SourceOptions;
 use oms_core::{Failure, Position, codes};
 use oms_proto::v1::{
-    CaughtUpProgress, ListProjectsRequest, Project, ProjectSnapshot, ProjectSnapshots, ProjectState,
+    CaughtUpProgress, ListProjectsRequest, ObjectChangeState, Project, ProjectSnapshot, ProjectSnapshots,
+    ProjectState,
 };
 use tonic::{Request, Status};
 
@@ -98,7 +99,8 @@ impl ProjectApi {
             state => state?,
         };
         let record = find(&state, id)?;
-        if !all_tables_stream(&public(record)?)? {
+        let project = public(record)?;
+        if is_adding(&project)? || !all_tables_stream(&project)? {
             return Ok(false);
         }
         let committed = self.0.observer.committed(id, target).await;
@@ -200,6 +202,26 @@ impl ProjectApi {
             Some((Ok::<_, Status>(progress), next))
         });
         Ok(Box::pin(stream) as std::pin::Pin<Box<dyn Stream<Item = _> + Send>>)
+    }
+}
+
+/// Whether objects are being added. An addition that has failed does not end by itself.
+fn is_adding(project: &Project) -> Result<bool, Failure> {
+    let Some(change) = project.changes.last() else {
+        return Ok(false);
+    };
+    match change.state() {
+        ObjectChangeState::Failed => {
+            let cause = change.error.as_ref().map(|e| format!("{} {}", e.code, e.message));
+            Err(Failure::new(
+                codes::api::ADDITION_FAILED,
+                cause.unwrap_or_default(),
+            ))
+        }
+        state => Ok(matches!(
+            state,
+            ObjectChangeState::Running | ObjectChangeState::Integrating
+        )),
     }
 }
 

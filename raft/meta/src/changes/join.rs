@@ -2,18 +2,17 @@
 
 use oms_proto::{
     Feature,
-    meta::{ComponentRecord, JoinObjects, ProjectRecord, SnapshotPosition, TableRequest, command::Body},
+    meta::{ComponentRecord, JoinObjects, ProjectRecord, SnapshotPosition, command::Body},
     v1::{JoinPhase, ObjectChangeState, Project, ProjectState, StepKind},
 };
 use oms_types::{ComponentKind, codes};
 
-use super::{end, is_under_way, public, restart_component, spec};
+use super::{copy, end, is_under_way, public, restart_component, spec};
 use crate::{
     MetaCommand,
     project::{bump, release, running_state},
     state::{CommandResult, MetaState, refuse},
     steps::is_passed,
-    table_states::add_request,
 };
 
 /// The next move.
@@ -41,7 +40,7 @@ pub(crate) fn settled(record: &ProjectRecord) -> Option<&String> {
 }
 
 /// Whether everything that the project does to its own rows before it only follows has been done.
-fn follows(project: &Project) -> bool {
+pub(super) fn follows(project: &Project) -> bool {
     project
         .steps
         .iter()
@@ -90,12 +89,17 @@ fn due(parent: &ProjectRecord, sub: &ProjectRecord) -> Option<Move> {
 pub(crate) fn next_join(state: &MetaState, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
     let change = project.changes.last().filter(|c| is_under_way(c))?;
     let sub = state.projects.get(&change.sub_project)?;
-    due(record, sub)?;
-    Some(Body::JoinObjects(JoinObjects {
-        project: project.id.clone(),
-        expected_version: project.version,
-        number: change.number,
-    }))
+    let is_due = match sub.copied_by_parent {
+        true => copy::is_due(record, sub),
+        false => due(record, sub).is_some(),
+    };
+    is_due.then(|| {
+        Body::JoinObjects(JoinObjects {
+            project: project.id.clone(),
+            expected_version: project.version,
+            number: change.number,
+        })
+    })
 }
 
 /// Incremental synchronization restarts, to settle or to go on; what it said before no longer counts.
@@ -152,20 +156,6 @@ pub(super) fn take_in(record: &mut ProjectRecord, sub: &ProjectRecord, position:
     }
 }
 
-/// Has the project capture and copy the tables that a sub-project has only created.
-fn request_copy(record: &mut ProjectRecord, sub: &ProjectRecord, now: i64) {
-    let tables = sub.selection.iter().filter(|o| !o.view);
-    let request = TableRequest {
-        added: tables.filter_map(|o| o.source.clone()).collect(),
-        ..Default::default()
-    };
-    add_request(record, request, now);
-    let is_store = |c: &&mut ComponentRecord| c.kind == ComponentKind::Store.as_str();
-    for store in record.components.iter_mut().filter(is_store) {
-        restart_component(store, now);
-    }
-}
-
 impl MetaState {
     pub(crate) fn join_objects(&mut self, now: i64, c: &JoinObjects) -> CommandResult {
         let Some(parent) = self.projects.get(&c.project).cloned() else {
@@ -177,8 +167,9 @@ impl MetaState {
         let project = public(&parent)?;
         let change = project.changes.last().filter(|k| k.number == c.number);
         let sub = change.and_then(|k| self.projects.get(&k.sub_project)).cloned();
-        let next = match &sub {
-            Some(sub) if project.version == c.expected_version => due(&parent, sub),
+        let next = match sub.as_ref().filter(|_| project.version == c.expected_version) {
+            Some(sub) if !sub.copied_by_parent => due(&parent, sub),
+            Some(sub) if copy::is_due(&parent, sub) => return self.advance_copy(now, &c.project, sub),
             _ => None,
         };
         let (Some(next), Some(sub), Some(change)) = (next, sub, change) else {
@@ -202,10 +193,7 @@ impl MetaState {
             Move::Drain(_) => {}
             Move::Join(position) => {
                 take_in(record, &sub, position, keeps_whole);
-                if sub.copied_by_parent {
-                    request_copy(record, &sub, now);
-                }
-                if !position.is_empty() || sub.copied_by_parent {
+                if !position.is_empty() {
                     restart(record, now, false, "");
                 }
             }
@@ -226,10 +214,6 @@ impl MetaState {
             }
             project.set_state(running_state(project));
         }
-        let version = bump(record, now);
-        if sub.copied_by_parent {
-            self.expire_verification(now, &c.project, "tables were added");
-        }
-        version
+        bump(record, now)
     }
 }

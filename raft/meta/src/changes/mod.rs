@@ -1,5 +1,6 @@
 //! Commands that add objects to a project and remove them. The design is in `node/docs/design/changing-projects.md`.
 
+mod copy;
 mod join;
 mod spec;
 
@@ -10,7 +11,7 @@ use oms_proto::{
     meta::{AddObjects, ComponentRecord, DecideObjectChange, ProjectChange, ProjectRecord, RemoveObjects},
     v1::{
         ChangedObject, ComponentState, DdlSynchronization, JoinPhase, ObjectChange, ObjectChangeDecision,
-        ObjectChangeKind, ObjectChangeState, Project, ProjectState, StepKind,
+        ObjectChangeKind, ObjectChangeState, Project, ProjectState,
     },
 };
 use oms_types::{ComponentKind, codes};
@@ -24,6 +25,8 @@ use crate::{
     switchover::{forward_stopped, under_way},
 };
 
+pub use copy::copied_addition;
+pub(crate) use copy::{CopyState, copy_state};
 pub(crate) use join::{next_join, restart, settled};
 
 /// Changes that a project remembers.
@@ -183,7 +186,36 @@ fn end(change: &mut ObjectChange, state: ObjectChangeState, now: i64) {
     change.error = None;
 }
 
+/// Takes objects out of the record but for its spec, and restarts what works on them.
+fn forget_objects(
+    record: &mut ProjectRecord,
+    wanted: &dyn Fn(&str, &str) -> bool,
+    restarts_store: bool,
+    now: i64,
+) {
+    record
+        .selection
+        .retain(|o| o.source.as_ref().is_none_or(|s| !wanted(&s.database, &s.table)));
+    crate::stops::forget_blocker(record);
+    record
+        .joined
+        .retain(|j| j.table.as_ref().is_none_or(|t| !wanted(&t.database, &t.table)));
+    record.objects.retain(|o| !wanted(&o.database, &o.table));
+    record.verified_tables.retain(|t| !wanted(&t.database, &t.table));
+    for component in &mut record.components {
+        if restarts_store || component.kind != ComponentKind::Store.as_str() {
+            restart_component(component, now);
+        }
+    }
+}
+
 impl MetaState {
+    /// Whether the project's Store reads only the selected tables. A log holds all.
+    fn is_polled(&self, id: &str) -> bool {
+        let source = self.projects.get(id).and_then(|r| self.data_source(&r.source_id));
+        source.is_some_and(|s| capabilities_of(s).net_changes)
+    }
+
     pub(crate) fn add_objects(&mut self, now: i64, c: &AddObjects) -> CommandResult {
         let Some(parent) = self.projects.get(&c.project).cloned() else {
             return refuse(
@@ -250,7 +282,9 @@ impl MetaState {
         }
         sub.source_id.clone_from(&parent.source_id);
         sub.destination_id.clone_from(&parent.destination_id);
-        sub.log_project.clone_from(&parent.log_project);
+        if !sub.copied_by_parent {
+            sub.log_project.clone_from(&parent.log_project);
+        }
         if let Some(refusal) = self.overlap_or_cycle(&sub) {
             return Err(refusal);
         }
@@ -281,10 +315,10 @@ impl MetaState {
         }
         change.sub_project.clone_from(&id);
         change.set_state(ObjectChangeState::Pending);
-        let mut steps = steps_of(&spec);
-        if sub.copied_by_parent {
-            steps.retain(|step| matches!(step.kind(), StepKind::TransferPrecheck | StepKind::StructTransfer));
-        }
+        let steps = match sub.copied_by_parent {
+            true => copy::steps(&spec),
+            false => steps_of(&spec),
+        };
         if let Some(p) = sub.public.as_mut() {
             *p = Project {
                 id: id.clone(),
@@ -311,13 +345,7 @@ impl MetaState {
 
     pub(crate) fn remove_objects(&mut self, now: i64, c: &RemoveObjects) -> CommandResult {
         let level = self.feature_level();
-        let source = self
-            .projects
-            .get(&c.project)
-            .and_then(|r| self.data_source(&r.source_id));
-        // A log goes on holding everything, while polling reads the selected tables.
-        let restarts_store =
-            self.supports(Feature::TableStates) && source.is_some_and(|s| capabilities_of(s).net_changes);
+        let restarts_store = self.supports(Feature::TableStates) && self.is_polled(&c.project);
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(
                 codes::api::NOT_FOUND,
@@ -390,18 +418,7 @@ impl MetaState {
             selection: record.selection.iter().filter(|o| removed(o)).cloned().collect(),
             ..Default::default()
         };
-        record.selection.retain(|o| !removed(o));
-        crate::stops::forget_blocker(record);
-        record
-            .joined
-            .retain(|j| j.table.as_ref().is_none_or(|t| !wanted(&t.database, &t.table)));
-        record.objects.retain(|o| !wanted(&o.database, &o.table));
-        record.verified_tables.retain(|t| !wanted(&t.database, &t.table));
-        for component in &mut record.components {
-            if restarts_store || component.kind != ComponentKind::Store.as_str() {
-                restart_component(component, now);
-            }
-        }
+        forget_objects(record, &wanted, restarts_store, now);
         let change = ObjectChange {
             kind: ObjectChangeKind::Remove as i32,
             state: ObjectChangeState::Succeeded as i32,
@@ -451,6 +468,7 @@ impl MetaState {
                 S::Canceled
             }
             ObjectChangeDecision::Abort if early && matches!(state, S::Running | S::Failed) => {
+                self.abort_copy(now, &c.project);
                 if let Some(record) = self.project_mut(&sub) {
                     release(record, false);
                     bump(record, now)?;
@@ -461,6 +479,12 @@ impl MetaState {
                 if let Some(record) = self.project_mut(&sub) {
                     resume(record);
                     bump(record, now)?;
+                }
+                if let Some(record) = self
+                    .project_mut(&c.project)
+                    .filter(|r| copied_addition(r).is_some())
+                {
+                    copy::retry(record, now);
                 }
                 if early { S::Running } else { S::Integrating }
             }

@@ -11,8 +11,8 @@ use oms_proto::{
 use oms_types::ComponentKind;
 
 use crate::{
-    MetaCommand,
-    changes::next_join,
+    MetaCommand, MetaState,
+    changes::{CopyState, copy_state, next_join},
     component::is_live,
     component_of,
     expiry::is_reverification,
@@ -38,9 +38,9 @@ impl SchedulerPass<'_> {
             ProjectState::Suspend => {
                 cancelling(self, record, project).or_else(|| long_running(self, record, project, true))
             }
-            ProjectState::Failed => {
-                cancelling(self, record, project).or_else(|| verifying_failed(self, record, project))
-            }
+            ProjectState::Failed => cancelling(self, record, project)
+                .or_else(|| verifying_failed(self, record, project))
+                .or_else(|| copied_by_parent(self.state, project)),
             ProjectState::Releasing => record
                 .components
                 .iter()
@@ -145,6 +145,9 @@ fn running(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Proje
             ProjectState::Unspecified,
         ));
     }
+    if record.copied_by_parent && kind == StepKind::FullTransfer {
+        return copied_by_parent(plan.state, project);
+    }
     let wanted = component_of(kind)?;
     let component = find(record, wanted);
     let fresh = component.filter(|c| c.step() == kind);
@@ -179,6 +182,27 @@ fn running(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Proje
         ComponentState::Stopped => plan.start(record, project, wanted, kind, Some(component)),
         ComponentState::Assigned | ComponentState::Running | ComponentState::Unspecified => None,
     }
+}
+
+/// Keeps a sub-project's full import in step with the states that its tables have in the parent project.
+fn copied_by_parent(state: &MetaState, project: &Project) -> Option<MetaCommand> {
+    let has_failed = project.state() == ProjectState::Failed;
+    let (to, error, project_state) = match copy_state(state, project)? {
+        CopyState::Parked(error) if !has_failed => (StepState::Failed, Some(error), ProjectState::Failed),
+        CopyState::Parked(error) if project.error.as_ref() == Some(&error) => return None,
+        // A request or a schema change has let the table wait again.
+        _ if has_failed => (StepState::Running, None, ProjectState::Running),
+        CopyState::Streaming => (StepState::Finished, None, ProjectState::Unspecified),
+        CopyState::Parked(_) | CopyState::UnderWay => return None,
+    };
+    Some(step_to(
+        project,
+        StepKind::FullTransfer,
+        to,
+        error,
+        String::new(),
+        project_state,
+    ))
 }
 
 /// The verification that was asked of a FAILED project. However it ends, the project keeps its state and its error.

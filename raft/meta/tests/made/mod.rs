@@ -32,6 +32,11 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// A cluster of node 1 in this region and zone.
     pub(crate) fn of(region: &str, zone: &str) -> Self {
+        Self::at_level(region, zone, FEATURE_LEVEL)
+    }
+
+    /// The same with a node of this feature level.
+    pub(crate) fn at_level(region: &str, zone: &str, feature_level: u32) -> Self {
         let mut cluster = Self {
             state: MetaState::default(),
             view: ClusterView {
@@ -45,6 +50,7 @@ impl Cluster {
             .propose(Body::RegisterNode(RegisterNode {
                 node: Some(NodeRecord {
                     id: 1,
+                    feature_level,
                     ..record("f1", region, zone)
                 }),
             }))

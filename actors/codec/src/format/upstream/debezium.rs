@@ -42,6 +42,7 @@ pub(crate) fn debezium(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> Envelope
         Change::Full { .. } => "r",
         Change::Update { .. } => "u",
         Change::Delete { .. } => "d",
+        Change::Truncate { .. } => "t",
         _ => "c",
     });
     times(input.moment.processed_ms, &mut value_writer);

@@ -1,5 +1,6 @@
 //! Reads the catalog: table schemas for copying and replicating rows, and the DDL that schema migration converts.
 
+mod backfill;
 mod cascades;
 mod column_type;
 mod definitions;

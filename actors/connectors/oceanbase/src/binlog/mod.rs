@@ -14,8 +14,8 @@ use capture::ServiceCapture;
 use decoder::ServiceDecoder;
 pub(crate) use marker::missing_privileges;
 use oms_core::{
-    Capture, Failure, LogDecoder, LoopFilter, Position, SnapshotReader, Source, TableMap, TableName,
-    TableSchema, codes,
+    BackfillValues, Capture, Failure, LogDecoder, LoopFilter, Position, SnapshotReader, Source, TableMap,
+    TableName, TableSchema, codes,
 };
 use oms_mysql::{
     binlog::{BinlogDecoder, OwnWrites, check_proof},
@@ -57,6 +57,14 @@ impl Source for BinlogSource {
         let tables = catalog.load_tables(names).await?;
         close(conn).await;
         Ok(tables)
+    }
+
+    async fn backfill_values(&self, tables: &[TableSchema]) -> Result<BackfillValues, Failure> {
+        let (mut conn, info) = open(&self.endpoint).await?;
+        let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
+        let values = catalog.backfill_values(tables, std::convert::identity).await?;
+        close(conn).await;
+        Ok(values)
     }
 
     async fn current_position(&self) -> Result<Position, Failure> {

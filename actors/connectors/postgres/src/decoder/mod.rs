@@ -113,7 +113,7 @@ impl PgoutputDecoder {
                     {
                         return Err(Failure::new(codes::src::COLUMNS_CHANGED, table.to_string()));
                     }
-                    (None, RedefinitionKind::Recorded(at))
+                    (None, RedefinitionKind::Columns(at) | RedefinitionKind::Recorded(at))
                         if self.catalog_read_at.is_some_and(|read| read < at) =>
                     {
                         return Err(Failure::new(codes::src::COLUMNS_CHANGED, table.to_string()));

@@ -1,9 +1,13 @@
 //! The table metadata that the decoder needs.
 
-use oms_core::{TableName, TableSchema};
+use oms_core::{BackfillValues, RowBuilder, TableName, TableSchema, Value};
 use serde::{Deserialize, Serialize};
 
-use crate::{catalog::Table, slot::FormerDefinition, types::TypeKind};
+use crate::{
+    catalog::Table,
+    slot::FormerDefinition,
+    types::{self, TypeKind},
+};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct DecodedTable {
@@ -63,6 +67,20 @@ impl DecodedTable {
             read_at,
             redefined_at: former.map_or(0, |former| former.until),
         }
+    }
+
+    /// As [`oms_core::Source::backfill_values`].
+    pub(crate) fn backfill_values(&self) -> BackfillValues {
+        let value = |column: &DecodedColumn| {
+            let mut row = RowBuilder::new();
+            row.begin(1);
+            match column.in_older_rows.as_ref()? {
+                Some(text) => types::push(&mut row, &column.kind, text.as_bytes(), &mut Vec::new()),
+                None => row.push(Value::Null),
+            }
+            Some(((self.name.clone(), column.name.clone()), row.finish().ok()?))
+        };
+        self.columns.iter().filter_map(value).collect()
     }
 
     /// Whether its rows have these columns.

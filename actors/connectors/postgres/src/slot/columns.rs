@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use oms_connector::CapturedTable;
+use oms_connector::{CapturedTable, SchemaChange, SchemaEffect};
 use oms_core::{Failure, LsnPosition, TableName, codes};
 
 use super::{
@@ -59,15 +59,20 @@ impl Slot {
     /// As [`oms_connector::ColumnChanges::captured_tables`].
     pub(crate) async fn captured_tables(&self, session: &Session) -> Result<Vec<CapturedTable>, Failure> {
         let asked = wal::inserted(session).await?.position;
-        let position = |lsn: Option<u64>| {
-            lsn.map(|lsn| {
-                LsnPosition {
-                    lsn,
-                    part: 0,
-                    ..asked
-                }
-                .into()
+        let change = |name: &TableName, lsn: Option<u64>, effect: SchemaEffect, how: &str| {
+            let position = LsnPosition {
+                lsn: lsn?,
+                part: 0,
+                ..asked
+            };
+            Some(SchemaChange {
+                position: Some(position.into()),
+                ..SchemaChange::of_table(name, effect, format!("{name} {how}"))
             })
+        };
+        let redefinition = |is_gone: bool| match is_gone {
+            true => SchemaEffect::Removal,
+            false => SchemaEffect::Definition,
         };
         for _ in 0..AWAIT_WATCH.0 {
             let record = PublicationRecord::read(session, self).await?;
@@ -75,30 +80,53 @@ impl Slot {
             if let Some(compared) = &record.compared
                 && (compared.lsn > asked.lsn || compared.fingerprint == fingerprint(session, &record).await?)
             {
-                let tables = record.tables.into_iter().map(|table| CapturedTable {
-                    name: table.name,
-                    redefined_at: position(table.redefined_at),
-                    replaced_at: position(table.replaced_at),
-                    how: table.how,
-                    adjusted_at: position(table.adjusted_at),
-                    columns_changed_at: position(table.columns_changed_at),
-                    is_view: false,
-                    is_gone: table.is_gone,
-                    obstacle: table.obstacle,
+                let tables = record.tables.into_iter().map(|table| {
+                    let how = if table.how.is_empty() {
+                        "is new"
+                    } else {
+                        &table.how
+                    };
+                    let adjusted = "has other defaults, indexes or constraints";
+                    let changes = [
+                        (table.redefined_at, redefinition(table.is_gone), how),
+                        (table.replaced_at, SchemaEffect::Rows, how),
+                        (table.adjusted_at, SchemaEffect::Constraints, adjusted),
+                        (
+                            table.columns_changed_at,
+                            SchemaEffect::Columns,
+                            "has other columns",
+                        ),
+                    ];
+                    let changes = changes
+                        .into_iter()
+                        .filter_map(|(lsn, effect, how)| change(&table.name, lsn, effect, how));
+                    CapturedTable {
+                        changes: changes.collect(),
+                        name: table.name,
+                        is_view: false,
+                        is_gone: table.is_gone,
+                        obstacle: table.obstacle,
+                    }
                 });
-                let views = record.views.into_iter().flatten().map(|view| CapturedTable {
-                    name: view.name,
-                    redefined_at: position(view.changed_at),
-                    replaced_at: None,
-                    how: view
-                        .checksum
-                        .map_or("was dropped", |_| "has a new definition")
-                        .to_owned(),
-                    adjusted_at: None,
-                    columns_changed_at: None,
-                    is_view: true,
-                    is_gone: view.checksum.is_none(),
-                    obstacle: None,
+                let views = record.views.into_iter().flatten().map(|view| {
+                    let is_gone = view.checksum.is_none();
+                    let how = if is_gone {
+                        "was dropped"
+                    } else {
+                        "has a new definition"
+                    };
+                    let last = change(&view.name, view.changed_at, redefinition(is_gone), how);
+                    CapturedTable {
+                        changes: Vec::from_iter(last.map(|last| SchemaChange {
+                            are_views: true,
+                            description: format!("the view {}", last.description),
+                            ..last
+                        })),
+                        name: view.name,
+                        is_view: true,
+                        is_gone,
+                        obstacle: None,
+                    }
                 });
                 return Ok(tables.chain(views).collect());
             }

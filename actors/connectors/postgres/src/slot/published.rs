@@ -80,7 +80,7 @@ pub(super) struct PublishedTable {
     /// It was selected by name although it is a partition.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) is_partition: bool,
-    // The rest is used under `incremental.ddl: follow`, and is as in [`oms_connector::CapturedTable`].
+    // The rest is used under `incremental.ddl: follow`, and gives the changes of [`oms_connector::CapturedTable`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) redefined_at: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default")]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use oms_apply::EventSource;
+use oms_connector::SchemaChange;
 use oms_core::{ErrorCode, Failure, Position, TableName, codes};
 use oms_schema::DdlStatement;
 
@@ -15,11 +16,11 @@ use crate::components::{
         parsed_ddl::ParsedDdl,
         verdict::shortened,
     },
-    table_sync::SchemaChange,
+    table_sync::Refusal,
 };
 
 /// Whether a statement that cannot be parsed only alters tables that it names.
-fn only_alters(statement: &str) -> bool {
+pub(super) fn only_alters(statement: &str) -> bool {
     let text = statement.to_uppercase();
     let start: Vec<&str> = text.split_whitespace().take(4).collect();
     let alters = start.first() == Some(&"ALTER") && start.contains(&"TABLE") || start.contains(&"INDEX");
@@ -38,15 +39,20 @@ impl DdlReplicator {
     }
 
     /// The statement as a change of whole tables; `None` if only the user can decide about it.
-    fn schema_change(&self, entry: &DdlEntry, code: ErrorCode, reason: &str) -> Option<SchemaChange> {
+    fn schema_change(
+        &self,
+        entry: &DdlEntry,
+        code: ErrorCode,
+        reason: &str,
+    ) -> Option<(SchemaChange, Refusal)> {
         let parsed = ParsedDdl::in_context(logged(entry), entry.context.clone());
         let state = self.state.lock().clone();
         if entry.decided_at_ms != 0 || !self.judge.colliding(&state, entry).is_empty() {
             return None;
         }
         let is_view = |name: &TableName| state.tracker().has_view(name);
-        // Creating a table from the catalog fails in the same way, unless it needs one that is not streaming.
-        let is_hopeless = state.detached.is_empty();
+        // Creating a table from the catalog fails in the same way, unless it needs one that is not streaming. A queue creates none.
+        let is_hopeless = state.detached.is_empty() && !self.judge.announces;
         let (objects, needs_user): (BTreeSet<TableName>, bool) = match &parsed.statement {
             Some(DdlStatement::Sequence { .. }) => return None,
             Some(DdlStatement::CreateTable(create)) => (
@@ -84,13 +90,13 @@ impl DdlReplicator {
                 .is_some()
         };
         let objects: BTreeSet<TableName> = objects.into_iter().filter(|name| !is_tools(name)).collect();
-        (!(objects.is_empty() || are_views && has_tables)).then(|| SchemaChange {
-            objects,
-            are_views,
-            may_remove: parsed.may_remove(),
-            obstacle: (needs_user || unhelped.contains(&code)).then_some("that would not help"),
-            code,
-            reason: format!("{}: {reason}", shortened(&entry.statement)),
+        let obstacle = (needs_user || unhelped.contains(&code)).then_some("that would not help");
+        let description = format!("{}: {reason}", shortened(&entry.statement));
+        (!(objects.is_empty() || are_views && has_tables)).then(|| {
+            (
+                parsed.schema_change(objects, are_views, description),
+                Refusal { code, obstacle },
+            )
         })
     }
 
@@ -103,15 +109,15 @@ impl DdlReplicator {
     ) -> Result<(), Failure> {
         let known = ErrorCode::find(code).unwrap_or(codes::apply::DDL_UNDECIDED);
         if let Some(states) = &self.parts.table_states
-            && let Some(change) = self.schema_change(&entry, known, &reason)
+            && let Some((change, refusal)) = self.schema_change(&entry, known, &reason)
         {
             let forgotten = self.judge_entry(&entry).forgotten;
-            let obstacle = match states.were_requested_after(&change.objects, &entry.position) {
+            let obstacle = match states.were_requested_after(&change) {
                 true => None,
-                false => states.take_over(&change).await?,
+                false => states.take_over(&change, refusal).await?,
             };
             match obstacle {
-                Some(_) if change.obstacle.is_some() => {}
+                Some(_) if refusal.obstacle.is_some() => {}
                 Some(obstacle) => reason = format!("{reason}; it is not rebuilt: {obstacle}"),
                 None => {
                     self.note_detached();
@@ -122,6 +128,10 @@ impl DdlReplicator {
                     entry
                         .forgotten
                         .extend(change.objects.into_iter().filter(|_| !is_parsed));
+                    if self.judge.announces {
+                        let refusal = Some(format!("{code} {reason}"));
+                        return Box::pin(self.announce_as_logged(entry, refusal)).await;
+                    }
                     entry.outcome =
                         format!("not executed; its tables are rebuilt or parked: {code} {reason}");
                     return self.close(entry, EntryState::Done).await;
@@ -140,13 +150,9 @@ impl DdlReplicator {
         at: &Position,
     ) -> Result<Vec<TableName>, Failure> {
         let mut state = self.state.lock().clone();
-        let mut read = BTreeSet::new();
-        for name in tables {
-            let is_known = state.tracker().table(name).is_some() && !doubted.contains(name);
-            if !is_known && self.parts.ports.is_at_source(name).await? {
-                read.insert(name.clone());
-            }
-        }
+        let is_unknown = |name: &&TableName| state.tracker().table(name).is_none() || doubted.contains(name);
+        let unknown = tables.iter().filter(is_unknown).cloned().collect();
+        let read = self.parts.ports.existing(&unknown).await?;
         let mut changed = Vec::new();
         if !read.is_empty() {
             let present = self

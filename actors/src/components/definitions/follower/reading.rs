@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use oms_apply::EventSource;
+use oms_connector::{SchemaChange, SchemaEffect};
 use oms_core::{Failure, Position, TableName, codes};
 use oms_schema::{DdlSelection as _, DdlStatement, SchemaTracker};
 
-use super::DdlReplicatorDeps;
+use super::{DdlReplicatorDeps, fallback::only_alters};
 use crate::components::definitions::{
     archive::SchemaSnapshot,
     backlog::DdlBacklog,
@@ -16,7 +17,7 @@ use crate::components::definitions::{
     selection::TakenNames,
     verdict::DdlPlanner,
 };
-use crate::components::table_sync::SchemaChange;
+use crate::components::table_sync::Refusal;
 
 /// The statements about selected objects before the first definitions were read. It is not known under which definition
 /// full import read each chunk, so their tables must be rebuilt.
@@ -24,20 +25,33 @@ use crate::components::table_sync::SchemaChange;
 struct EarlyDdl {
     /// The stop at the first of them.
     stop: Option<Failure>,
-    /// The tables and views that they name, and those of them that may be gone.
+    /// The tables and views that they name, and those of them that may be gone, or renamed in whole or in part.
     named: BTreeSet<TableName>,
     removed: BTreeSet<TableName>,
+    renamed: BTreeSet<TableName>,
     views: BTreeSet<TableName>,
 }
 
 impl EarlyDdl {
-    /// Gives the stop back if the statement is not about tables or views that it names.
-    fn add(&mut self, ddl: ParsedDdl, stop: Failure) -> Result<(), Failure> {
+    /// Gives the stop back if the statement is not about tables or views that it names. An ALTER that cannot be parsed is
+    /// searched for the `known` ones.
+    fn add<'k>(
+        &mut self,
+        ddl: ParsedDdl,
+        known: impl Iterator<Item = &'k TableName>,
+        stop: Failure,
+    ) -> Result<(), Failure> {
         let statement = ddl
             .statement
             .as_ref()
             .filter(|s| !matches!(s, DdlStatement::Sequence { .. }));
-        let objects = statement.map(DdlStatement::objects).unwrap_or_default();
+        let objects: Vec<TableName> = match statement {
+            Some(statement) => statement.objects().into_iter().cloned().collect(),
+            None if ddl.statement.is_none() && only_alters(&ddl.logged.statement) => {
+                known.filter(|name| ddl.may_redefine(name)).cloned().collect()
+            }
+            None => Vec::new(),
+        };
         if objects.is_empty() {
             return Err(self.stop.take().unwrap_or(stop));
         }
@@ -45,9 +59,10 @@ impl EarlyDdl {
             statement,
             Some(DdlStatement::CreateView(_) | DdlStatement::DropView { .. })
         );
-        for name in objects {
+        for name in &objects {
             self.named.insert(name.clone());
             self.removed.extend(ddl.may_remove().then(|| name.clone()));
+            self.renamed.extend(ddl.may_rename().then(|| name.clone()));
             self.views.extend(are_views.then(|| name.clone()));
         }
         self.stop.get_or_insert(stop);
@@ -77,17 +92,24 @@ impl EarlyDdl {
         let (views, tables): (BTreeSet<_>, BTreeSet<_>) = self.named.iter().cloned().partition(is_view);
         for (objects, are_views) in [(tables, false), (views, true)] {
             let change = SchemaChange {
-                may_remove: !objects.is_disjoint(&self.removed),
+                effect: match objects.is_disjoint(&self.removed) {
+                    true => SchemaEffect::Definition,
+                    false => SchemaEffect::Removal,
+                },
+                may_rename: !objects.is_disjoint(&self.renamed),
                 objects,
                 are_views,
-                obstacle: None,
+                position: None,
+                description: format!("DDL ran during the import, {}", stop.detail()),
+            };
+            let refusal = Refusal {
                 code: stop.code(),
-                reason: format!("DDL ran during the import, {}", stop.detail()),
+                obstacle: None,
             };
             if change.objects.is_empty() {
                 continue;
             }
-            if let Some(obstacle) = states.take_over(&change).await? {
+            if let Some(obstacle) = states.take_over(&change, refusal).await? {
                 let words = format!("{}; it is not rebuilt: {obstacle}", stop.detail());
                 return Err(Failure::new(stop.code(), words));
             }
@@ -110,7 +132,10 @@ pub(super) async fn first(
         match judge.concerns(&read.tracker, &ddl) {
             true => judge
                 .before_reading(&read.tracker, &ddl, &mut born)
-                .or_else(|failure| early.add(ParsedDdl::new(ddl, Some(&judge.facts)), failure)),
+                .or_else(|failure| {
+                    let known = parts.selection.named.keys().chain(&born);
+                    early.add(ParsedDdl::new(ddl, Some(&judge.facts)), known, failure)
+                }),
             false => Ok(()),
         }
     })
@@ -162,10 +187,11 @@ pub(super) async fn complete(
             .selection(&parts.selection, &nothing)
             .destination(&name)
             .is_some();
-        if is_selected && state.tracker().table(&name).is_none() && parts.ports.is_at_source(&name).await? {
+        if is_selected && state.tracker().table(&name).is_none() {
             lacking.insert(name);
         }
     }
+    let lacking = parts.ports.existing(&lacking).await?;
     if lacking.is_empty() {
         return Ok(());
     }

@@ -45,14 +45,16 @@ impl DdlReplicator {
     }
 
     /// Tells of the steps that are left and closes the entry.
-    async fn announce(&self, mut entry: DdlEntry) -> Result<(), Failure> {
+    pub(super) async fn announce(&self, mut entry: DdlEntry) -> Result<(), Failure> {
         let claim = self.claim.lock().clone();
-        let tables = self.concerned(&entry);
+        let mut tables = self.concerned(&entry);
+        tables.extend(self.detached_concerned(&entry));
         let statement = DdlStatement::parse(without_phase(&entry.statement), &entry.context);
         let mut announcement = DdlAnnouncement {
             number: (entry.number, 0),
             kind: statement.as_ref().map_or(DdlStatementKind::Other, kind),
             statement: String::new(),
+            is_rebuild: false,
             tables,
             position: entry.position.clone(),
             source_time_us: entry.source_time_us,

@@ -17,15 +17,15 @@ export interface Draft {
   edit: (change: (spec: ProjectSpec) => void) => void;
 }
 
-/** Whether the project creates and fills the destination's tables, so that it can follow DDL and copy a table again. */
-const ownsTables = ({ steps, kafka, rocketmq, hbase }: ProjectSpec): boolean =>
-  Boolean(steps?.schema && steps.full && steps.incremental && !kafka && !rocketmq && !hbase);
+/** Whether the project can follow DDL and copy a table again: it sends messages, or creates and fills the tables. */
+const canRebuild = ({ steps, kafka, rocketmq, hbase }: ProjectSpec): boolean =>
+  Boolean(steps?.incremental && !hbase && (kafka ?? rocketmq ?? (steps.schema && steps.full)));
 
 /** Preselects `follow` and `park` where they apply, and the defaults of a spec elsewhere. */
 function recommend(spec: ProjectSpec): ProjectSpec {
   const options = (spec.incremental ??= create(IncrementalOptionsSchema));
-  options.ddl = ownsTables(spec) ? DdlSynchronization.FOLLOW : DdlSynchronization.UNSPECIFIED;
-  options.onTableError = ownsTables(spec) ? TableErrorPolicy.PARK : TableErrorPolicy.UNSPECIFIED;
+  options.ddl = canRebuild(spec) ? DdlSynchronization.FOLLOW : DdlSynchronization.UNSPECIFIED;
+  options.onTableError = canRebuild(spec) ? TableErrorPolicy.PARK : TableErrorPolicy.UNSPECIFIED;
   return spec;
 }
 
@@ -43,7 +43,7 @@ export function useDraft(): Draft {
   const edit = (change: (spec: ProjectSpec) => void): void => {
     const next = clone(ProjectSpecSchema, spec);
     change(next);
-    if (ownsTables(next) !== ownsTables(spec)) recommend(next);
+    if (canRebuild(next) !== canRebuild(spec)) recommend(next);
     sessionStorage.setItem(KEY, toJsonString(ProjectSpecSchema, next));
     setSpec(next);
   };

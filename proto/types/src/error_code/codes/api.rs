@@ -49,4 +49,7 @@ area! {
     REPLICATION_CYCLE = "OMS-API-0016", StopAndAsk, "the projects would replicate in a cycle",
         "Changes of a table would come back to it, and be applied again without end.",
         "For both directions between two databases, create the second project with `reverse_of: PROJECT`. Otherwise leave the table out, map it to another name, or release a project of the cycle.";
+    ADDITION_FAILED = "OMS-API-0017", StopAndAsk, "the addition of objects has failed",
+        "The added tables are not replicated yet. The message has the cause.",
+        "Remove the cause and run `omsnode project objects retry PROJECT`; after `OMS-IMPORT-0001` that accepts the rows at the destination. Or give the addition up with `omsnode project objects abort PROJECT`.";
 }

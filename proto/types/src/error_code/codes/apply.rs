@@ -9,7 +9,7 @@ area! {
         "Stop whatever else writes to the destination. `omsnode project repair PROJECT --until verified` then makes the table equal and goes on. `omsnode project failed-change PROJECT` shows the key; `project resume` also takes `--safe-mode`, or `--skip-transaction NUMBER`.";
     DDL_NOT_FOLLOWED = "OMS-APPLY-0003", StopAndAsk, "a table of the project was changed by DDL",
         "The source executed a statement that changes the definition of a migrated table; this project does not replicate DDL.",
-        "Apply the statement at the destination, then `omsnode project resume PROJECT --ddl-applied`. To have later ones replicated, first run `omsnode project set PROJECT incremental.ddl=follow`. If the table was dropped or renamed, take it out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume. From PostgreSQL, set `incremental.ddl=follow` and resume: the table is then rebuilt. From MySQL and MariaDB, `omsnode project rebuild PROJECT --table DB.TABLE` does that.";
+        "Apply the statement at the destination, then `omsnode project resume PROJECT --ddl-applied`. To have later ones replicated, first run `omsnode project set PROJECT incremental.ddl=follow`. If the table was dropped or renamed, take it out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume. From every source, PostgreSQL too, `omsnode project rebuild PROJECT --table DB.TABLE` creates and copies the table again instead. From PostgreSQL, setting `incremental.ddl=follow` and resuming does the same.";
     FENCED = "OMS-APPLY-0004", Fenced, "another owner has taken over",
         "A newer owner of this component has claimed the destination.",
         "Nothing: the newer owner continues. If no newer owner is running, restart the component.";
@@ -33,7 +33,7 @@ area! {
         "Look at it with `omsnode project ddl list`. Fix the cause at the destination and resume, or say what is to be executed instead (`project ddl edit`), or leave the change out (`project ddl skip`), then resume. Or have the table created and copied again: `omsnode project rebuild PROJECT --table DB.TABLE`.";
     DDL_TOO_EARLY = "OMS-APPLY-0012", StopAndAsk, "a table was redefined before its changes could be applied",
         "The source executed a statement that changes the definition of a migrated table after capture began and before incremental synchronization did. Under which definition rows were copied cannot be told.",
-        "Apply the statement at the destination, or drop the table there, then `omsnode project recopy PROJECT --all`. Change no definitions until the project synchronizes incrementally.";
+        "Apply the statement at the destination, or drop the table there, then `omsnode project recopy PROJECT --all`; to a queue, `omsnode project restart-capture PROJECT --resend`. Change no definitions until the project synchronizes incrementally.";
     DDL_STATE_DAMAGED = "OMS-APPLY-0013", StopAndAsk, "the recorded definitions of the source cannot be read",
         "The records of incremental synchronization at the destination that hold the tracked table definitions are incomplete, changed, or were written by another version.",
         "Restore the hidden database of the destination together with its data, or `omsnode project recopy PROJECT --all`.";

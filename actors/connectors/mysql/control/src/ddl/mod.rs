@@ -176,11 +176,19 @@ impl DdlPorts for DdlSchemaReader {
         crate::user_databases(&mut Catalog::new(&mut conn, info.flavor, Side::Source)).await
     }
 
-    async fn is_at_source(&self, table: &TableName) -> Result<bool, Failure> {
+    async fn existing(&self, tables: &BTreeSet<TableName>) -> Result<BTreeSet<TableName>, Failure> {
+        let mut existing = BTreeSet::new();
+        if tables.is_empty() {
+            return Ok(existing);
+        }
         let (mut conn, info) = self.at_source().await?;
         let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
-        let objects = catalog.objects(&table.database).await?;
-        Ok(objects.iter().any(|object| object.name == *table))
+        let databases: BTreeSet<&str> = tables.iter().map(|table| table.database.as_str()).collect();
+        for database in databases {
+            let names = catalog.objects(database).await?.into_iter().map(|o| o.name);
+            existing.extend(names.filter(|name| tables.contains(name)));
+        }
+        Ok(existing)
     }
 
     async fn time_zone(&self, zone: &str, times: &[String]) -> Result<ZoneFacts, Failure> {

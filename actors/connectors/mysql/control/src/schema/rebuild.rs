@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use oms_connector::{KeptForeignKey, RebuiltTable, Route, TableRebuilder};
-use oms_core::{DdlExecutor, ErrorCode, Failure, TableName, codes};
+use oms_core::{DdlExecutor, ErrorCode, Failure, TableName, TableNameMapping, codes};
 use oms_mysql::{
     catalog::{TableOutline, outline},
     connection::{Endpoint, Side},
@@ -14,7 +14,7 @@ use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
     v1::{ObjectKind, ObjectState, SchemaObject},
 };
-use oms_schema::TableDefinition;
+use oms_schema::{OTHER_COLUMN_ORDER, TableDefinition};
 use oms_sql::quote_identifier;
 
 use crate::{server::ServerSession, traits::destination_traits};
@@ -180,7 +180,10 @@ impl MysqlTableRebuilder {
         let touches = |key: &SchemaObject| {
             tables.iter().any(|table| {
                 let parent = format!("{} (", quote_identifier(&table.names.destination.table)).to_lowercase();
-                table.names.source == source_of(key) || key.source_definition.to_lowercase().contains(&parent)
+                // Of merged tables, another one may have the keys in the plan.
+                table.names.destination == TableName::new(&key.destination_database, &key.destination_table)
+                    || table.names.source == source_of(key)
+                    || key.source_definition.to_lowercase().contains(&parent)
             })
         };
         let mut warnings = Vec::new();
@@ -269,6 +272,37 @@ impl TableRebuilder for MysqlTableRebuilder {
             }
         }
         Ok(warnings)
+    }
+
+    async fn merge_problem(
+        &self,
+        project: &ProjectRecord,
+        tables: &[TableNameMapping],
+    ) -> Result<Option<String>, Failure> {
+        // Under a name that the destination lacks, the plan compares each table with the first.
+        let selected = |names: &TableNameMapping| {
+            let table = RebuiltTable {
+                names: names.clone(),
+                is_dropped: false,
+            };
+            SelectedObject {
+                destination: Some(qualified_name(&table.retired())),
+                ..selected_table(names)
+            }
+        };
+        let selection: Vec<SelectedObject> = tables.iter().map(selected).collect();
+        let plan = self.plan(project, &selection).await?;
+        Ok(plan
+            .iter()
+            .filter(|o| o.kind() == ObjectKind::Table)
+            .find_map(|object| {
+                let error = object.error.as_ref()?;
+                let planned = TableName::new(&object.destination_database, &object.destination_table);
+                let how = error.message.replace(&format!("{planned}: "), "");
+                let differs =
+                    error.code == codes::schema::DESTINATION_DIFFERS.as_str() && how != OTHER_COLUMN_ORDER;
+                differs.then(|| format!("the first differs from {}: {how}", source_of(object)))
+            }))
     }
 
     async fn drop_shadows(

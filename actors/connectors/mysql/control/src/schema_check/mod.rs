@@ -183,7 +183,28 @@ impl ProjectSchemaCheck {
             };
             let mut differences =
                 definition::compare((wanted, &schema), existing, defaults.get(&existing.name));
-            if self.ddl_decided || self.by_user.as_ref().is_none_or(|tables| tables.contains(name)) {
+            // DDL replication may have defined a merged table after another of its shards.
+            let fits = |shard: &SelectedObject| {
+                let wanted = planned
+                    .get(&table_name(shard.source.as_ref()?))?
+                    .definition
+                    .as_ref()?;
+                let schema = wanted.to_schema(existing.name.clone(), &collation).ok()?;
+                let found = definition::compare((wanted, &schema), existing, defaults.get(&existing.name));
+                found.harmful.is_empty().then_some(())
+            };
+            let is_shard = |o: &&SelectedObject| {
+                o.destination
+                    .as_ref()
+                    .is_some_and(|to| table_name(to) == mapping.destination)
+            };
+            let fits_a_shard = self.spec.replicates_ddl()
+                && !differences.harmful.is_empty()
+                && self.selection.iter().filter(is_shard).find_map(fits).is_some();
+            if fits_a_shard
+                || self.ddl_decided
+                || self.by_user.as_ref().is_none_or(|tables| tables.contains(name))
+            {
                 differences.harmless.append(&mut differences.harmful);
             }
             let renamed = choices

@@ -1,0 +1,63 @@
+//! The schema-change event, which is the same from every source.
+
+use std::collections::BTreeSet;
+
+use oms_core::{Position, TableName};
+
+/// What a schema change has done to its objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SchemaEffect {
+    /// Columns were added, dropped or widened. The rows still replicate.
+    Columns,
+    /// Defaults, indexes or constraints differ. The rows still replicate.
+    Constraints,
+    /// They were created, or altered so that later changes may not fit the destination's table.
+    Definition,
+    /// Rows may be gone or have other keys, without a logged change.
+    Rows,
+    /// They may have been dropped or renamed.
+    Removal,
+}
+
+/// A change of tables or views at the source. The schema history derives it from a logged statement; a source that logs none gives
+/// it through [`crate::ColumnChanges::captured_tables`]. Table states act on nothing else.
+#[derive(Clone, Debug)]
+pub struct SchemaChange {
+    /// By their names at the source. Those that are not selected are ignored.
+    pub objects: BTreeSet<TableName>,
+    /// They are views.
+    pub are_views: bool,
+    /// What it has done to them.
+    pub effect: SchemaEffect,
+    /// Rows or values of one of them may now have the name of another, or a new one.
+    pub may_rename: bool,
+    /// A position at or after the change. `None` if only its consequence was seen.
+    pub position: Option<Position>,
+    /// For people.
+    pub description: String,
+}
+
+impl SchemaChange {
+    /// A change of one table, at an unknown position.
+    pub fn of_table(table: &TableName, effect: SchemaEffect, description: String) -> Self {
+        Self {
+            objects: BTreeSet::from([table.clone()]),
+            are_views: false,
+            effect,
+            may_rename: false,
+            position: None,
+            description,
+        }
+    }
+
+    /// Whether one of its objects may no longer exist.
+    pub fn may_remove(&self) -> bool {
+        self.effect == SchemaEffect::Removal
+    }
+
+    /// Whether it has a position, and that is after `known`. All positions are after `None`.
+    pub fn is_after(&self, known: Option<&Position>) -> bool {
+        let at = self.position.as_ref();
+        at.is_some_and(|at| known.is_none_or(|known| at > known))
+    }
+}
